@@ -4,6 +4,7 @@
 //! waited for, so `min_bytes` costs nothing twice.
 
 mod ahead;
+pub(crate) mod chunks;
 mod committed;
 mod convert;
 mod deliveries;
@@ -13,6 +14,7 @@ mod error;
 mod filter;
 pub(crate) mod kafka;
 pub mod kafka_offsets;
+mod lookup;
 pub mod offsets;
 mod raft_log;
 pub(crate) mod range;
@@ -412,6 +414,10 @@ impl Reader {
             read += added;
             reading.bytes += added;
             answer.batches.extend(page.batches);
+            if scan.is_none() && page.end == bound && page.sealed_end >= bound {
+                // The client is notified of a gap at the end without waiting for the next record.
+                return Ok(read.max(1));
+            }
             // A filtered fetch continues while another page with as many matches would fit.
             let has_room = scan.is_some() && page.has_gaps && page.end == unfiltered_end && 2 * added <= room;
             if added > 0 && !has_room {
@@ -430,11 +436,8 @@ impl Reader {
         range: ReadRequest,
         isolation: Isolation,
     ) -> Result<Page, Error> {
-        let mut page = self.read(&reading.shard, range).await?;
+        let page = self.read_isolated(&reading.shard, range, isolation).await?;
         reading.sources = (reading.sources.0 | page.sources.0, reading.sources.1 | page.sources.1);
-        if isolation == Isolation::ReadCommitted {
-            self.keep_committed(&reading.shard, &mut page);
-        }
         if page.has_gaps {
             let now = *reading.progress.borrow();
             // The gap may come from a trim during the read, which a fetch must not skip.

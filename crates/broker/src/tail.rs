@@ -8,15 +8,10 @@
 mod converted;
 
 pub(crate) use converted::Converted;
+pub use flotilla_types::StoredBatch as FetchedBatch;
 
 use crate::metrics::Metrics;
-use bytes::Bytes;
-use flotilla_machine::Append;
-use flotilla_types::offset::batch_end;
-use flotilla_types::record::kafka;
-use flotilla_types::{
-    BatchFormat, BatchHeader, Compression, IndexRow, Offset, ShardId, Term, TimestampMs, compression,
-};
+use flotilla_types::{Offset, ShardId, TimestampMs};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,65 +19,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Converted batches may take this fraction of the limit, in addition to it.
 const CONVERTED_DIVISOR: usize = 4;
-
-/// A batch with its position in the partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchedBatch {
-    /// The offset that its records' offsets are relative to. The first record may be later.
-    pub base_offset: Offset,
-    /// The `offset_delta` of its last record. `None` if the records are consecutive from `base_offset`.
-    pub last_offset_delta: Option<u32>,
-    /// The leadership that appended it.
-    pub term: Term,
-    /// When it was appended.
-    pub append_time: TimestampMs,
-    /// As the producer sent it.
-    pub header: BatchHeader,
-    /// As sent. Shared with the tail, not copied.
-    pub body: Bytes,
-}
-
-impl FetchedBatch {
-    /// Offsets from the index row, the rest from its maker.
-    pub(crate) fn new(row: &IndexRow, append: &Append, body: Bytes) -> Self {
-        Self {
-            base_offset: row.base_offset,
-            last_offset_delta: None,
-            term: row.term,
-            append_time: row.append_time,
-            header: append.batch,
-            body,
-        }
-    }
-
-    /// Offset after its last record.
-    pub fn end_offset(&self) -> Offset {
-        batch_end(self.base_offset, self.header.record_count, self.last_offset_delta)
-    }
-
-    /// Whether reading its records requires decompression.
-    pub(crate) fn is_compressed(&self) -> bool {
-        match self.header.format() {
-            BatchFormat::Native => self.header.compression != Compression::None,
-            BatchFormat::Kafka => kafka::is_compressed(&self.body),
-        }
-    }
-
-    /// Replaces the content of `plain` with the records as an uncompressed native body. Returns the base of their
-    /// timestamp deltas.
-    pub(crate) fn decode(&self, plain: &mut Vec<u8>) -> Result<TimestampMs, Box<dyn std::error::Error>> {
-        if self.header.is_kafka() {
-            return Ok(kafka::decode(&self.body, self.append_time, plain)?);
-        }
-        compression::decompress(self.header.compression, &self.body, plain)?;
-        Ok(if self.header.base_timestamp == 0 { self.append_time } else { self.header.base_timestamp })
-    }
-
-    /// Bytes it weighs in an answer.
-    pub fn weight(&self) -> usize {
-        self.body.len() + BatchHeader::ENCODED_LEN + 24
-    }
-}
 
 /// Recent batches of all partitions of a node.
 #[derive(Debug)]

@@ -1,10 +1,12 @@
 //! What readers of committed records are not given: records of aborted transactions.
 //!
-//! The partition's state is asked after the batches were read: what is forgotten in between has left the log.
+//! The partition's state is asked after the batches were read: what is forgotten in between has left the log. If it has moved to chunks, the read is
+//! repeated there.
 
+use super::chunks::ATTEMPTS_MAX;
 use super::read::Page;
 use super::source::ReadRequest;
-use super::{Error, FetchedBatch, Reader};
+use super::{Error, FetchedBatch, Isolation, Reader};
 use flotilla_machine::partitions::Fate;
 use flotilla_raft::Shard;
 use flotilla_types::{BatchFormat, IndexRow, LogIndex, Offset, TimestampMs};
@@ -25,20 +27,58 @@ impl Reader {
         room: usize,
     ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
         let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
-        let mut page = self.read(shard, request).await?;
-        self.keep_committed(shard, &mut page);
+        let page = self.read_isolated(shard, request, Isolation::ReadCommitted).await?;
         let page = self.convert(page, request, BatchFormat::Native).await?;
         Ok((page.batches, page.end.max(from)))
     }
 
-    /// Removes aborted batches, and ends the page before the first batch of an open transaction.
-    pub(super) fn keep_committed(&self, shard: &Shard, page: &mut Page) {
-        let batches = &mut page.batches;
+    /// Like [`Self::read_committed`], but each batch keeps its stored format.
+    pub(crate) async fn read_committed_stored(
+        &self,
+        shard: &Shard,
+        from: Offset,
+        bound: Offset,
+        room: usize,
+    ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
+        let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
+        let Page { batches, end, .. } = self.read_isolated(shard, request, Isolation::ReadCommitted).await?;
+        Ok((batches, end.max(from)))
+    }
+
+    /// Reads a page without the batches that the isolation level hides.
+    pub(super) async fn read_isolated(
+        &self,
+        shard: &Shard,
+        request: ReadRequest,
+        isolation: Isolation,
+    ) -> Result<Page, Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut page = self.read(shard, request).await?;
+            if isolation == Isolation::ReadUncommitted || self.keep_committed(shard, &mut page) {
+                return Ok(page);
+            }
+        }
+        Err(Error::Unconfirmed)
+    }
+
+    /// Removes aborted batches, and ends the page before the first batch of an open transaction. Returns false if the
+    /// page must be read again, because a seal has discarded the outcomes of its transactions.
+    #[must_use]
+    pub(super) fn keep_committed(&self, shard: &Shard, page: &mut Page) -> bool {
+        let (batches, sealed_end) = (&mut page.batches, page.sealed_end);
         if batches.iter().any(|batch| batch.header.transactional) {
             let fates: Vec<Fate> = shard.read(|state| {
-                let fate = |batch: &FetchedBatch| state.partition().map(|p| p.fate(&row(batch)));
-                batches.iter().map(|batch| fate(batch).unwrap_or(Fate::Gone)).collect()
+                let fate = |batch: &FetchedBatch| match state.partition() {
+                    _ if batch.end_offset() <= sealed_end => Fate::Kept,
+                    Some(partition) => partition.fate(&row(batch)),
+                    None => Fate::Gone,
+                };
+                batches.iter().map(fate).collect()
             });
+            if fates.contains(&Fate::Sealed) {
+                return false;
+            }
+            page.has_gaps |= fates.contains(&Fate::Gone);
             // Below the stable offset none is open; if one were, nothing after it could be given either.
             if let Some(open) = fates.iter().position(|fate| *fate == Fate::Open) {
                 page.end = batches[open].base_offset;
@@ -53,6 +93,7 @@ impl Reader {
             });
             self.metrics.fetch_aborted_records.inc_by(aborted);
         }
+        true
     }
 
     /// The first position from `from` on that is not in an aborted batch. It may be in a gap.
@@ -70,7 +111,7 @@ impl Reader {
         }
         let mut next = from.0;
         while next < bound {
-            let (batches, end) = self.read_committed(shard, next, bound, LOOK_BYTES).await?;
+            let (batches, end) = self.read_committed_stored(shard, next, bound, LOOK_BYTES).await?;
             if let Some(batch) = batches.first() {
                 return Ok(Some((batch.base_offset.max(from.0), batch.append_time)));
             }

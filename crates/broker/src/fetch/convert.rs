@@ -4,7 +4,6 @@ use super::read::Page;
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
 use crate::tail::Converted;
-use flotilla_types::record::kafka;
 use flotilla_types::{BatchFormat, ShardId};
 use std::sync::Arc;
 
@@ -64,30 +63,10 @@ fn convert_cached(
     if let Some(pieces) = cache.get(shard, batch) {
         return Ok(pieces);
     }
-    let converted = match batch.header.format() {
-        BatchFormat::Native => to_kafka(batch),
-        BatchFormat::Kafka => to_native(batch),
-    };
-    let pieces =
-        converted.map_err(|error| Error::Corrupt { shard, at: batch.base_offset, why: error.to_string() })?;
+    let converted = batch.convert();
+    let pieces: Arc<[FetchedBatch]> = converted
+        .map_err(|error| Error::Corrupt { shard, at: batch.base_offset, why: error.to_string() })?
+        .into();
     cache.insert(shard, batch, Arc::clone(&pieces));
     Ok(pieces)
-}
-
-fn to_native(batch: &FetchedBatch) -> Result<Arc<[FetchedBatch]>, Box<dyn std::error::Error>> {
-    let (mut pieces, mut base_offset) = (Vec::new(), batch.base_offset);
-    for piece in kafka::to_native(&batch.header, &batch.body, batch.append_time)? {
-        let piece = FetchedBatch { base_offset, header: piece.header, body: piece.body, ..*batch };
-        base_offset = piece.end_offset();
-        pieces.push(piece);
-    }
-    Ok(pieces.into())
-}
-
-fn to_kafka(batch: &FetchedBatch) -> Result<Arc<[FetchedBatch]>, Box<dyn std::error::Error>> {
-    let mut plain = Vec::new();
-    let base_timestamp = batch.decode(&mut plain)?;
-    let body = kafka::from_native(&plain, base_timestamp, batch.last_offset_delta)?.into_boxed_slice();
-    let header = batch.header.with_kafka_format();
-    Ok(Arc::from([FetchedBatch { header: header.with_checksum(&body), body: body.into(), ..*batch }]))
 }

@@ -3,12 +3,9 @@
 //! A recovery can lose the end of a log, and continues in a later [`Term::era`]. A position from an earlier era is valid
 //! only up to the first batch of a later one.
 
-use super::read::ensure_running;
-use super::{Error, FetchPartition, FetchedPartition, Reader, Reading, index_row_from};
-use crate::routes::RouteError;
+use super::{Error, FetchPartition, FetchedPartition, Reader, Reading};
 use flotilla_raft::Shard;
 use flotilla_types::{Offset, Term};
-use std::ops::Range;
 
 impl Reader {
     /// The offset at which the log diverges, if `response.next_offset` is beyond it for a client that last fetched in
@@ -28,11 +25,11 @@ impl Reader {
         // The first probe is the last consumed batch, which ends the search if the position is valid.
         let mut probe = Offset(high.get().saturating_sub(1));
         while low < high {
-            match self.batch_from(shard, probe).await?.filter(|(offsets, _)| offsets.start < high) {
-                Some((offsets, term)) if term.era() > epoch.era() => {
-                    (high, found) = (offsets.start, Some(offsets.start.max(log_start)));
+            match self.batch_from(shard, probe).await?.filter(|batch| batch.start < high) {
+                Some(batch) if batch.term.era() > epoch.era() => {
+                    (high, found) = (batch.start, Some(batch.start.max(log_start)));
                 }
-                Some((offsets, _)) => low = offsets.end,
+                Some(batch) => low = batch.end,
                 None => high = probe,
             }
             probe = Offset(low.get().midpoint(high.get()));
@@ -61,25 +58,6 @@ impl Reader {
             response.next_offset = offset.max(position);
         }
         Ok(())
-    }
-
-    /// The offsets and the term of the batch that contains `offset`, or of the next batch.
-    async fn batch_from(
-        &self,
-        shard: &Shard,
-        offset: Offset,
-    ) -> Result<Option<(Range<Offset>, Term)>, Error> {
-        let id = shard.id();
-        // Memory is read first, because a batch stays there until its index row is written.
-        let recent = self.tail.read(id, offset, Offset(u64::MAX), 0, true);
-        if let Some(batch) = recent.and_then(|mut hit| hit.batches.pop()) {
-            return Ok(Some((batch.base_offset..batch.end_offset(), batch.term)));
-        }
-        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
-        let row = self.pool.run(move || index_row_from(&*store, id, offset)).await;
-        ensure_running(shard)?;
-        let row = row.map_err(|full| Error::Overloaded(full.0))??;
-        Ok(row.map(|row| (row.base_offset..row.end_offset(), row.term)))
     }
 }
 

@@ -65,6 +65,16 @@ pub enum Error {
         /// How it shows.
         why: String,
     },
+    /// A chunk is missing or damaged on this node.
+    #[error("offsets {start} to {end} are unavailable until they are restored from another replica: {why}")]
+    Chunk {
+        /// The chunk's first offset.
+        start: Offset,
+        /// The offset after the chunk.
+        end: Offset,
+        /// The store's error.
+        why: String,
+    },
     /// The store could not read.
     #[error(transparent)]
     Store(#[from] ReadError),
@@ -95,7 +105,7 @@ impl Describe for Error {
             Self::Overloaded(_) => {
                 Failure::new(Reason::Overloaded, message).retry_after(Duration::from_millis(100))
             }
-            Self::Corrupt { .. } | Self::Store(_) => {
+            Self::Corrupt { .. } | Self::Chunk { .. } | Self::Store(_) => {
                 Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
             }
         }

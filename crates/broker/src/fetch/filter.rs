@@ -7,7 +7,7 @@ use super::read::Page;
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
 use flotilla_filter::Filter;
-use flotilla_types::record::{self, Located, field};
+use flotilla_types::record::{self, Located};
 use flotilla_types::{BatchHeader, Clock, Compression, Monotonic, Offset, compression};
 use std::sync::Arc;
 use std::time::Duration;
@@ -187,14 +187,7 @@ fn rebuild(
     records: &[&Located],
 ) -> Result<Option<FetchedBatch>, record::WalkError> {
     let Some(last) = records.last() else { return Ok(None) };
-    let delta = |record: &Located| (record.offset.get() - batch.base_offset.get()) as u32;
-    let mut body = Vec::new();
-    for located in records {
-        let mut bytes =
-            record::without(&plain[located.bytes.clone()], |number, _| number == field::OFFSET_DELTA)?;
-        record::add_number(&mut bytes, field::OFFSET_DELTA, delta(located).into());
-        record::add_bytes(&mut body, record::RECORDS_FIELD, &bytes);
-    }
+    let mut body = record::sparse_body(plain, batch.base_offset, records)?;
     // Compression is repeated only if the filter would otherwise increase the traffic.
     let compression =
         if body.len() > batch.body.len() { batch.header.compression } else { Compression::None };
@@ -203,7 +196,7 @@ fn rebuild(
     }
     let header = BatchHeader { record_count: records.len() as u32, compression, ..batch.header };
     Ok(Some(FetchedBatch {
-        last_offset_delta: Some(delta(last)),
+        last_offset_delta: Some((last.offset.get() - batch.base_offset.get()) as u32),
         header: header.with_checksum(&body),
         body: body.into(),
         ..*batch

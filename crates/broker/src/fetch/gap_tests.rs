@@ -15,7 +15,7 @@ use flotilla_types::{
 
 /// Three batches of four records were appended.
 pub(crate) const END: u64 = 12;
-const ISOLATIONS: [Isolation; 2] = [Isolation::ReadCommitted, Isolation::ReadUncommitted];
+pub(super) const ISOLATIONS: [Isolation; 2] = [Isolation::ReadCommitted, Isolation::ReadUncommitted];
 
 /// Each gap shape, with the offsets that remain.
 pub(crate) const SHAPES: [(&str, &[u64]); 9] = [
@@ -44,7 +44,7 @@ impl BatchSource for Thinned {
     }
 }
 
-fn topic() -> TopicName {
+pub(super) fn topic() -> TopicName {
     TopicName::new("orders").unwrap()
 }
 

@@ -1,14 +1,13 @@
 //! Where a partition begins and ends, and where it was at a time.
 
-use super::read::ensure_running;
-use super::{Error, Isolation, Reader, times};
+use super::source::ensure_running;
+use super::{Error, Isolation, Reader};
 use crate::context::Context;
-use crate::routes::RouteError;
-use flotilla_machine::partitions::TimeResets;
+use flotilla_raft::Shard;
+use flotilla_types::chunk::Seek;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Offset, PartitionId, ShardId, Term, TimestampMs, TopicName};
 use futures::future::join_all;
-use std::ops::Range;
 
 /// Questions that are answered side by side: each may wait for the end of an election, or read from the disk.
 pub(super) const AT_ONCE: usize = 16;
@@ -124,65 +123,47 @@ impl Reader {
         time: TimestampMs,
     ) -> Result<Option<(Offset, TimestampMs)>, Error> {
         let replica = self.shard(shard).ok_or(Error::Unconfirmed)?;
-        let found = self.search_by_time(shard, time).await;
+        let found = self.search_by_time(&replica, time).await;
         ensure_running(&replica)?;
         found
     }
 
     async fn search_by_time(
         &self,
-        shard: ShardId,
+        shard: &Shard,
         time: TimestampMs,
     ) -> Result<Option<(Offset, TimestampMs)>, Error> {
-        if let Some(resets) = self.time_resets(shard) {
+        let id = shard.id();
+        if let Some(resets) = self.time_resets(id) {
             return self.offset_after_resets(shard, resets, time).await;
         }
-        let in_memory = self.tail.at_time(shard, time);
-        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
-        let stored = self
-            .pool
-            .run(move || store.index_at_time(shard, time))
-            .await
-            .map_err(|full| Error::Overloaded(full.0))??;
+        // Batches move from memory to the log and then to chunks, so a search in this order misses none.
+        let in_memory = self.tail.at_time(id, time);
+        let stored = self.read_index(shard, move |store| store.index_at_time(id, time)).await?;
         let stored = stored.map(|row| (row.base_offset, row.append_time));
-        Ok(stored.into_iter().chain(in_memory).min_by_key(|(offset, _)| *offset))
+        let in_log = stored.into_iter().chain(in_memory).min_by_key(|(offset, _)| *offset);
+        Ok(match self.search_chunks(shard, Offset(0), Seek::AppendTime(time)).await? {
+            (Some(batch), _) => Some((batch.base_offset, batch.append_time)),
+            (None, end) if in_log.is_some_and(|(offset, _)| offset < end) => {
+                self.batch_from(shard, end).await?.map(|batch| (batch.start, batch.append_time))
+            }
+            (None, _) => in_log,
+        })
     }
 
-    /// The same in a partition whose log time was reset.
-    async fn offset_after_resets(
-        &self,
-        shard: ShardId,
-        resets: (TimeResets, Range<Offset>),
-        time: TimestampMs,
-    ) -> Result<Option<(Offset, TimestampMs)>, Error> {
-        // Read before the store, because a batch leaves memory once it is stored.
-        let stored_to = self.shard(shard).map_or(resets.1.end, |shard| shard.stored_to()).max(resets.1.start);
-        let recent = self.tail.read(shard, stored_to, resets.1.end, usize::MAX, true);
-        let recent = recent.iter().flat_map(|hit| &hit.batches);
-        let in_memory = recent
-            .map(|batch| (batch.base_offset, resets.0.append_time(batch.base_offset, batch.append_time)))
-            .find(|(_, appended)| *appended >= time);
-        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
-        let stored = self.pool.run(move || times::search(&*store, shard, &resets, time)).await;
-        Ok(stored.map_err(|full| Error::Overloaded(full.0))??.or(in_memory))
-    }
-
-    /// When the batch was appended that holds an offset. `bound` is above the offset.
+    /// The append time of the batch that contains `offset`, or of the next batch that starts below `bound`.
     pub(crate) async fn append_time_of(
         &self,
         shard: ShardId,
         offset: Offset,
         bound: Offset,
     ) -> Option<TimestampMs> {
-        if let Some(time) = self.recent_time_of(shard, offset, bound) {
-            return Some(time);
-        }
-        let store = self.serving().ok()?.store.clone();
-        let row = self.pool.run(move || super::index_row_from(&*store, shard, offset)).await.ok()?.ok()??;
-        Some(self.effective_time(shard, offset, row.append_time))
+        let replica = self.shard(shard)?;
+        let batch = self.batch_from(&replica, offset).await.ok()?.filter(|batch| batch.start < bound)?;
+        Some(self.effective_time(shard, batch.start, batch.append_time))
     }
 
-    /// The same where the batch is in memory.
+    /// The same for an offset that is not sealed, if its batch is in memory.
     pub(crate) fn recent_time_of(
         &self,
         shard: ShardId,

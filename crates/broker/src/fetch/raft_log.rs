@@ -49,7 +49,7 @@ impl BatchSource for RaftLog {
             if !append.batch.verify(&entry.payload) {
                 return Err(corrupt(row.base_offset, "the batch's checksum does not match"));
             }
-            batches.push(FetchedBatch::new(&row, &append, entry.payload));
+            batches.push(FetchedBatch::new(&row, append.batch, entry.payload));
         }
         Ok(Stored { batches, next_weight, ..Stored::default() })
     }

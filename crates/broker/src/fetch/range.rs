@@ -62,11 +62,11 @@ impl RangeReader {
             self.window = ((end.get() - from.get()) / GROWTH).max(1);
             return Ok(Vec::new());
         }
-        let batches = page.batches.clone();
-        self.advance(&batches, from..page.end);
-        if self.isolation == Isolation::ReadCommitted {
-            reader.keep_committed(&self.shard, &mut page);
+        let (batches, read) = (page.batches.clone(), from..page.end);
+        if self.isolation == Isolation::ReadCommitted && !reader.keep_committed(&self.shard, &mut page) {
+            return Ok(Vec::new());
         }
+        self.advance(&batches, read);
         let slice = |mut batch: FetchedBatch| {
             let base = batch.base_offset;
             batch.append_time = reader.effective_time(request.shard, base, batch.append_time);
@@ -78,7 +78,9 @@ impl RangeReader {
     }
 
     fn advance(&mut self, batches: &[FetchedBatch], read: Range<Offset>) {
-        let bytes = batches.iter().map(FetchedBatch::weight).sum::<usize>().max(1) as u64;
+        // A read in a gap returns the batch after it, whose size must not keep the window from growing.
+        let in_range = batches.iter().filter(|batch| batch.base_offset < self.unread.end);
+        let bytes = in_range.map(FetchedBatch::weight).sum::<usize>().max(1) as u64;
         let max_bytes = self.max_bytes as u64;
         if self.is_backward {
             let start = batches.first().map_or(read.start, |first| first.base_offset.min(read.start));

@@ -1,11 +1,13 @@
-//! Reads a partition's batches from the tail cache if they are there, and otherwise from disk on the pool.
+//! Reads a partition's batches: sealed ones from chunks, and the others from the tail cache or else from the log.
 
 use super::ahead::WAIT_MAX;
-use super::source::{ReadRequest, Stored};
+use super::chunks::sealed_end;
+use super::source::{ReadRequest, Stored, ensure_running};
 use super::{Error, FetchedBatch, Reader};
 use crate::metrics::SourceLabel;
 use flotilla_raft::Shard;
 use flotilla_store::ReadError;
+use flotilla_types::chunk::Seek;
 use flotilla_types::{Offset, ShardId};
 use std::time::Duration;
 
@@ -28,6 +30,8 @@ pub(crate) struct Page {
     pub end: Offset,
     /// Whether records of the range are missing: the source declared a gap, a trim overtook the read, or a filter applied.
     pub has_gaps: bool,
+    /// The batches that end at or below this offset come from chunks, so they are committed.
+    pub sealed_end: Offset,
     /// Whether the tail cache was read, and whether the disk was.
     pub sources: (bool, bool),
 }
@@ -47,12 +51,6 @@ impl Page {
     }
 }
 
-/// Call after a read from the store. A replica is stopped before its rows are deleted, so the read of a stopped replica
-/// may have missed rows, which proves neither their absence nor corruption.
-pub(super) fn ensure_running(shard: &Shard) -> Result<(), Error> {
-    if shard.is_stopped() { Err(Error::Unconfirmed) } else { Ok(()) }
-}
-
 impl Reader {
     /// Reads batches within the request's limits. Fails if records are missing that were not trimmed and that the source
     /// has not declared as removed.
@@ -60,9 +58,17 @@ impl Reader {
         let ReadRequest { shard: id, from, bound, .. } = request;
         let mut page = Page { end: from, ..Page::default() };
         let mut left = request.room;
+        // The progress may lag, but it keeps reads from the tail cache off the lock of the partition's state.
+        let mut sealed_below =
+            if from < shard.progress().entries_start { sealed_end(shard) } else { Offset(0) };
         while page.end < bound {
             let (next, one_fits) = (page.end, request.one_fits && page.batches.is_empty());
-            if let Some(hit) = self.tail.read(id, next, bound, left, one_fits) {
+            let is_sealed = next < sealed_below;
+            if is_sealed && next > from.max(page.sealed_end) {
+                // Batches from the log must not precede those from chunks, or they would count as committed.
+                break;
+            }
+            if !is_sealed && let Some(hit) = self.tail.read(id, next, bound, left, one_fits) {
                 self.count_read("tail");
                 page.sources.0 = true;
                 page.extend(hit.batches);
@@ -70,8 +76,22 @@ impl Reader {
             }
             self.count_read("store");
             page.sources.1 = true;
-            let stored =
-                self.read_stored(shard, ReadRequest { from: next, room: left, one_fits, ..request }).await?;
+            let rest = ReadRequest { from: next, room: left, one_fits, ..request };
+            let stored = if is_sealed {
+                match self.read_chunk(shard, rest, Seek::Offset(next)).await {
+                    // The records before an unreadable chunk are returned first.
+                    Err(_) if next > from => break,
+                    result => result?,
+                }
+            } else {
+                let result = self.read_stored(shard, rest).await;
+                sealed_below = sealed_end(shard);
+                if next < sealed_below {
+                    // A seal has overtaken the read, which may have missed purged entries.
+                    continue;
+                }
+                result?
+            };
             // The log start is read after the batches, so it covers every purge that the read can have seen.
             if let Some(at) = stored.undeclared_gap(next.max(shard.progress().log_start)) {
                 let lost = Error::Corrupt { shard: id, at, why: "the index has a gap".to_owned() };
@@ -81,12 +101,15 @@ impl Reader {
             left = left.saturating_sub(stored.batches.iter().map(FetchedBatch::weight).sum());
             page.extend(stored.batches);
             page.skip_to(stored.sparse_end.min(bound));
+            if is_sealed {
+                page.sealed_end = page.end;
+            }
             if page.end == next {
                 break;
             }
             // Another disk read would only confirm that the next batch does not fit.
             if left == 0 || left < stored.next_weight {
-                if self.tail.read(id, page.end, bound, 0, false).is_none() {
+                if !is_sealed && self.tail.read(id, page.end, bound, 0, false).is_none() {
                     self.read_ahead(ReadRequest { from: page.end, ..request });
                 }
                 break;

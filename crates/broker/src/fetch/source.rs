@@ -1,8 +1,9 @@
-//! The interface between readers and stored batches. Only a [`BatchSource`] can declare that records were removed on
+//! The interface between readers and stored batches. Only a [`Stored`] result can declare that records were removed on
 //! purpose. Any other missing offset is corruption.
 
 use super::Error;
 use crate::tail::FetchedBatch;
+use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::{Offset, ShardId};
 
@@ -25,7 +26,7 @@ pub(crate) struct ReadRequest {
     pub one_fits: bool,
 }
 
-/// The result of one read from a [`BatchSource`].
+/// The result of one read from a [`BatchSource`] or a chunk.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stored {
     /// In offset order.
@@ -79,4 +80,10 @@ impl Stored {
         }
         None
     }
+}
+
+/// Call after a read from the store. A replica is stopped before its rows are deleted, so the read of a stopped replica
+/// may have missed rows, which proves neither their absence nor corruption.
+pub(super) fn ensure_running(shard: &Shard) -> Result<(), Error> {
+    if shard.is_stopped() { Err(Error::Unconfirmed) } else { Ok(()) }
 }

@@ -1,9 +1,9 @@
 //! Append times in a partition whose log time was reset. Its stored times are not ascending, so the store's search
 //! cannot be used.
 
-use super::Reader;
+use super::{Error, Reader};
 use flotilla_machine::partitions::TimeResets;
-use flotilla_store::{ReadError, Store};
+use flotilla_raft::Shard;
 use flotilla_types::{Offset, ShardId, TimestampMs};
 use std::ops::Range;
 
@@ -18,33 +18,31 @@ impl Reader {
     }
 
     /// The effective append time of the batch that contains `offset`.
-    pub(super) fn effective_time(&self, shard: ShardId, offset: Offset, stored: TimestampMs) -> TimestampMs {
+    pub(crate) fn effective_time(&self, shard: ShardId, offset: Offset, stored: TimestampMs) -> TimestampMs {
         self.time_resets(shard).map_or(stored, |(resets, _)| resets.append_time(offset, stored))
     }
-}
 
-/// The first stored batch in `offsets` whose effective append time is `time` or later.
-pub(super) fn search(
-    store: &dyn Store,
-    shard: ShardId,
-    (resets, offsets): &(TimeResets, Range<Offset>),
-    time: TimestampMs,
-) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
-    let (mut low, mut high, mut found) = (offsets.start, offsets.end, None);
-    while low < high {
-        let middle = Offset(low.get().midpoint(high.get()));
-        let Some(row) = super::index_row_from(store, shard, middle)?.filter(|row| row.base_offset < high)
-        else {
-            // A gap, or not stored yet.
-            high = middle;
-            continue;
-        };
-        let appended = resets.append_time(row.base_offset, row.append_time);
-        if appended >= time {
-            (high, found) = (row.base_offset, Some((row.base_offset, appended)));
-        } else {
-            low = row.end_offset();
+    /// The first batch in `offsets` whose effective append time is `time` or later.
+    pub(super) async fn offset_after_resets(
+        &self,
+        shard: &Shard,
+        (resets, offsets): (TimeResets, Range<Offset>),
+        time: TimestampMs,
+    ) -> Result<Option<(Offset, TimestampMs)>, Error> {
+        let (mut low, mut high, mut found) = (offsets.start, offsets.end, None);
+        while low < high {
+            let middle = Offset(low.get().midpoint(high.get()));
+            let Some(batch) = self.batch_from(shard, middle).await?.filter(|batch| batch.start < high) else {
+                high = middle;
+                continue;
+            };
+            let appended = resets.append_time(batch.start, batch.append_time);
+            if appended >= time {
+                (high, found) = (batch.start.min(middle), Some((batch.start, appended)));
+            } else {
+                low = batch.end;
+            }
         }
+        Ok(found)
     }
-    Ok(found)
 }

@@ -1,15 +1,15 @@
 //! Searches a partition by record timestamps, which may be in any order.
 //!
 //! An index row has the highest timestamp up to its batch, so a binary search finds where to start reading. Usually that
-//! batch has the result. If the timestamp came from a record that has been trimmed, the later batches are scanned too.
+//! batch has the result. If the timestamp came from a record that has been removed, the later batches are scanned too.
+//! Chunks have their own index, which covers only the remaining records.
 //! As in Kafka, records of aborted transactions count, and records without a timestamp do not.
 
-use super::read::ensure_running;
 use super::source::ReadRequest;
-use super::{Error, FetchedBatch, Reader, index_row_from};
-use crate::routes::RouteError;
+use super::{Error, FetchedBatch, Reader, chunks, index_row_from};
 use flotilla_raft::Shard;
 use flotilla_store::{ReadError, Store};
+use flotilla_types::chunk::Seek;
 use flotilla_types::record::{self, Parts, kafka};
 use flotilla_types::{IndexRow, Offset, ShardId, Term, TimestampMs};
 use std::ops::Range;
@@ -41,7 +41,10 @@ impl Reader {
         target: TimestampMs,
     ) -> Result<Option<Match>, Error> {
         let (id, indexed) = (shard.id(), offsets.start..shard.stored_to().min(offsets.end));
-        let start = self.read_index(shard, move |store| lower_bound(store, id, indexed, target)).await?;
+        let in_log = self.read_index(shard, move |store| lower_bound(store, id, indexed, target)).await?;
+        // The chunks are searched last, so that they include what was purged during the search of the log.
+        let (sealed, end) = self.search_chunks(shard, offsets.start, Seek::Timestamp(target)).await?;
+        let start = sealed.map_or(in_log.max(end), |batch| batch.base_offset.max(offsets.start));
         let search = Search { target, highest: None };
         Ok(self.scan_timestamps(shard, start..offsets.end, search).await?.found())
     }
@@ -55,11 +58,15 @@ impl Reader {
         let (id, last) = (shard.id(), Offset(offsets.end.get().saturating_sub(1)));
         let row = self.read_index(shard, move |store| store.index_floor(id, last)).await?;
         let (mut start, mut highest) = (offsets.start, None);
-        if let Some(row) = row {
-            let indexed_end = row.end_offset().min(offsets.end);
-            highest = self.first_record_at(shard, start..indexed_end, indexed_timestamp(&row)).await?;
+        // Each is an offset with the highest timestamp before it, unless that record has been removed.
+        let maxima =
+            [row.map(|row| (row.end_offset(), indexed_timestamp(&row))), chunks::max_timestamp(shard)];
+        for (end, timestamp) in maxima.into_iter().flatten() {
+            let indexed_end = end.min(offsets.end);
+            highest = self.first_record_at(shard, start..indexed_end, timestamp).await?;
             if highest.is_some() {
                 start = indexed_end;
+                break;
             }
         }
         let search = Search { target: TimestampMs::MAX, highest };
@@ -92,17 +99,6 @@ impl Reader {
             };
             search = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??;
         }
-    }
-
-    async fn read_index<T: Send + 'static>(
-        &self,
-        shard: &Shard,
-        read: impl FnOnce(&dyn Store) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, Error> {
-        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
-        let result = self.pool.run(move || read(&*store)).await;
-        ensure_running(shard)?;
-        Ok(result.map_err(|full| Error::Overloaded(full.0))??)
     }
 }
 

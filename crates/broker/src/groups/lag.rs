@@ -146,6 +146,11 @@ impl GroupCoordinator {
             if offset >= progress.high_watermark {
                 continue;
             }
+            if offset < progress.entries_start {
+                let time = self.reader.append_time_of(id, offset, progress.high_watermark).await;
+                times.extend(time.map(|time| (id, requested, time)));
+                continue;
+            }
             match self.reader.recent_time_of(id, offset, progress.high_watermark) {
                 Some(time) => times.push((id, requested, time)),
                 None => on_disk.push((id, requested, offset)),

@@ -10,8 +10,9 @@ use std::sync::Arc;
 /// The approximate memory of an entry, apart from its batches' weight.
 const ENTRY_OVERHEAD: usize = 256;
 
-/// Identifies a stored batch. The term distinguishes offsets that are reused after a forced recovery.
-type Key = (ShardId, Offset, Term, u32);
+/// Identifies a stored batch. The term distinguishes offsets that are reused after a forced recovery, and the
+/// record count the versions that compaction leaves of a batch.
+type Key = (ShardId, Offset, Term, u32, u32);
 
 /// Evicts in insertion order. The newest entry is kept even if it exceeds the limit.
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl Converted {
 }
 
 fn key(shard: ShardId, stored: &FetchedBatch) -> Key {
-    (shard, stored.base_offset, stored.term, stored.header.crc32c)
+    (shard, stored.base_offset, stored.term, stored.header.record_count, stored.header.crc32c)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Memory is bounded, dense per partition, and never gives up what the store cannot read yet.
 
 use super::*;
-use flotilla_types::BatchHeader;
+use bytes::Bytes;
+use flotilla_types::{BatchHeader, Term};
 
 const SHARD: ShardId = ShardId(1024);
 const OTHER: ShardId = ShardId(1025);

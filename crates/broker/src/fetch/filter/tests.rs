@@ -5,6 +5,7 @@ use crate::fetch::gap_tests::{self, END, SHAPES};
 use crate::fetch::{FetchedPartition, Isolation, Request};
 use crate::testing::{Node, batch_of, body, config, context, fetch_request};
 use flotilla_types::TopicName;
+use flotilla_types::record::field;
 use flotilla_types::topic::TopicSettings;
 
 const CODECS: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];

@@ -21,7 +21,7 @@ fn topic() -> TopicName {
     TopicName::new("orders").unwrap()
 }
 
-async fn start() -> Node {
+pub(crate) async fn start() -> Node {
     let node = Node::start(config()).await;
     node.topic("orders", 1, TopicSettings::default()).await;
     node
@@ -79,7 +79,7 @@ async fn fetch(node: &Node, request: Request) -> FetchedPartition {
 }
 
 /// The offsets that a Kafka consumer delivers, and its position afterwards.
-fn consume(response: &FetchedPartition) -> (Vec<u64>, u64) {
+pub(crate) fn consume(response: &FetchedPartition) -> (Vec<u64>, u64) {
     assert_eq!(response.error, None);
     let (mut offsets, mut position) = (Vec::new(), 0);
     for batch in &response.batches {
@@ -152,9 +152,9 @@ async fn a_consumer_advances_past_every_gap() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn aborted_records_are_hidden_only_from_read_committed() {
-    let (node, id) = (start().await, TransactionalId::new("writer").unwrap());
+/// Appends two records in a transaction that stays open.
+pub(crate) async fn open_transaction(node: &Node) -> Holder {
+    let id = TransactionalId::new("writer").unwrap();
     let init = || InitProducer { id: id.clone(), timeout: None, claim: None, request: 0 };
     let (producer, epoch) = loop {
         match node.broker.init_transactional(&context(), init()).await {
@@ -166,8 +166,22 @@ async fn aborted_records_are_hidden_only_from_read_committed() {
     let mut request = produce::Request { has_checksum: false, ..batch(&topic(), &["a", "b"], Some(stamp)) };
     (request.transactional_id, request.header.transactional) = (Some(id.clone()), true);
     node.produce(request).await.unwrap();
+    Holder { id, producer, epoch }
+}
+
+/// Aborts a transaction, and waits until the partition has applied its marker.
+pub(crate) async fn abort(node: &Node, holder: Holder) {
+    node.broker.end_transaction(&context(), holder, false).await.unwrap();
+    let mut progress = shard(node).watch_progress();
+    progress.wait_for(|now| now.last_stable == now.high_watermark).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn aborted_records_are_hidden_only_from_read_committed() {
+    let node = start().await;
+    let holder = open_transaction(&node).await;
     assert_eq!(consume(&fetch(&node, from(0)).await), (vec![], 0));
-    node.broker.end_transaction(&context(), Holder { id, producer, epoch }, false).await.unwrap();
+    abort(&node, holder).await;
     for (isolation, expected) in
         [(Isolation::ReadCommitted, vec![]), (Isolation::ReadUncommitted, vec![0, 1])]
     {
