@@ -34,7 +34,7 @@ use crate::disk::DiskState;
 use crate::metrics;
 use crate::pool::WhenFull;
 use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
-use check::Checked;
+use check::{Checked, Rules};
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::is_compressed;
@@ -143,19 +143,30 @@ impl Writer {
         } else {
             self.admission.enter(shard.id(), request.body.len(), begun).await?
         };
-        let hash_ids = topic.resolved.dedup_window.is_some();
+        let rules = Rules {
+            hash_ids: topic.resolved.dedup_window.is_some(),
+            require_keys: topic.resolved.cleanup.is_compacted(),
+        };
         let (request, checked) = if topic.resolved.schema_subject {
-            Box::pin(self.check_with_schema(request, hash_ids)).await?
+            Box::pin(self.check_with_schema(request, rules)).await?
         } else {
-            self.check(request, hash_ids, None).await?
+            self.check(request, rules, None).await?
         };
         let checked_at = self.clock.monotonic();
         let left = timeout.saturating_sub(checked_at.since(begun));
         if left.is_zero() {
             return Err(Error::TooLate);
         }
-        let Checked { header, message_ids, creation, malformed, correlation_id, max_timestamp, invalid } =
-            checked;
+        let Checked {
+            header,
+            message_ids,
+            creation,
+            malformed,
+            correlation_id,
+            max_timestamp,
+            invalid,
+            keyless,
+        } = checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
@@ -174,8 +185,13 @@ impl Writer {
             any_sequence,
         };
         // A retry of a batch that was stored under earlier rules gets its original result.
+        let is_retry =
+            || shard.read(|state| state.partition().is_some_and(|state| state.is_duplicate(&append)));
+        if !keyless.is_empty() && !is_retry() {
+            return Err(Error::MissingKeys { topic: topic.name.clone(), records: keyless });
+        }
         if let Some(invalid) = invalid
-            && !shard.read(|state| state.partition().is_some_and(|state| state.is_duplicate(&append)))
+            && !is_retry()
         {
             self.metrics.schema_invalid_records.inc_by(invalid.records.len() as u64);
             return Err(Error::Schema(invalid));
@@ -201,17 +217,17 @@ impl Writer {
     }
 
     /// Catches up with the controller before it reports an unknown schema id, which may have just been registered.
-    async fn check_with_schema(&self, request: Request, hash_ids: bool) -> Result<(Request, Checked), Error> {
+    async fn check_with_schema(&self, request: Request, rules: Rules) -> Result<(Request, Checked), Error> {
         let (before, cache) = (self.routes(), &self.admin.registry.cache);
         let validator = Validator::new(&before, &request.topic, cache);
-        let (request, checked) = self.check(request, hash_ids, validator).await?;
+        let (request, checked) = self.check(request, rules, validator).await?;
         if checked.invalid.as_ref().is_some_and(|invalid| invalid.has_unknown_id) {
             let caught_up = self.admin.freshen().await;
             caught_up.map_err(|error| Error::Unavailable(format!("cannot look up a schema id: {error}")))?;
             let routes = self.routes();
             if routes.version != before.version {
                 let validator = Validator::new(&routes, &request.topic, cache);
-                return self.check(request, hash_ids, validator).await;
+                return self.check(request, rules, validator).await;
             }
         }
         Ok((request, checked))
@@ -221,18 +237,18 @@ impl Writer {
     async fn check(
         &self,
         request: Request,
-        hash_ids: bool,
+        rules: Rules,
         validator: Option<Validator>,
     ) -> Result<(Request, Checked), Error> {
         let compressed = request.header.compression != Compression::None
             || (request.header.is_kafka() && is_compressed(&request.body));
         let expensive = compressed && request.body.len() >= self.config.check_inline_bytes.get();
         if !expensive && !validator.as_ref().is_some_and(Validator::checks_bodies) {
-            let checked = check::check(&request, hash_ids, validator)?;
+            let checked = check::check(&request, rules, validator)?;
             return Ok((request, checked));
         }
         let when_full = if request.header.is_kafka() { WhenFull::Wait } else { WhenFull::Reject };
-        let work = move || check::check(&request, hash_ids, validator).map(|checked| (request, checked));
+        let work = move || check::check(&request, rules, validator).map(|checked| (request, checked));
         self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",
             limit: full.0.to_string(),

@@ -12,6 +12,7 @@ pub(crate) mod append_once;
 mod backlog;
 mod batch;
 mod canary;
+mod compacted;
 pub(crate) mod dead_letters;
 mod delivery;
 mod delivery_id;

@@ -13,6 +13,13 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 /// Keeps the hashes of bodies apart from those of message ids.
 const BATCH_ID_SEED: u64 = 1;
 
+/// The checks that depend on the topic's settings.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Rules {
+    pub hash_ids: bool,
+    pub require_keys: bool,
+}
+
 /// What the check found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Checked {
@@ -30,12 +37,15 @@ pub(crate) struct Checked {
     pub max_timestamp: TimestampMs,
     /// The records that failed the topic's schema check.
     pub invalid: Option<Box<InvalidRecords>>,
+    /// The indexes of the records without a key, if the topic requires keys.
+    pub keyless: Vec<u32>,
 }
 
 /// What the walk is to look for, and finds.
 #[derive(Default)]
 struct Found {
-    hash_ids: bool,
+    rules: Rules,
+    keyless: Vec<u32>,
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
     malformed: u32,
@@ -44,8 +54,15 @@ struct Found {
 
 impl record::Visit<'_> for Found {
     fn message_id(&mut self, index: u32, id: &[u8]) {
-        if self.hash_ids {
+        if self.rules.hash_ids {
             self.message_ids.push((index, xxh3_128(id)));
+        }
+    }
+
+    fn missing_key(&mut self, index: u32) {
+        // A Kafka batch has no limit on its record count.
+        if self.rules.require_keys && self.keyless.len() < limits::BATCH_MAX_RECORDS as usize {
+            self.keyless.push(index);
         }
     }
 
@@ -90,11 +107,7 @@ pub(crate) fn before(request: &Request, max_batch_bytes: usize) -> Result<(), Er
 }
 
 /// The dear checks. Blocks for as long as the CRC and, for compressed bodies, the decompression take.
-pub(crate) fn check(
-    request: &Request,
-    hash_ids: bool,
-    validator: Option<Validator>,
-) -> Result<Checked, Error> {
+pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator>) -> Result<Checked, Error> {
     let mut header = request.header;
     let found = header.checksum(&request.body);
     if request.has_checksum && header.crc32c != found && !planted(Mutant::ChecksumUnchecked) {
@@ -102,9 +115,9 @@ pub(crate) fn check(
     }
     header.crc32c = found;
     if header.is_kafka() {
-        return check_kafka(header, &request.body, validator);
+        return check_kafka(header, &request.body, rules, validator);
     }
-    let mut found = Found { hash_ids, ..Found::default() };
+    let mut found = Found { rules, ..Found::default() };
     let mut scratch = Vec::new();
     let plain: &[u8] = if header.compression == Compression::None {
         &request.body
@@ -115,7 +128,7 @@ pub(crate) fn check(
     };
     record::walk(plain, header.record_count, &mut found)?;
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
-    let Found { mut message_ids, creation, malformed, max_timestamp_delta, .. } = found;
+    let Found { mut message_ids, creation, malformed, max_timestamp_delta, keyless, .. } = found;
     add_batch_id(&mut message_ids, header.record_count, &request.body);
     Ok(Checked {
         header,
@@ -125,12 +138,18 @@ pub(crate) fn check(
         correlation_id: correlation_of_batch(plain),
         max_timestamp: header.base_timestamp.saturating_add(max_timestamp_delta.unwrap_or(0)),
         invalid,
+        keyless,
     })
 }
 
 /// The records are converted only for a schema check.
-fn check_kafka(header: BatchHeader, body: &[u8], validator: Option<Validator>) -> Result<Checked, Error> {
-    let mut found = Found::default();
+fn check_kafka(
+    header: BatchHeader,
+    body: &[u8],
+    rules: Rules,
+    validator: Option<Validator>,
+) -> Result<Checked, Error> {
+    let mut found = Found { rules, ..Found::default() };
     let summary = kafka::walk(body, &mut found)?;
     let invalid = match validator {
         Some(validator) => validator.validate(&kafka::to_records(body)?, None)?,
@@ -144,6 +163,7 @@ fn check_kafka(header: BatchHeader, body: &[u8], validator: Option<Validator>) -
         correlation_id: summary.correlation_id,
         max_timestamp: summary.max_timestamp.unwrap_or(kafka::NO_TIMESTAMP),
         invalid,
+        keyless: found.keyless,
     })
 }
 

@@ -66,6 +66,14 @@ pub enum Error {
     /// Records failed the topic's schema check.
     #[error("{}", .0.failure.message)]
     Schema(Box<InvalidRecords>),
+    /// Records for a compacted topic have no key.
+    #[error("record {} has no key, but topic {topic} is compacted; set a key on every record", .records.first().unwrap_or(&0))]
+    MissingKeys {
+        /// The topic.
+        topic: TopicName,
+        /// The records' indexes in the batch.
+        records: Vec<u32>,
+    },
     /// Its transaction did not let the partition join, or is another one.
     #[error("{}", .0.message)]
     Transaction(Box<Failure>),
@@ -157,6 +165,13 @@ impl Error {
                 .collect(),
             Self::Kafka(error) => error.record_index().map(one).unwrap_or_default(),
             Self::Schema(invalid) => invalid.records.clone(),
+            Self::MissingKeys { records, .. } => {
+                let failure = Failure::new(
+                    Reason::InvalidRecord,
+                    "record has no key, which a compacted topic requires",
+                );
+                records.iter().map(|&index| RecordError { index, failure: failure.clone() }).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -184,6 +199,9 @@ impl Describe for Error {
             Self::Kafka(error) => Failure::new(error.reason(), message),
             Self::Body(error) => body(error, message),
             Self::Schema(invalid) => invalid.failure.clone(),
+            Self::MissingKeys { records, .. } => {
+                Failure::new(Reason::InvalidArgument, message).with("record", records.first().unwrap_or(&0))
+            }
             Self::Transaction(failure) => (**failure).clone(),
             Self::Overloaded(Overloaded { retry_after, .. }) | Self::Behind { retry_after, .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(*retry_after)

@@ -65,6 +65,11 @@ impl QueueManager {
         if self.disk.state() != DiskState::Normal {
             return Err(Error::Unavailable("the disk of its leader is nearly full".to_owned()));
         }
+        if self.is_compacted(&place.topic)
+            && records.iter().any(|one| matches!(record::find_key(&one.record), Ok(None)))
+        {
+            return Err(Error::MissingKey(place.topic));
+        }
         let mut remembers = true;
         while !records.is_empty() {
             match self.append_all(&shard, &records, remembers).await? {

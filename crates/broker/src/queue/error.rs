@@ -6,7 +6,7 @@ use crate::routes::RouteError;
 use crate::{admin, fetch, groups, transactions};
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, GroupId, Reason};
+use flotilla_types::{Failure, GroupId, Offset, Reason, TopicName};
 use std::time::Duration;
 
 /// Why a call about a queue group failed. Nothing was done, unless its outcome is marked as unknown.
@@ -61,6 +61,28 @@ pub enum Error {
         current: Option<String>,
         /// The worker's filter.
         requested: String,
+    },
+    /// The topic is compacted.
+    #[error(
+        "topic {0} is compacted, so it cannot have queue groups or store dead letters; use a consumer group, or a \
+         topic with the cleanup policy delete"
+    )]
+    Compacted(TopicName),
+    /// A record without a key was republished to a compacted topic.
+    #[error("record has no key, but topic {0} is compacted; produce it with a key instead")]
+    MissingKey(TopicName),
+    /// The topic was compacted earlier.
+    #[error(
+        "partition {topic}/{partition} has compacted records before offset {end}, so the topic cannot have queue \
+         groups or store dead letters; trim these records, or use another topic"
+    )]
+    HasChunks {
+        /// The topic.
+        topic: TopicName,
+        /// The partition's number.
+        partition: usize,
+        /// The end of the compacted records.
+        end: Offset,
     },
     /// The group is in use.
     #[error(
@@ -149,6 +171,9 @@ impl Describe for Error {
             }
             Self::FilterMismatch { group, .. } => {
                 Failure::new(Reason::InvalidArgument, message).with("field", "filter").with("group_id", group)
+            }
+            Self::Compacted(topic) | Self::MissingKey(topic) | Self::HasChunks { topic, .. } => {
+                Failure::new(Reason::InvalidArgument, message).with("topic", topic)
             }
             Self::InUse { group, .. } => Failure::new(Reason::NonEmptyGroup, message)
                 .with("resource", "queue group")

@@ -2,7 +2,7 @@
 
 use super::QueueManager;
 use super::error::Error;
-use super::names::check_group;
+use super::names::{check_group, topic_of};
 use super::partition::QueuePartition;
 use super::policy::{PolicyDto, to_dtos};
 use super::routing::PartitionLeader;
@@ -131,6 +131,10 @@ impl QueueManager {
             let read = topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str())));
             self.permit(context, read)?;
         }
+        for topic in &topics {
+            self.check_uncompacted(topic)?;
+            self.check_uncompacted(&topic_of(&update.policy, topic, &update.group))?;
+        }
         let shards = self.shards_of(topics.into_iter())?;
         if shards.is_empty() {
             let expected = "the topics in which to create the group";
@@ -223,7 +227,8 @@ impl QueueManager {
         group: GroupId,
         policy: PolicyDto,
     ) -> Result<(), Error> {
-        let (_, shard) = self.led_place(id)?;
+        let (place, shard) = self.led_place(id)?;
+        self.check_uncompacted(&place.topic)?;
         let (creation, policy) = (policy.creation(&group, self.clock.wall()), Policy::from(policy));
         self.forget_deleted(&(id, group.clone())).await;
         if let Some(creation) = creation {

@@ -81,6 +81,7 @@ impl QueueManager {
         if is_there() {
             return Ok(false);
         }
+        self.check_uncompacted(&place.topic)?;
         let is_own = group.as_str() == LETTERS_GROUP;
         let mut policy = if is_own { None } else { self.policy_elsewhere(group).await? };
         // If a policy was set here in the meantime, it is newer than the one just read.

@@ -3,6 +3,7 @@
 mod attempts;
 mod backlogs;
 mod canaries;
+mod compaction;
 mod control;
 mod creation;
 mod dead_letters;

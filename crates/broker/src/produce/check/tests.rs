@@ -27,7 +27,9 @@ fn a_sound_batch_passes_in_every_compression() {
     let plain = body(&[record(b"a", Some("x")), record(b"b", None)]);
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         let small = compression::compress(compression, &plain);
-        let checked = check(&request(small, 2, compression), true, None).unwrap();
+        let checked =
+            check(&request(small, 2, compression), Rules { hash_ids: true, ..Rules::default() }, None)
+                .unwrap();
         assert_eq!(checked.message_ids[0], (0, xxh3_128(b"x")));
     }
 }
@@ -37,23 +39,29 @@ fn a_wrong_checksum_is_refused_and_a_missing_one_filled_in() {
     let mut wrong = request(body(&[record(b"a", None)]), 1, Compression::None);
     let right = wrong.header.crc32c;
     wrong.header.crc32c ^= 1;
-    assert!(matches!(check(&wrong, false, None), Err(Error::Checksum { .. })));
+    assert!(matches!(check(&wrong, Rules::default(), None), Err(Error::Checksum { .. })));
     wrong.has_checksum = false;
-    assert_eq!(check(&wrong, false, None).unwrap().header.crc32c, right);
+    assert_eq!(check(&wrong, Rules::default(), None).unwrap().header.crc32c, right);
 }
 
 #[test]
 fn counts_and_garbage_are_refused() {
     let plain = body(&[record(b"a", None)]);
-    assert!(matches!(check(&request(plain.clone(), 2, Compression::None), false, None), Err(Error::Body(_))));
-    assert!(matches!(check(&request(plain, 1, Compression::Lz4), false, None), Err(Error::Compression(_))));
-    assert!(check(&request(vec![0xff; 40], 1, Compression::None), false, None).is_err());
+    assert!(matches!(
+        check(&request(plain.clone(), 2, Compression::None), Rules::default(), None),
+        Err(Error::Body(_))
+    ));
+    assert!(matches!(
+        check(&request(plain, 1, Compression::Lz4), Rules::default(), None),
+        Err(Error::Compression(_))
+    ));
+    assert!(check(&request(vec![0xff; 40], 1, Compression::None), Rules::default(), None).is_err());
 }
 
 #[test]
 fn a_bomb_is_refused_small() {
     let bomb = compression::compress(Compression::Zstd, &vec![0u8; 256 << 20]);
-    let error = check(&request(bomb, 1, Compression::Zstd), false, None).unwrap_err();
+    let error = check(&request(bomb, 1, Compression::Zstd), Rules::default(), None).unwrap_err();
     assert!(matches!(error, Error::Compression(_)), "{error}");
 }
 
