@@ -49,11 +49,13 @@ pub(super) fn by_size<'a>(chunks: impl DoubleEndedIterator<Item = &'a Chunk>, ke
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::UpdateTopic;
     use crate::retention::retain_once;
     use crate::testing::sealing::seal_log;
-    use crate::testing::{Node, batch_of, body, config, record};
+    use crate::testing::{Node, batch_of, body, config, context, record};
     use flotilla_types::Compression;
     use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
+    use std::collections::BTreeMap;
     use std::time::Duration;
 
     /// Four chunks of 10 offsets and 100 bytes. The first and the third have no records.
@@ -89,9 +91,19 @@ mod tests {
         let mut topics = Vec::new();
         for cleanup in [None, Some(Cleanup::Compact), Some(Cleanup::CompactDelete)] {
             for (retention, retention_bytes, start) in limits {
-                let settings =
-                    TopicSettings { retention, retention_bytes, cleanup, ..TopicSettings::default() };
+                let settings = TopicSettings { retention, retention_bytes, ..TopicSettings::default() };
                 let topic = node.topic(&format!("t{}", topics.len()), 1, settings).await;
+                let update = UpdateTopic {
+                    name: topic.clone(),
+                    fields: vec!["config.cleanup".to_owned()],
+                    config: TopicSettings { cleanup, ..TopicSettings::default() },
+                    id: None,
+                    partition_count: 0,
+                    labels: BTreeMap::new(),
+                    replication_factor: 0,
+                    validate_only: false,
+                };
+                node.broker.update_topic(&context(), update).await.unwrap();
                 let shard = node.broker.routes().topics[&topic].partitions[0].shard;
                 topics.push((topic, shard, if cleanup == Some(Cleanup::Compact) { 0 } else { start }));
             }
