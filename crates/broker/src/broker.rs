@@ -15,6 +15,7 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::backlog_limit::BacklogLimiter;
 use crate::browse::Browser;
+use crate::chunks::ChunkReplicator;
 use crate::clock::ClusterClock;
 use crate::config::Config;
 use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
@@ -34,6 +35,7 @@ use crate::quotas::Quotas;
 use crate::reconcile::Reconciler;
 use crate::repair::Repairer;
 use crate::retention::keep_retention;
+use crate::seal::Compactor;
 use crate::span_ring::Ring;
 use crate::traffic::TrafficRecorder;
 use crate::transactions::TransactionCoordinator;
@@ -84,6 +86,8 @@ pub struct Broker {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) queues: Arc<QueueManager>,
     pub(crate) repairer: Arc<Repairer>,
+    pub(crate) chunks: Arc<ChunkReplicator>,
+    pub(crate) compactor: Arc<Compactor>,
     monitor: Monitor,
     browser: Browser,
     writer: Arc<Writer>,
@@ -137,6 +141,8 @@ impl Broker {
             tasks.spawn_on(broker.queues.clone().run_maintenance(), on);
             tasks.spawn_on(broker.writer.backlogs.clone().run(), on);
             tasks.spawn_on(broker.repairer.clone().run(), on);
+            tasks.spawn_on(broker.chunks.clone().run(), on);
+            tasks.spawn_on(broker.compactor.clone().run(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();
@@ -251,6 +257,8 @@ impl Broker {
             backlogs,
             admin: admin.clone(),
         });
+        let chunks = Arc::new(ChunkReplicator::new(admin.clone()));
+        let compactor = Arc::new(Compactor::new(core.clone(), admin.clone(), reader.clone(), chunks.clone()));
         let repairer = Arc::new(Repairer::new(admin.clone()));
         let browser = Browser::new(reader.clone(), admin.registry.cache.clone());
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
@@ -262,6 +270,8 @@ impl Broker {
             transactions,
             queues,
             repairer,
+            chunks,
+            compactor,
             monitor,
             browser,
             writer,

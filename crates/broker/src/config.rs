@@ -1,7 +1,9 @@
 //! Settings of a node's request path and housekeeping: the `[broker]` table.
 
+mod compaction;
 mod moves;
 
+pub use compaction::CompactionConfig;
 pub use moves::{BalancerConfig, MovesConfig};
 
 use flotilla_machine::producers::IDLE_MS;
@@ -111,6 +113,8 @@ pub struct Config {
     pub groups: GroupsConfig,
     /// Queue groups.
     pub queues: QueuesConfig,
+    /// Compaction by key.
+    pub compaction: CompactionConfig,
     /// Background verification of stored data.
     pub scrub: ScrubConfig,
     /// Whether damaged replicas are rebuilt. Not a setting of this table: the server copies `heal.automatic`.
@@ -242,6 +246,7 @@ impl Default for Config {
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
+            compaction: CompactionConfig::default(),
             scrub: ScrubConfig::default(),
             rebuild_damaged: true,
         }
@@ -344,6 +349,8 @@ impl Config {
             ("finalize_delay", self.finalize_delay),
             ("balancer.interval", self.balancer.interval),
             ("balancer.node_down_after", self.balancer.node_down_after),
+            ("compaction.interval", self.compaction.interval),
+            ("compaction.max_delay", self.compaction.max_delay),
             ("disk.interval", self.disk.interval),
             ("groups.session_timeout", self.groups.session_timeout),
             ("groups.heartbeat_interval", self.groups.heartbeat_interval),
@@ -409,7 +416,7 @@ impl Config {
             let value = format!("{} % and {}", disk.hard_free_percent, disk.hard_free_bytes);
             return Err(InvalidConfig { key: "disk.hard_free_*", value, expected });
         }
-        Ok(())
+        self.compaction.check_sizes()
     }
 }
 

@@ -3,7 +3,7 @@
 //! A produce takes a permit, finds the partition's shard, is checked once and proposed; a fetch is answered
 //! from memory or disk up to the watermark, or waits for it. Administrators' calls are passed to the
 //! controller's leader. Beside requests, every node keeps its shards as the controller wants them, and
-//! leaders propose what time brings: retention, checkpoints, audits.
+//! leaders propose what time brings: retention, compaction, checkpoints, audits.
 //!
 //! Start with [`broker`]: it makes the parts, starts and stops them, and gives each call to the part that answers it.
 //! The parts are [`fetch`] (reads), [`produce`] (writes), [`admin`] (topics and nodes), [`groups`], [`transactions`]
@@ -19,6 +19,7 @@
 //! - A batch leaves memory only when the store can read it (`tail::tests`).
 //! - Nothing that intent never named is deleted (`reconcile`).
 //! - A damaged entry is replaced only by a verified copy of the same entry ([`repair`]).
+//! - Compaction keeps the last committed record of each key, wherever a pass ends (`seal::tests`).
 //! - A forced recovery loses nothing but what its plan names ([`recovery`]).
 //! - A record of a queue group goes to a second worker only once its first hand-out counts no more (`queue::tests`).
 //! - A client's call says nothing about a resource that its caller may not see (`access`).
@@ -30,6 +31,7 @@ pub mod admission;
 mod backlog_limit;
 pub mod broker;
 pub mod browse;
+mod chunks;
 mod clock;
 pub mod config;
 pub mod context;
@@ -58,9 +60,11 @@ mod quotas;
 mod reconcile;
 pub mod recovery;
 pub mod repair;
+mod replicas;
 mod retention;
 pub mod routes;
 mod schema_cache;
+pub mod seal;
 pub mod span_ring;
 pub mod tail;
 #[cfg(any(test, feature = "testing"))]

@@ -85,10 +85,11 @@ pub struct GroupPartitionLabels {
     pub partition: u32,
 }
 
-/// Label of the settlements of queue groups.
+/// Label of the settlements of queue groups, and of compaction passes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct OutcomeLabel {
     /// `ack`, `release`, `retry` or `reject`. In transactions: `added`, `refused`, `committed` or `aborted`.
+    /// For a pass: `completed`, `interrupted` or `failed`.
     pub outcome: &'static str,
 }
 
@@ -233,6 +234,20 @@ flotilla_types::metrics! {
     follower_lag_seconds: Newest<PeerLabel, Fraction> =
         register_with_unit("flotilla_follower_lag", "Maximum replica lag in time, by peer, among the partitions led by this node", Unit::Seconds);
     trims: Counter = register("flotilla_trims", "Times retention advanced a log start offset");
+    compaction_passes: Family<OutcomeLabel, Counter> =
+        register("flotilla_compaction_passes", "Compaction passes, by outcome: completed, interrupted or failed");
+    compaction_removed_records: Counter =
+        register("flotilla_compaction_removed_records", "Superseded records and expired tombstones that compaction has removed");
+    compaction_written_bytes: Counter =
+        register_with_unit("flotilla_compaction_written", "Bytes of chunks that this node has written and sealed as a leader", Unit::Bytes);
+    compaction_dirty_bytes: Gauge =
+        register_with_unit("flotilla_compaction_dirty", "Estimated size of the uncompacted records in compacted partitions led by this node", Unit::Bytes);
+    compaction_failing_partitions: Gauge =
+        register("flotilla_compaction_failing_partitions", "Partitions led by this node that need compaction and whose last pass failed");
+    missing_chunks: Gauge =
+        register("flotilla_missing_chunks", "Listed chunks that are missing or damaged on this node");
+    chunk_copied_bytes: Counter =
+        register_with_unit("flotilla_chunk_copied", "Bytes of chunks that this node has copied from other replicas", Unit::Bytes);
     leaders_moved: Counter = register("flotilla_leaders_moved", "Leadership transfers for load balancing");
     forwarded: Counter = register("flotilla_forwarded", "Control requests forwarded to another node");
     schemas: Gauge =
@@ -333,6 +348,9 @@ impl Metrics {
         }
         for outcome in ["added", "refused", "committed", "aborted"] {
             self.transaction_settlements(outcome, 0);
+        }
+        for outcome in ["completed", "interrupted", "failed"] {
+            drop(self.compaction_passes.get_or_create(&OutcomeLabel { outcome }));
         }
         for cause in DROP_CAUSES {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));

@@ -8,7 +8,7 @@ mod wire;
 
 use super::{events, relay};
 use crate::forward::Wire;
-use crate::{admin, browse, chunks, groups, monitor, queue, recovery, repair, transactions};
+use crate::{admin, browse, chunks, groups, monitor, queue, recovery, repair, seal, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -21,6 +21,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(chunks::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(seal::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));

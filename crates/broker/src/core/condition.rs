@@ -42,6 +42,7 @@ impl Core {
     pub(crate) fn suspect_shards(&self) -> BTreeMap<ShardId, String> {
         let mut suspects = self.notices.earlier_damage.lock().clone();
         suspects.extend(self.notices.damaged_entries.unrepaired());
+        suspects.extend(self.notices.chunks.unrepaired());
         suspects.extend(self.suspects.lock().clone());
         suspects
     }

@@ -295,6 +295,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;
     table.one_node::<crate::repair::request::ScrubNode>(&*broker.repairer).await;
 
+    let mut compact = sample::<crate::seal::request::CompactPartition>();
+    compact.target.topic_id = broker.routes().topics[&compact.target.topic].id;
+    table.row(&*broker.compactor, compact, &CONTROLLER_READ).await;
     table.one_node::<crate::chunks::transfer::ReadChunk>(&*broker.chunks).await;
     table.one_node::<crate::chunks::stage::PullChunks>(&*broker.chunks).await;
     table.one_node::<crate::chunks::stage::DiscardChunks>(&*broker.chunks).await;

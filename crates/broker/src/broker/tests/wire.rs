@@ -27,6 +27,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.queues();
     samples.events();
     samples.repair();
+    samples.compaction();
     samples.chunks();
     samples.recovery();
     samples.schemas();
@@ -437,6 +438,14 @@ impl Samples {
         let scrubbed = json!({"shard": 1024, "bytes": 4096, "repaired": 1, "damage": "checksum"});
         let slice = json!({"shards": [scrubbed], "next": cursor, "remaining": 2});
         self.add("Scrub", of::<ScrubNode>(json!({"shards": [1024], "from": cursor})), slice);
+    }
+
+    fn compaction(&mut self) {
+        use crate::seal::request::CompactPartition;
+        let goal = json!({"end": 9, "horizon": 13});
+        let request = json!({"target": {"topic": "orders", "topic_id": 7, "partition": 0}, "goal": goal});
+        let status = json!({"is_done": false, "compacted_to": 5, "end_offset": 10, "chunks": 1, "compacted_bytes": 300});
+        self.add("Compact", of::<CompactPartition>(request), json!({"goal": goal, "status": status}));
     }
 
     fn chunks(&mut self) {

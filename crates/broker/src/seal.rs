@@ -1,0 +1,56 @@
+//! Compaction by key: a partition's leader moves the last record of each key from the Raft log into chunks.
+//!
+//! `schedule` selects partitions, `pass` compacts one, and `request` serves operators. The reasons for the design are in
+//! `docs/internals/decisions/compaction.md`.
+
+mod error;
+mod goal;
+mod key_map;
+mod pass;
+mod report;
+pub(crate) mod request;
+mod rewrite;
+mod routing;
+mod schedule;
+
+pub use request::{CompactionPage, CompactionStatus, PartitionCompaction};
+
+use crate::admin::Admin;
+use crate::chunks::ChunkReplicator;
+use crate::core::Core;
+use crate::fetch::Reader;
+use crate::forward::Handler;
+use parking_lot::Mutex;
+use routing::Target;
+use schedule::Schedule;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+pub(crate) const HANDLERS: &[Handler<Compactor>] = &[Handler::of::<request::CompactPartition>()];
+
+/// Compacts the partitions that this node leads, one at a time.
+pub(crate) struct Compactor {
+    core: Arc<Core>,
+    admin: Arc<Admin>,
+    reader: Arc<Reader>,
+    replicator: Arc<ChunkReplicator>,
+    /// At most one entry per compacted partition that this node leads.
+    schedules: Mutex<BTreeMap<Target, Schedule>>,
+    /// Notified when an operator requests a pass.
+    requested: Notify,
+}
+
+impl Compactor {
+    pub fn new(
+        core: Arc<Core>,
+        admin: Arc<Admin>,
+        reader: Arc<Reader>,
+        replicator: Arc<ChunkReplicator>,
+    ) -> Self {
+        Self { core, admin, reader, replicator, schedules: Mutex::default(), requested: Notify::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,6 @@
+//! Compaction on a cluster of three nodes.
+
+mod failures;
+mod fixture;
+mod records;
+mod scheduling;

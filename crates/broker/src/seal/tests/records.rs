@@ -1,0 +1,100 @@
+//! Which records a pass keeps.
+
+use super::fixture::{Fixture, RETENTION, compacted, manual, small};
+use flotilla_machine::partitions::Partition;
+use flotilla_types::Offset;
+use flotilla_types::topic::TopicSettings;
+use tokio::time::sleep;
+
+#[tokio::test(start_paused = true)]
+async fn the_last_record_of_each_key_keeps_its_offset_and_the_log_is_purged() {
+    for config in [manual(), small()] {
+        let mut topic = Fixture::start(config, compacted()).await;
+        assert_eq!(topic.compact_and_read().await, "");
+        topic.write("a=1 b=1 a=2, c=1, d=1 c=2").await;
+        assert_eq!(topic.compact_and_read().await, "b@1 a@2 d@4 c@5");
+        topic.write("a=3, d=2 e=1").await;
+        assert_eq!(topic.compact_and_read().await, "b@1 c@5 a@6 d@7 e@8");
+        assert_eq!(topic.state(Partition::log_bytes), 0);
+        assert_eq!(topic.leader().core.metrics.compaction_removed_records.get(), 4);
+        topic.kill_leader().await;
+        topic.write("b=2").await;
+        assert_eq!(topic.compact_and_read().await, "c@5 a@6 d@7 e@8 b@9");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tombstone_expires_after_its_first_sealing_and_an_empty_value_never() {
+    let topic = Fixture::start(manual(), compacted()).await;
+    topic.write("a=1 empty= b=1 a").await;
+    sleep(RETENTION).await;
+    assert_eq!(topic.compact_and_read().await, "empty@1 b@2 -a@3");
+    sleep(RETENTION / 2).await;
+    topic.write("b").await;
+    assert_eq!(topic.compact_and_read().await, "empty@1 -a@3 -b@4");
+    sleep(RETENTION / 2).await;
+    assert_eq!(topic.compact_and_read().await, "empty@1 -b@4");
+    sleep(RETENTION / 2).await;
+    assert_eq!(topic.compact_and_read().await, "empty@1", "the reader crosses the gap at the end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_committed_records_supersede_others() {
+    for (commit, expected) in [(true, "a@3 -b@4 c@5"), (false, "a@0 b@1 c@5")] {
+        let topic = Fixture::start(manual(), compacted()).await;
+        topic.write("a=1 b=1 c=1").await;
+        let holder = topic.write_in_transaction("t", "a=2 b").await;
+        topic.write("c=2").await;
+        assert_eq!(topic.compact().await.unwrap().compacted_to, Offset(3));
+        assert_eq!(topic.read().await, "a@0 b@1 c@2 a@3 -b@4 c@5");
+        topic.end_transaction(holder, commit).await;
+        assert_eq!(topic.compact_and_read().await, expected);
+
+        let holder = topic.write_in_transaction("u", "c=3").await;
+        topic.end_transaction(holder, false).await;
+        assert_eq!(topic.compact_and_read().await, expected, "the new range has only aborted records");
+        assert!(topic.state(|state| state.transactions().aborted_between(Offset(0), Offset(7)).is_empty()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_within_the_minimum_lag_are_not_compacted() {
+    let settings = TopicSettings { min_compaction_lag: Some(RETENTION / 2), ..compacted() };
+    let topic = Fixture::start(manual(), settings).await;
+    topic.write("a=1, a=2").await;
+    assert_eq!(topic.compact_and_read().await, "a@0 a@1");
+    sleep(RETENTION).await;
+    topic.write("a=3, a=4").await;
+    assert_eq!(topic.compact_and_read().await, "a@1 a@2 a@3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_without_a_key_from_before_the_policy_are_kept() {
+    let topic = Fixture::start(manual(), TopicSettings::default()).await;
+    topic.write("=1 a=1 =2 a=2").await;
+    topic.configure(compacted()).await;
+    assert_eq!(topic.compact_and_read().await, "@0 @2 a@3");
+    topic.write("a=3").await;
+    assert_eq!(topic.compact_and_read().await, "@0 @2 a@4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_takes_several_passes_if_the_keys_exceed_the_map() {
+    let topic = Fixture::start(small(), compacted()).await;
+    topic.write("a= b= c= d= e= f= g= h= i= j=, a= b= c= d= e=, e= f= g= h= i=").await;
+    assert_eq!(topic.compact_and_read().await, "j@9 a@10 b@11 c@12 d@13 e@15 f@16 g@17 h@18 i@19");
+    assert_eq!(topic.passes("completed"), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_chunks_are_joined_and_an_unaffected_chunk_is_not_rewritten() {
+    let topic = Fixture::start(manual(), compacted()).await;
+    let mut first_ids = Vec::new();
+    for (record, chunks) in [("a=1", 1), ("b=1", 2), ("c=1", 2), ("d=1", 2)] {
+        topic.write(record).await;
+        assert_eq!(topic.compact().await.unwrap().chunks, chunks);
+        first_ids.push(topic.state(|state| state.chunks().iter().next().unwrap().id));
+    }
+    assert_eq!(first_ids[0], first_ids[1]);
+    assert_eq!(topic.read().await, "a@0 b@1 c@2 d@3");
+}

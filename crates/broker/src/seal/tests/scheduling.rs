@@ -1,0 +1,87 @@
+//! When a pass starts.
+
+use super::fixture::{Fixture, RETENTION, compacted, manual};
+use crate::config::CompactionConfig;
+use flotilla_machine::partitions::Partition;
+use flotilla_types::bytesize::ByteSize;
+use flotilla_types::error::Describe;
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{Offset, Reason, TopicName};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const INTERVAL: Duration = Duration::from_millis(200);
+
+fn automatic() -> CompactionConfig {
+    CompactionConfig { interval: INTERVAL, min_dirty_bytes: ByteSize(50), max_delay: RETENTION, ..manual() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn size_age_and_tombstones_start_passes_and_then_the_shard_stays_quiesced() {
+    let (topic, value) = (Fixture::start(automatic(), compacted()).await, "x".repeat(100));
+    for (why, records, sealed_to) in [
+        ("below the minimum size", "a=1".to_owned(), 0),
+        ("above the minimum size", format!("a={value} b={value}"), 3),
+        ("below the compacted size", format!("a={value} b"), 3),
+    ] {
+        topic.write(&records).await;
+        sleep(INTERVAL * 5).await;
+        assert_eq!(topic.state(Partition::sealed_to), Offset(sealed_to), "{why}");
+    }
+    assert!(topic.leader().core.metrics.compaction_dirty_bytes.get() > 100);
+    for (passes, expected) in [(2, "a@3 -b@4"), (3, "a@3")] {
+        topic.cluster.until("a pass", |_| topic.passes("completed") == passes).await;
+        assert_eq!(topic.read().await, expected);
+    }
+    let shard = topic.leader().core.shard(topic.shard).unwrap();
+    topic.cluster.until("quiescence", |_| shard.is_quiesced()).await;
+    for _ in 0..50 {
+        sleep(INTERVAL).await;
+        assert!(shard.is_quiesced());
+    }
+    assert_eq!(topic.passes("completed"), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_pass_starts_until_records_are_eligible() {
+    let lagging = TopicSettings { min_compaction_lag: Some(Duration::from_secs(3600)), ..compacted() };
+    for settings in [TopicSettings::default(), lagging] {
+        let topic = Fixture::start(automatic(), settings).await;
+        topic.write(&"a=1 ".repeat(20)).await;
+        sleep(RETENTION + INTERVAL * 5).await;
+        assert_eq!(topic.state(|state| state.checkpoints().count()), 0);
+        topic.configure(compacted()).await;
+        topic.cluster.until("a pass", |_| topic.passes("completed") == 1).await;
+        assert_eq!(topic.read().await, "a@19");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_partition_is_reported_and_retried_with_backoff() {
+    let topic = Fixture::start(automatic(), compacted()).await;
+    let core = &topic.leader().core;
+    topic.cluster.store(core.node()).set_chunks_full(true);
+    topic.write(&"a=1 ".repeat(20)).await;
+    sleep(INTERVAL * 28).await;
+    assert_eq!((topic.passes("failed"), core.metrics.compaction_failing_partitions.get()), (5, 1));
+    topic.cluster.store(core.node()).set_chunks_full(false);
+    topic.cluster.until("recovery", |_| core.metrics.compaction_failing_partitions.get() == 0).await;
+    assert_eq!(topic.read().await, "a@19");
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_requests_are_rejected() {
+    let topic = Fixture::start(manual(), compacted()).await;
+    let (compactor, name) = (&topic.leader().compactor, &topic.target.topic);
+    let absent = TopicName::new("absent").unwrap();
+    for (name, token, reason) in [
+        (&absent, "", Reason::NotFound),
+        (name, "?", Reason::InvalidArgument),
+        (name, "[0,{}]", Reason::NotFound),
+    ] {
+        assert_eq!(compactor.compact(name, token).await.unwrap_err().describe().reason, reason, "{token}");
+    }
+    topic.configure(TopicSettings::default()).await;
+    let error = compactor.compact(name, "").await.unwrap_err();
+    assert_eq!(error.to_string(), "topic prices is not compacted: set its cleanup to compact first");
+}
