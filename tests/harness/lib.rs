@@ -24,6 +24,7 @@ pub mod clock_offset;
 pub mod cluster;
 pub mod collector;
 pub mod command;
+pub mod compaction;
 pub mod compose;
 pub mod conformance;
 pub mod dice;
