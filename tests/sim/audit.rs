@@ -15,6 +15,20 @@ use std::time::Duration;
 /// Replicas are equal within this time after everything is quiet.
 const CONVERGE: Duration = Duration::from_secs(20);
 
+/// Checks placement, disks and replicas after the clients have ended.
+pub async fn cluster(admin: &Caller) {
+    let cluster = &admin.cluster;
+    // For the requests that were in flight at the heal.
+    crate::operator::unblock_drains(admin).await;
+    crate::balancer::audit(admin).await;
+    crate::placement::audit(cluster).await;
+    crate::flips::audit(cluster).await;
+    crate::operator::audit(admin).await;
+    replicas(cluster).await;
+    crate::builds::audit(cluster);
+    cluster.count_snapshots();
+}
+
 /// Waits until all replicas are equal; says which are not.
 pub async fn replicas(cluster: &Arc<Cluster>) {
     let equal = cluster.until(CONVERGE, || differences(cluster).is_empty()).await;

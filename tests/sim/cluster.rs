@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::losses::{self, Outage};
 use crate::network::{Net, Running, Wire};
-use crate::params::Params;
+use crate::params::{Params, WITH_COMPACTION};
 use crate::peers;
 use crate::redundancy::RecentTargets;
 use crate::registration::{self, Origin, Status};
@@ -550,6 +550,9 @@ fn config(params: &Params) -> Config {
     if params.changes_nodes && params.seed.is_multiple_of(2) {
         config.moves.large_replica_bytes = ByteSize(1_000);
         config.moves.large_copies_max = 1;
+    }
+    if params.seed >= WITH_COMPACTION {
+        config.compaction = crate::compaction::config(params.seed);
     }
     config
 }

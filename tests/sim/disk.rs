@@ -9,8 +9,8 @@ use crate::trace::Trace;
 use bytes::Bytes;
 use flotilla_broker::Registration;
 use flotilla_store::{
-    DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ReplicaRecord, ShardMarks,
-    Store, Write, WriteError,
+    Chunks, DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ReplicaRecord,
+    ShardMarks, Store, Write, WriteError,
 };
 use flotilla_tests::dice::Dice;
 use flotilla_types::{
@@ -32,6 +32,8 @@ pub struct Disk {
     pub peers: Arc<KnownPeers>,
     node: NodeId,
     store: MemoryStore,
+    /// The handle through which the most recent life writes chunks. A crash abandons it.
+    chunk_handle: Mutex<MemoryStore>,
     /// The feature level of the most recent life.
     level: Mutex<Arc<NodeLevel>>,
     trace: Arc<Trace>,
@@ -83,7 +85,16 @@ impl Disk {
         };
         let store = MemoryStore::manual(identity);
         let level = Mutex::new(store.level().clone());
-        Arc::new(Self { peers: Arc::default(), node, store, level, trace, state: Mutex::new(state) })
+        let chunk_handle = Mutex::new(store.reopen());
+        Arc::new(Self {
+            peers: Arc::default(),
+            node,
+            store,
+            chunk_handle,
+            level,
+            trace,
+            state: Mutex::new(state),
+        })
     }
 
     /// The id of the store.
@@ -126,11 +137,15 @@ impl Disk {
     pub fn mount(self: &Arc<Self>, life: &Arc<Life>, build: LevelRange, ledger: Arc<Ledger>) -> Arc<Mounted> {
         let level = NodeLevel::in_memory(build, self.level());
         *self.level.lock() = level.clone();
+        let handle = self.store.reopen();
+        let chunks = handle.chunks();
+        *self.chunk_handle.lock() = handle;
         let mounted = Arc::new(Mounted {
             disk: self.clone(),
             life: life.clone(),
             level,
             ledger,
+            chunks,
             open: Mutex::default(),
         });
         tokio::spawn(self.clone().write(life.clone()));
@@ -183,6 +198,7 @@ impl Disk {
         self.trace.note(format_args!("node {} disk keeps {kept} of {at_risk}", self.node));
         self.trace.sometimes("a crash kept writes that were not synced", u64::from(kept > 0));
         self.trace.sometimes("a crash lost writes that were not synced", u64::from(kept < at_risk));
+        self.chunk_handle.lock().abandon();
         self.store.crash_keeping(kept);
         self.state.lock().fails = false;
     }
@@ -202,15 +218,17 @@ impl Disk {
         self.state.lock().bad_reads = one_of;
     }
 
-    /// This much is free, if it is little.
+    /// This much is free, if it is little. At 1 %, writes of chunks also fail.
     pub fn fill(&self, free_percent: Option<u64>) {
         self.state.lock().free = free_percent.map(|percent| TOTAL / 100 * percent);
+        self.store.set_chunks_full(free_percent.is_some_and(|percent| percent <= 1));
     }
 
     /// All faults are over.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         (state.bad_reads, state.free, state.fails, state.slow.1) = (0, None, false, now());
+        self.store.set_chunks_full(false);
     }
 
     /// What is written of a shard's log: term, and a sum over header and batch, by index.
@@ -274,6 +292,7 @@ pub struct Mounted {
     life: Arc<Life>,
     level: Arc<NodeLevel>,
     ledger: Arc<Ledger>,
+    chunks: Chunks,
     open: Mutex<OpenReplicas>,
 }
 
@@ -344,6 +363,10 @@ impl Store for Mounted {
 
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         self.disk.store.shards()
+    }
+
+    fn chunks(&self) -> Chunks {
+        self.chunks.clone()
     }
 
     fn disk(&self) -> Result<DiskUsage, String> {

@@ -1,12 +1,12 @@
 //! Transactional Kafka clients. They use the wire protocol, because the order of connections is part of the guarantees.
 
 mod api;
-mod client;
+pub mod client;
 mod connection;
-mod consumer;
+pub mod consumer;
 mod member;
 pub mod processor;
-mod producer;
+pub mod producer;
 pub mod reader;
 pub mod transactor;
 

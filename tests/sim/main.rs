@@ -6,8 +6,8 @@
 //! were told with what is there ([`run`], [`audit`]).
 //!
 //! Without arguments, as a test: the first hundred seeds, the first ones with workers or [`processors`] of a queue group, with
-//! changes of the nodes, with Kafka clients or with a forced recovery ([`recovery`]), and those that found something once.
-//! Some run twice, and must print the same output.
+//! changes of the nodes, with Kafka clients, with [`compaction`] or with a forced recovery ([`recovery`]), and those that
+//! found something once. Some run twice, and must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
 //!
 //! This package does not know gRPC: clients here call the broker, except for those in [`kafka`].
@@ -24,6 +24,7 @@ mod builds;
 mod calls;
 mod clock;
 mod cluster;
+mod compaction;
 mod disk;
 mod entropy;
 mod exactly_once;

@@ -14,6 +14,8 @@ pub const WITH_RECOVERY: u64 = 2 * WITH_NODE_CHANGES;
 pub const WITH_PROCESSORS: u64 = WITH_RECOVERY + WITH_WORKERS;
 /// Added to a seed, it selects the clients of [`crate::kafka`], and fewer other clients.
 pub const WITH_KAFKA: u64 = WITH_PROCESSORS + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::compaction`].
+pub const WITH_COMPACTION: u64 = WITH_KAFKA + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -129,6 +131,9 @@ impl Params {
         };
         if seed >= WITH_PROCESSORS {
             let params = if seed.is_multiple_of(5) { params.with_node_changes() } else { params };
+            if seed >= WITH_COMPACTION {
+                return params.with_compaction();
+            }
             return if seed >= WITH_KAFKA { params.with_kafka() } else { params.with_processors() };
         }
         if seed >= WITH_RECOVERY {
@@ -195,6 +200,41 @@ impl Params {
             repeats_percent: Dice::new(self.seed ^ 0x0caf_ca5e).one_of(&[5, 15]),
             // The processors must find all input.
             retention_bytes: None,
+            ..self
+        }
+    }
+
+    /// The same with a compacted topic, and with more moves and lost disks. Chunks are damaged only where every shard keeps
+    /// three replicas. That scenario chooses its own clients.
+    fn with_compaction(mut self) -> Self {
+        let kinds = nemesis::kinds();
+        if !self.changes_nodes {
+            let mut dice = Dice::new(self.seed ^ 0xc0a1_5eed);
+            let added = [
+                "power cut",
+                "hand over",
+                "move",
+                "resize",
+                "crash during move",
+                "wipe",
+                "wipe during rebuild",
+            ];
+            self.faults = (0..4).map(|_| dice.one_of(&self.faults)).collect();
+            self.faults.extend((0..kinds.len()).filter(|kind| added.contains(&kinds[*kind])));
+            self.fault_gap_ms = (500, 2500);
+            if self.seed % 2 == 1 {
+                (self.nodes, self.min_replicas) = (5, 3);
+                self.faults.retain(|kind| kinds[*kind] != "lose needed disk");
+            }
+        }
+        // A jump expires tombstones early, and then stops log time for up to an hour.
+        self.faults.retain(|kind| kinds[*kind] != "clock jump");
+        Self {
+            has_kafka: true,
+            coordinators: 1,
+            retention_bytes: None,
+            fault_ms: self.fault_ms.min(3000),
+            healed_for: Duration::from_secs(5),
             ..self
         }
     }

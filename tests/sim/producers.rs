@@ -55,7 +55,7 @@ impl Producer {
         let mut sequence = 0u64;
         while !*stopped.borrow() {
             let Some((id, epoch)) = identity else {
-                identity = this.begin().await;
+                identity = init_producer(&this.caller).await;
                 sequence = 0;
                 continue;
             };
@@ -112,17 +112,6 @@ impl Producer {
         }
     }
 
-    async fn begin(&self) -> Option<(ProducerId, ProducerEpoch)> {
-        let begun = self.caller.ask_any(|broker| async move {
-            broker.init_producer(&context(), None).await.map_err(|error| error.describe())
-        });
-        let begun = begun.await.ok();
-        if begun.is_none() {
-            self.caller.pause(Duration::from_millis(300)).await;
-        }
-        begun
-    }
-
     fn note(&self, process: u32, stage: Stage, value: u64, order: u64, offset: Option<u64>) {
         let operation = Operation::Send { partition: self.partition.get(), value, order, offset };
         self.record.add(process, stage, operation);
@@ -166,4 +155,16 @@ impl Producer {
         }
         settled
     }
+}
+
+/// Requests a producer id. After a failure, it waits for a backoff.
+pub async fn init_producer(caller: &Caller) -> Option<(ProducerId, ProducerEpoch)> {
+    let begun = caller.ask_any(|broker| async move {
+        broker.init_producer(&context(), None).await.map_err(|error| error.describe())
+    });
+    let begun = begun.await.ok();
+    if begun.is_none() {
+        caller.pause(Duration::from_millis(300)).await;
+    }
+    begun
 }

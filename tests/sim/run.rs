@@ -5,7 +5,7 @@ use crate::calls::{Caller, context};
 use crate::cluster::Cluster;
 use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
-use crate::params::{Params, WITH_PROCESSORS, WITH_RECOVERY};
+use crate::params::{Params, WITH_COMPACTION, WITH_PROCESSORS, WITH_RECOVERY};
 use crate::probes::Probe;
 use crate::producers::Producer;
 use crate::readers::Reader;
@@ -45,6 +45,9 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     }
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
+    if seed >= WITH_COMPACTION {
+        return Box::pin(crate::compaction::run(params, is_traced)).await;
+    }
     let trace = Arc::new(Trace::new(is_traced));
     let record = Arc::new(Record::new(trace.clone()));
     let cluster = Cluster::start(params.clone(), trace.clone()).await;
@@ -113,15 +116,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         let wrong = leases::audit(&admin, (&queue, &log), stored, deliveries).await;
         wrong.into_iter().for_each(|what| cluster.find(what));
     }
-    // Again, for the requests that were in flight at the heal.
-    crate::operator::unblock_drains(&admin).await;
-    crate::balancer::audit(&admin).await;
-    crate::placement::audit(&cluster).await;
-    crate::flips::audit(&cluster).await;
-    crate::operator::audit(&admin).await;
-    audit::replicas(&cluster).await;
-    crate::builds::audit(&cluster);
-    cluster.count_snapshots();
+    audit::cluster(&admin).await;
 
     let events = record.events();
     let mut found: Vec<String> = std::mem::take(&mut *cluster.findings.lock()).into_iter().collect();
@@ -145,16 +140,25 @@ pub async fn create(
     replication_factor: u32,
     retention_bytes: Option<u64>,
 ) {
+    let settings =
+        TopicSettings { retention: Some(Retention::Unlimited), retention_bytes, ..TopicSettings::default() };
+    create_with(admin, topic, partition_count, replication_factor, &settings).await;
+}
+
+/// Like [`create`], with any settings.
+pub async fn create_with(
+    admin: &Caller,
+    topic: &TopicName,
+    partition_count: u32,
+    replication_factor: u32,
+    settings: &TopicSettings,
+) {
     loop {
         let create = CreateTopic {
             name: topic.clone(),
             partition_count,
             replication_factor,
-            config: TopicSettings {
-                retention: Some(Retention::Unlimited),
-                retention_bytes,
-                ..TopicSettings::default()
-            },
+            config: settings.clone(),
             labels: BTreeMap::new(),
             validate_only: false,
         };

@@ -1,7 +1,9 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
-use crate::params::{WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS};
-use crate::trace::SOMETIMES;
+use crate::params::{
+    WITH_COMPACTION, WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS,
+};
+use crate::{compaction, trace};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, ExitCode};
@@ -25,8 +27,10 @@ const FIRST_WITH_RECOVERY: u64 = 8;
 const FIRST_WITH_PROCESSORS: u64 = 6;
 /// The number of seeds with Kafka clients in the test.
 const FIRST_WITH_KAFKA: u64 = 5;
+/// The number of seeds with a compacted topic in the test.
+const FIRST_WITH_COMPACTION: u64 = 5;
 /// Of these, so many are run twice and must print the same.
-const TWICE: usize = 22;
+const TWICE: usize = 23;
 
 /// What one seed printed.
 struct Told {
@@ -66,6 +70,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.extend((2..=FIRST_WITH_PROCESSORS).map(|seed| WITH_PROCESSORS + seed));
         seeds.insert(0, WITH_KAFKA + 1);
         seeds.extend((2..=FIRST_WITH_KAFKA).map(|seed| WITH_KAFKA + seed));
+        seeds.insert(0, WITH_COMPACTION + 1);
+        seeds.extend((2..=FIRST_WITH_COMPACTION).map(|seed| WITH_COMPACTION + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -78,10 +84,11 @@ pub fn run(arguments: &[String]) -> ExitCode {
     if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));
     }
-    sum_up(&told, again.len(), &differ)
+    sum_up(&told, again.len(), &differ, if is_test { compaction::PROBES } else { &[] })
 }
 
-/// Of seven seeds, one each has a forced recovery, processors and Kafka clients. The others combine workers and node changes.
+/// Of eight seeds, one each has a forced recovery, processors, Kafka clients and compaction. The others combine workers and
+/// node changes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -98,6 +105,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_RECOVERY,
         WITH_PROCESSORS,
         WITH_KAFKA,
+        WITH_COMPACTION,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }
@@ -145,8 +153,8 @@ fn differing(first: &[Told], second: &[Told]) -> Vec<u64> {
     pairs.filter(|(first, second)| first.text != second.text).map(|(first, _)| first.seed).collect()
 }
 
-fn sum_up(told: &[Told], twice: usize, differ: &[u64]) -> ExitCode {
-    let mut sometimes: BTreeMap<&str, u64> = SOMETIMES.iter().map(|what| (*what, 0)).collect();
+fn sum_up(told: &[Told], twice: usize, differ: &[u64], required: &[&str]) -> ExitCode {
+    let mut sometimes: BTreeMap<&str, u64> = trace::counters();
     let (mut simulated_ms, mut faults, mut records) = (0, 0, 0);
     for line in told.iter().flat_map(|told| told.text.lines()) {
         let times = line.strip_prefix("sometimes: ").and_then(|line| line.split_once(' '));
@@ -170,6 +178,11 @@ fn sum_up(told: &[Told], twice: usize, differ: &[u64]) -> ExitCode {
     println!("{twice} seeds ran twice, {} printed something else the second time: {differ:?}", differ.len());
     let failed = bad.len() + differ.len();
     let passed = told.len() + twice - failed;
+    let unreached: Vec<&str> = required.iter().copied().filter(|what| sometimes[*what] == 0).collect();
+    for what in &unreached {
+        println!("FOUND: no seed reached the required event `{what}`");
+    }
+    let failed = failed + unreached.len();
     let word = if failed == 0 { "ok" } else { "FAILED" };
     // In the words of the test runner, for scripts that add tests up.
     println!("test result: {word}. {passed} passed; {failed} failed; 0 ignored; 0 measured; 0 filtered out");

@@ -25,12 +25,8 @@ struct State {
 impl Trace {
     /// Begins now. `is_shown` also prints each line.
     pub fn new(is_shown: bool) -> Self {
-        let state = State {
-            hash: 0xcbf2_9ce4_8422_2325,
-            lines: 0,
-            sometimes: SOMETIMES.iter().map(|name| (*name, 0)).collect(),
-            faults: BTreeMap::new(),
-        };
+        let state =
+            State { hash: 0xcbf2_9ce4_8422_2325, lines: 0, sometimes: counters(), faults: BTreeMap::new() };
         Self { origin: now(), is_shown, state: Mutex::new(state) }
     }
 
@@ -62,7 +58,7 @@ impl Trace {
     ///
     /// # Panics
     ///
-    /// If it is not in [`SOMETIMES`].
+    /// If it is not in [`counters`].
     pub fn sometimes(&self, what: &'static str, count: u64) {
         *self.state.lock().sometimes.get_mut(what).expect("it is listed") += count;
     }
@@ -83,14 +79,19 @@ impl Trace {
         self.state.lock().faults.clone()
     }
 
-    /// How often each of [`SOMETIMES`] happened.
+    /// How often each of the [`counters`] happened.
     pub fn happened(&self) -> BTreeMap<&'static str, u64> {
         self.state.lock().sometimes.clone()
     }
 }
 
+/// A counter at zero for each rare event.
+pub fn counters() -> BTreeMap<&'static str, u64> {
+    SOMETIMES.iter().chain(crate::compaction::PROBES).map(|name| (*name, 0)).collect()
+}
+
 /// What must happen in some seeds, or the workload is not strange enough.
-pub const SOMETIMES: &[&str] = &[
+const SOMETIMES: &[&str] = &[
     "a batch that came again was recognised",
     "a batch's outcome stayed unknown",
     "a call reached a node that does not lead",

@@ -4,6 +4,7 @@ use crate::batches::{request, transactional};
 use crate::calls::{Caller, Unanswered, context};
 use flotilla_broker::produce::Request;
 use flotilla_broker::transactions::{Holder, InitProducer};
+pub use flotilla_tests::compaction::Fate;
 use flotilla_types::error::{Action, Describe};
 use flotilla_types::{PartitionId, ProducerStamp, Reason, Sequence, TopicName, TransactionalId};
 use std::collections::BTreeMap;
@@ -15,17 +16,6 @@ use tokio::sync::watch;
 const PATIENT: Duration = Duration::from_secs(12);
 /// How long a transaction may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// What is known of a transaction's end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// All of it is to be seen.
-    Committed,
-    /// Nothing of it is.
-    Aborted,
-    /// All or nothing.
-    Unknown,
-}
 
 /// One transaction: what was written where, and its end.
 #[derive(Clone, Debug)]
@@ -123,15 +113,18 @@ impl Transactor {
         (Transaction { writes, fate }, next)
     }
 
-    /// Sends a batch, with retries.
-    pub async fn deliver(&self, batch: Request) -> Result<(), Unanswered> {
+    /// Sends a batch, with retries. Returns its first offset.
+    pub async fn deliver(&self, batch: Request) -> Result<u64, Unanswered> {
         let repeats = self.caller.below(100) < self.caller.cluster.params.repeats_percent;
         if repeats {
             self.again(batch.clone());
         }
         let begun = crate::clock::now();
         loop {
-            let Err(why) = self.caller.produce(batch.clone()).await else { return Ok(()) };
+            let why = match self.caller.produce(batch.clone()).await {
+                Ok(response) => return Ok(response.base_offset.get()),
+                Err(why) => why,
+            };
             let again = matches!(why.action(), Action::Retry | Action::RefreshMetadata);
             if !again || crate::clock::now() - begun > PATIENT {
                 self.caller.cluster.trace.note(format_args!("process {}: {why}", self.caller.process));

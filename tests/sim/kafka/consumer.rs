@@ -6,7 +6,7 @@ use flotilla_types::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{FetchRequest, OffsetFetchRequest};
-use kafka_protocol::records::RecordBatchDecoder;
+use kafka_protocol::records::{Record, RecordBatchDecoder};
 use std::collections::BTreeMap;
 
 const READ_COMMITTED: i8 = 1;
@@ -19,27 +19,43 @@ pub async fn poll(
     partition: u32,
     position: &mut u64,
 ) -> Result<BTreeMap<u64, u64>, Code> {
+    let (records, _) = fetch(client, topic, partition, position, FETCH_MAX_BYTES).await?;
+    let decode = |record: Record| {
+        (record.offset as u64, flotilla_tests::workload::decode(&record.value.expect("a value")))
+    };
+    Ok(records.into_iter().map(decode).collect())
+}
+
+/// Like [`poll`], but returns whole records and the last stable offset.
+pub async fn fetch(
+    client: &mut Client,
+    topic: &TopicName,
+    partition: u32,
+    position: &mut u64,
+    max_bytes: i32,
+) -> Result<(Vec<Record>, u64), Code> {
     let wanted = FetchPartition::default()
         .with_partition(partition as i32)
         .with_fetch_offset(*position as i64)
-        .with_partition_max_bytes(FETCH_MAX_BYTES);
+        .with_partition_max_bytes(max_bytes);
     let wanted = FetchTopic::default().with_topic(text(topic.as_str())).with_partitions(vec![wanted]);
     let request = FetchRequest::default()
         .with_min_bytes(1)
         .with_isolation_level(READ_COMMITTED)
         .with_topics(vec![wanted]);
     let mut response = client.call(Target::Partition(topic, partition), request).await?;
-    let mut bytes = response.responses[0].partitions[0].records.take().unwrap_or_default();
+    let fetched = &mut response.responses[0].partitions[0];
+    let mut bytes = fetched.records.take().unwrap_or_default();
     let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("valid batches");
-    let mut values = BTreeMap::new();
+    let mut records = Vec::new();
     for record in batches.into_iter().flat_map(|batch| batch.records) {
         let offset = record.offset as u64;
         if offset >= *position && !record.control {
-            values.insert(offset, flotilla_tests::workload::decode(&record.value.expect("a value")));
+            records.push(record);
         }
         *position = (*position).max(offset + 1);
     }
-    Ok(values)
+    Ok((records, fetched.last_stable_offset as u64))
 }
 
 /// Returns the positions at which a group continues, once no transaction has pending offsets for them (KIP-447).

@@ -19,6 +19,7 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
     ProducerId, TxnOffsetCommitRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,16 @@ const STALL: Duration = Duration::from_secs(9);
 const RESTART: Duration = Duration::from_secs(4);
 /// The most batches in flight for a partition.
 const IN_FLIGHT: usize = 2;
+
+/// The fields of a record that its sender chooses.
+pub struct Content {
+    /// Its key.
+    pub key: Option<Bytes>,
+    /// `None` for a tombstone.
+    pub value: Option<Bytes>,
+    /// The name and value of its only header.
+    pub header: Option<(&'static str, Bytes)>,
+}
 
 /// A transactional producer for one topic.
 pub struct Producer {
@@ -96,16 +107,33 @@ impl Producer {
 
     /// Adds a partition to the transaction, and writes the values, if there are any.
     pub async fn send(&mut self, partition: u32, values: &[u64]) -> Result<(), Code> {
+        let content = |value: &u64| Content {
+            key: None,
+            value: Some(flotilla_tests::workload::encode(*value, 24)),
+            header: None,
+        };
+        let size = values.len().div_ceil(IN_FLIGHT).max(1);
+        let batches: Vec<Vec<Content>> =
+            values.chunks(size).map(|values| values.iter().map(content).collect()).collect();
+        self.send_batches(partition, batches).await.map(drop)
+    }
+
+    /// Like [`Self::send`], with any records. Returns the first offset of the last batch.
+    pub async fn send_batches(
+        &mut self,
+        partition: u32,
+        batches: Vec<Vec<Content>>,
+    ) -> Result<Option<u64>, Code> {
         if !self.added.contains(&partition) {
             self.add_partition(partition).await?;
         }
-        if values.is_empty() {
-            return Ok(());
+        if batches.is_empty() {
+            return Ok(None);
         }
         self.stall_sometimes().await;
         let mut requests = Vec::new();
-        for values in values.chunks(values.len().div_ceil(IN_FLIGHT)) {
-            let batch = self.next_batch(partition, values);
+        for contents in batches {
+            let batch = self.next_batch(partition, contents);
             let data = PartitionProduceData::default().with_index(partition as i32).with_records(Some(batch));
             let topic = TopicProduceData::default()
                 .with_name(text(self.topic.as_str()))
@@ -119,7 +147,11 @@ impl Producer {
         }
         let result = self.client.pipeline(Target::Partition(&self.topic, partition), &requests).await;
         self.client.count("a Kafka zombie's batch was rejected", result == Err(Code::InvalidProducerEpoch));
-        self.bump_after_error(result)
+        let base = result
+            .as_ref()
+            .ok()
+            .map(|response| response.responses[0].partition_responses[0].base_offset as u64);
+        self.bump_after_error(result).map(|()| base)
     }
 
     /// Adds a group's offsets in `topic` to the transaction.
@@ -205,11 +237,11 @@ impl Producer {
         Ok(())
     }
 
-    fn next_batch(&mut self, partition: u32, values: &[u64]) -> Bytes {
+    fn next_batch(&mut self, partition: u32, contents: Vec<Content>) -> Bytes {
         let (ProducerId(producer_id), producer_epoch) = self.identity();
         let sequence = self.sequences.entry(partition).or_default();
         let mut records = Vec::new();
-        for (offset, value) in (0_i64..).zip(values) {
+        for (offset, Content { key, value, header }) in (0_i64..).zip(contents) {
             records.push(Record {
                 transactional: true,
                 control: false,
@@ -221,9 +253,12 @@ impl Producer {
                 offset,
                 sequence: *sequence,
                 timestamp: BEGUN_AT,
-                key: None,
-                value: Some(flotilla_tests::workload::encode(*value, 24)),
-                headers: Default::default(),
+                key,
+                value,
+                headers: header
+                    .into_iter()
+                    .map(|(name, value)| (text::<StrBytes>(name), Some(value)))
+                    .collect(),
             });
             *sequence += 1;
         }
