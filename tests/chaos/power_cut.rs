@@ -3,6 +3,8 @@
 //! Shown by cutting under load, again and again, and reading everything afterwards. That this would find
 //! a loss is shown too: by a build whose syncs are answered without being done.
 
+mod compaction;
+
 use crate::capabilities;
 use flotilla_proto::v1::TopicConfig;
 use flotilla_tests::binaries;
@@ -34,18 +36,25 @@ impl Powered {
     }
 
     async fn start_with(format: Format, prepare: impl Fn(&mut Node)) -> Self {
-        let images =
-            tempfile::Builder::new().prefix("flotilla-disks-").tempdir().expect("temporary directory");
-        let disk = |id: u32| Disk::new(images.path(), &format!("disk-{id}"), format, 1024);
-        let disks: Vec<Disk> = (1..=3).map(|id| disk(id).expect("capabilities were probed")).collect();
-        // The file system's own `lost+found` stays beside the data.
-        let data = |id: u32| Some(disks[id as usize - 1].path().join("data"));
-        let mut cluster = Cluster::with_data(3, SETTINGS, data);
+        let mut powered = Self::new(format, 3, "");
+        let cluster = &mut powered.cluster;
         cluster.nodes.iter_mut().for_each(prepare);
         cluster.start_all().await;
         Wire::to(&cluster.nodes[0].client())
             .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())
             .await;
+        powered
+    }
+
+    /// Nodes that do not run yet. `settings` is added to their configuration.
+    fn new(format: Format, count: u32, settings: &str) -> Self {
+        let images =
+            tempfile::Builder::new().prefix("flotilla-disks-").tempdir().expect("temporary directory");
+        let disk = |id: u32| Disk::new(images.path(), &format!("disk-{id}"), format, 1024);
+        let disks: Vec<Disk> = (1..=count).map(|id| disk(id).expect("capabilities were probed")).collect();
+        // The file system's own `lost+found` stays beside the data.
+        let data = |id: u32| Some(disks[id as usize - 1].path().join("data"));
+        let cluster = Cluster::with_data(count, &format!("{SETTINGS}{settings}"), data);
         Self { cluster, disks, _images: images }
     }
 

@@ -11,6 +11,7 @@ mod client_defaults;
 mod clocks;
 mod command_table;
 mod commands;
+mod compaction;
 mod compose;
 mod conformance;
 mod connections;
