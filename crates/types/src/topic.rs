@@ -183,7 +183,7 @@ macro_rules! topic_settings {
                 help: "How long a compacted topic retains a tombstone",
                 summary: "how long tombstones are retained if the topic is compacted",
             }
-            /// Records younger than this are not compacted. By default, there is no minimum age.
+            /// Records younger than this are not compacted. Disabled by default.
             min_compaction_lag {
                 value: Duration(Duration),
                 /// Records younger than this are not compacted.

@@ -72,6 +72,7 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/Scrub", false),
     ("/flotilla.v1.Cluster/PlanRecovery", false),
     ("/flotilla.v1.Cluster/ApplyRecovery", false),
+    ("/flotilla.v1.Admin/CompactTopic", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -65,24 +65,36 @@ impl Reader {
         for _ in 0..ATTEMPTS_MAX {
             let (chunk, end) = select(shard, request, seek)?;
             let Some(chunk) = chunk else { return Ok(Stored { sparse_end: end, ..Stored::default() }) };
-            let files = self.serving().map_err(RouteError::Quarantined)?.store.chunks();
-            let work = move || collect(files.read(request.shard, &chunk, seek)?, request, chunk.end);
-            let result = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
-            ensure_running(shard)?;
-            match result {
-                Ok(stored) => return Ok(stored),
-                Err(error) if is_listed(shard, &chunk) => {
-                    if matches!(error, ChunkError::Damaged { .. }) {
-                        self.metrics.corrupt_reads.inc();
-                    }
-                    self.notices.chunks.report(request.shard, chunk.id);
-                    return Err(Error::Chunk { start: chunk.start, end: chunk.end, why: error.to_string() });
-                }
-                // A seal or a trim has removed the chunk since it was selected.
-                Err(_) => {}
+            if let Some(stored) = self.read_selected(shard, chunk, request, seek).await? {
+                return Ok(stored);
             }
         }
         Err(Error::Unconfirmed)
+    }
+
+    /// Returns `None` if a seal or a trim has removed the chunk since it was selected.
+    async fn read_selected(
+        &self,
+        shard: &Shard,
+        chunk: Chunk,
+        request: ReadRequest,
+        seek: Seek,
+    ) -> Result<Option<Stored>, Error> {
+        let files = self.serving().map_err(RouteError::Quarantined)?.store.chunks();
+        let work = move || collect(files.read(request.shard, &chunk, seek)?, request, chunk.end);
+        let result = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
+        ensure_running(shard)?;
+        match result {
+            Ok(stored) => Ok(Some(stored)),
+            Err(error) if is_listed(shard, &chunk) => {
+                if matches!(error, ChunkError::Damaged { .. }) {
+                    self.metrics.corrupt_reads.inc();
+                }
+                self.notices.chunks.report(request.shard, chunk.id);
+                Err(Error::Chunk { start: chunk.start, end: chunk.end, why: error.to_string() })
+            }
+            Err(_) => Ok(None),
+        }
     }
 }
 

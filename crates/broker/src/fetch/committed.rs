@@ -1,6 +1,6 @@
 //! What readers of committed records are not given: records of aborted transactions.
 //!
-//! The partition's state is asked after the batches were read: what is forgotten in between has left the log. If it has moved to chunks, the read is
+//! The partition's state is queried after the read. If a seal has moved the batches to chunks in between, the read is
 //! repeated there.
 
 use super::chunks::ATTEMPTS_MAX;

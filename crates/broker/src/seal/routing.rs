@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The label in which the Kafka listener stores `max.compaction.lag.ms`.
+const MAX_LAG_LABEL: &str = "kafka.max.compaction.lag.ms";
+
 /// A partition of a compacted topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Target {
@@ -39,6 +42,8 @@ pub(super) struct Policy {
 pub(super) struct Led {
     pub shard: Arc<Shard>,
     pub policy: Policy,
+    /// A pass starts when the oldest uncompacted record has this age.
+    pub max_lag: Duration,
 }
 
 impl Led {
@@ -58,7 +63,10 @@ impl Compactor {
             min_lag: settings.min_compaction_lag,
         };
         let shard = self.core.led(placed.shard)?;
-        (settings.cleanup.is_compacted() && !shard.is_stopped()).then_some(Led { shard, policy })
+        let label = topic.labels.get(MAX_LAG_LABEL).and_then(|text| text.trim().parse::<u64>().ok());
+        let latest = policy.min_lag.saturating_add(self.core.config.compaction.max_delay);
+        let max_lag = label.map_or(latest, Duration::from_millis).clamp(policy.min_lag, latest);
+        (settings.cleanup.is_compacted() && !shard.is_stopped()).then_some(Led { shard, policy, max_lag })
     }
 }
 

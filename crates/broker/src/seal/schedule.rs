@@ -128,7 +128,7 @@ impl Compactor {
             return None;
         }
         let oldest = self.oldest_dirty_time(target, led, start).await;
-        let is_late = oldest <= self.time_ago(policy.min_lag.saturating_add(config.max_delay));
+        let is_late = oldest <= self.time_ago(led.max_lag);
         let threshold = led.read(|partition| partition.chunks().bytes()).max(config.min_dirty_bytes.0);
         let is_dirty = |end: Offset| led.read(|partition| dirty_bytes_below(partition, end)) >= threshold;
         if !is_late && !is_dirty(stable) {

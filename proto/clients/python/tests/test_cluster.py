@@ -110,7 +110,10 @@ def test_topic_administration(client: fc.Client) -> None:
         patient.create_topic("wide", replication_factor=5)
     topic = client.update_topic("admin", retention=None, dedup_window=None, retention_bytes=4096, labels={"b": "c"})
     assert (topic.retention, topic.dedup_window, topic.retention_bytes, topic.labels) == (None, None, 4096, {"b": "c"})
-    client.update_topic("admin", partitions=2)
+    assert client.update_topic("admin", cleanup="compact").cleanup == "compact"
+    assert client.update_topic("admin", partitions=2).cleanup == "compact"
+    assert client.update_topic("admin", cleanup="compact+delete").cleanup == "compact+delete"
+    assert client.update_topic("admin", cleanup="delete").cleanup == "delete"
     assert client.list_offsets("admin", datetime.now(UTC)) == {0: 0, 1: 0}
     client.delete_topic("admin")
     client.delete_topic("admin", missing_ok=True)

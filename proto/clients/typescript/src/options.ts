@@ -167,6 +167,8 @@ export interface TopicOptions extends CallOptions {
   maxBatchBytes?: number | undefined;
   /** How long message IDs are deduplicated, from 1 s to 7 days, or `null` to disable this. */
   dedupWindowMs?: (number | null) | undefined;
+  /** Whether the retention applies, only the latest record of each key is kept, or both. Default "delete". */
+  cleanup?: ("delete" | "compact" | "compact+delete") | undefined;
   /** An update replaces all labels. */
   labels?: Readonly<Record<string, string>> | undefined;
 }

@@ -3,7 +3,7 @@
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "./check.js";
 import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
-import { Admin, type Topic as WireTopic } from "./generated/flotilla/v1/admin_pb.js";
+import { Admin, type Topic as WireTopic, TopicConfig_Cleanup } from "./generated/flotilla/v1/admin_pb.js";
 import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
@@ -16,6 +16,13 @@ export interface Topic extends TopicSettings {
   readonly id: string;
 }
 
+const CLEANUPS: Record<Topic["cleanup"], TopicConfig_Cleanup> = {
+  delete: TopicConfig_Cleanup.DELETE,
+  compact: TopicConfig_Cleanup.COMPACT,
+  "compact+delete": TopicConfig_Cleanup.COMPACT_DELETE,
+};
+const CLEANUP_NAMES = Object.keys(CLEANUPS) as Topic["cleanup"][];
+
 const RULES: check.Rules<TopicOptions> = {
   partitions: check.integer(1, 10_000),
   replicationFactor: check.integer(1, 7),
@@ -23,6 +30,7 @@ const RULES: check.Rules<TopicOptions> = {
   retentionBytes: check.nullable(check.integer(1024, Number.MAX_SAFE_INTEGER)),
   maxBatchBytes: check.integer(1024, 8 << 20),
   dedupWindowMs: check.nullable(check.milliseconds(1000, 7 * check.DAY_MS)),
+  cleanup: check.oneOf(...CLEANUP_NAMES),
   labels: check.rule(
     "an object with string values",
     (value) => check.isPlainObject(value) && Object.values(value).every((label) => typeof label === "string"),
@@ -37,6 +45,7 @@ const UPDATE_PATHS: Record<keyof TopicSettings, string> = {
   retentionBytes: "config.retention_bytes",
   maxBatchBytes: "config.max_batch_bytes",
   dedupWindowMs: "config.dedup_window",
+  cleanup: "config.cleanup",
   labels: "labels",
 };
 
@@ -136,6 +145,7 @@ function toWire(topic: string, options: TopicOptions) {
     retentionBytes: retentionBytes === undefined ? undefined : BigInt(retentionBytes ?? -1),
     dedupWindow: dedupWindowMs ? durationFromMs(Math.ceil(dedupWindowMs)) : undefined,
     maxBatchBytes,
+    cleanup: options.cleanup && CLEANUPS[options.cleanup],
   };
   return { topic, partitionCount: partitions, replicationFactor, labels, config };
 }
@@ -152,6 +162,7 @@ function fromWire({ topic, topicId, partitionCount, replicationFactor, config, l
     retentionBytes: limit(Number(config?.retentionBytes ?? 0)),
     maxBatchBytes: config?.maxBatchBytes ?? 0,
     dedupWindowMs: time(config?.dedupWindow),
+    cleanup: CLEANUP_NAMES.find((name) => CLEANUPS[name] === config?.cleanup) ?? "delete",
     labels,
   };
 }

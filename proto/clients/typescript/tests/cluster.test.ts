@@ -141,13 +141,16 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
       labels: { team: "a" },
     };
     const created = await client.createTopic("admin", settings);
-    assert.deepEqual(created, { name: "admin", id: created.id, ...settings });
+    assert.deepEqual(created, { name: "admin", id: created.id, cleanup: "delete", ...settings });
     await assert.rejects(client.createTopic("admin"), flotilla.AlreadyExistsError);
     await assert.rejects(client.createTopic("wide", { replicationFactor: 5 }), { reason: "NOT_ENOUGH_REPLICAS" });
     assert.deepEqual(await client.createTopic("admin", { existOk: true }), created);
     const changes = { retentionMs: null, retentionBytes: null, dedupWindowMs: null, maxBatchBytes: 4096, labels: {} };
     assert.deepEqual(await client.updateTopic("admin", changes), { ...created, ...changes });
     assert.equal((await client.updateTopic("admin", { partitions: 2 })).partitions, 2);
+    for (const cleanup of ["compact", "compact+delete", "delete"] as const) {
+      assert.equal((await client.updateTopic("admin", { cleanup })).cleanup, cleanup);
+    }
     await client.deleteTopic("admin");
     await client.deleteTopic("admin", { missingOk: true });
     const uses = [

@@ -13,6 +13,7 @@ use flotilla_filter::Filter;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_store::{MemoryStore, Store};
+use flotilla_types::chunk::Seek;
 use flotilla_types::record::kafka::{self, Builder, Codec, testing};
 use flotilla_types::{
     BatchFormat, ChunkId, Clock, Compression, FeatureLevel, Offset, PartitionId, Reason, record,
@@ -303,4 +304,19 @@ async fn trimmed_chunks_are_out_of_range_and_not_a_gap() {
             assert_eq!(read_to_end(&node, api, request(before)).await, expected);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_that_is_deleted_after_its_selection_is_neither_a_gap_nor_damage() {
+    let node = filled(BatchFormat::Native).await;
+    seal(&node, &[END], &[1, 5, 9]).await;
+    let (shard, from) = (shard(&node), Offset(0));
+    let all = ReadRequest { shard: shard.id(), from, bound: Offset(END), room: 4096, one_fits: true };
+    let selected = super::select(&shard, all, Seek::Offset(from)).unwrap().0.unwrap();
+    seal(&node, &[END], &[5, 9]).await;
+    node.store.chunks().delete(shard.id(), selected.id).unwrap();
+    let read = node.broker.reader.read_selected(&shard, selected, all, Seek::Offset(from)).await;
+    assert!(read.unwrap().is_none());
+    assert_eq!(read_to_end(&node, BatchFormat::Native, request(0)).await, [5, 9]);
+    assert_eq!(node.broker.core.metrics.corrupt_reads.get(), 0);
 }

@@ -108,12 +108,16 @@ impl Fixture {
     }
 
     pub async fn configure(&self, config: TopicSettings) {
+        self.configure_with_labels(config, BTreeMap::new()).await;
+    }
+
+    pub async fn configure_with_labels(&self, config: TopicSettings, labels: BTreeMap<String, String>) {
         let update = UpdateTopic {
             name: self.target.topic.clone(),
             config,
-            fields: vec!["config".to_owned(), "config.cleanup".to_owned()],
+            fields: vec!["config".to_owned(), "config.cleanup".to_owned(), "labels".to_owned()],
             id: None,
-            labels: BTreeMap::new(),
+            labels,
             partition_count: 0,
             replication_factor: 0,
             validate_only: false,

@@ -85,3 +85,17 @@ async fn invalid_requests_are_rejected() {
     let error = compactor.compact(name, "").await.unwrap_err();
     assert_eq!(error.to_string(), "topic prices is not compacted: set its cleanup to compact first");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_maximum_lag_of_a_topic_only_shortens_the_delay() {
+    for (max_lag_ms, delay) in [(2000, Duration::from_secs(2)), (i64::MAX, RETENTION)] {
+        let topic = Fixture::start(automatic(), compacted()).await;
+        let label = ("kafka.max.compaction.lag.ms".to_owned(), max_lag_ms.to_string());
+        topic.configure_with_labels(compacted(), [label].into()).await;
+        topic.write("a=1 a=2").await;
+        for (wait, sealed_to) in [(delay / 2, 0), (delay, 2)] {
+            sleep(wait).await;
+            assert_eq!(topic.state(Partition::sealed_to), Offset(sealed_to), "{max_lag_ms} ms");
+        }
+    }
+}

@@ -5,7 +5,7 @@ from os import PathLike
 from typing import Literal, TypedDict
 
 from ._errors import FlotillaError
-from ._types import Duration, Job, Position, TopicPartition
+from ._types import Cleanup, Duration, Job, Position, TopicPartition
 
 
 class ClientOptions(TypedDict, total=False):
@@ -141,6 +141,7 @@ class TopicOptions(TypedDict, total=False):
         retention_bytes: The retained size of each partition, or None for no limit.
         max_batch_bytes: The batch size after compression, from 1 KiB to 8 MiB.
         dedup_window: How long message IDs are deduplicated, from 1 s to 7 days, or None to disable this.
+        cleanup: "delete" applies the retention, "compact" keeps the latest record of each key, "compact+delete" both.
         labels: An update replaces all labels.
     """
 
@@ -150,4 +151,5 @@ class TopicOptions(TypedDict, total=False):
     retention_bytes: int | None
     max_batch_bytes: int
     dedup_window: Duration | None
+    cleanup: Cleanup
     labels: Mapping[str, str]

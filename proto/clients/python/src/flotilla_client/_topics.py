@@ -9,10 +9,16 @@ from ._errors import AlreadyExistsError, NotFoundError
 from ._options import TopicOptions
 from ._proto import admin_pb2 as pb
 from ._session import Session
-from ._types import Topic
+from ._types import Cleanup, Topic
 
 # The other options are fields of the topic's configuration.
 _PATHS = {"partitions": "partition_count", "replication_factor": "replication_factor", "labels": "labels"}
+_CLEANUPS: dict[Cleanup, pb.TopicConfig.Cleanup] = {
+    "delete": pb.TopicConfig.CLEANUP_DELETE,
+    "compact": pb.TopicConfig.CLEANUP_COMPACT,
+    "compact+delete": pb.TopicConfig.CLEANUP_COMPACT_DELETE,
+}
+_CLEANUP_NAMES = {number: name for name, number in _CLEANUPS.items()}
 
 
 async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
@@ -87,6 +93,9 @@ def _to_wire(name: str, options: TopicOptions) -> pb.Topic:
         config.retention_bytes = -1 if size is None else _check.integer("retention_bytes", size, 1024)
     if "max_batch_bytes" in options:
         config.max_batch_bytes = _check.integer("max_batch_bytes", options["max_batch_bytes"], 1024, 8 << 20)
+    if "cleanup" in options:
+        _check.choice("cleanup", options["cleanup"], *_CLEANUPS)
+        config.cleanup = _CLEANUPS[options["cleanup"]]
     if (window := options.get("dedup_window")) is not None:
         config.dedup_window.FromMilliseconds(round(1000 * _check.seconds("dedup_window", window, 1, 7 * _check.DAY)))
     return topic
@@ -103,4 +112,5 @@ def _from_wire(topic: pb.Topic) -> Topic:
         max_batch_bytes=topic.config.max_batch_bytes,
         dedup_window=topic.config.dedup_window.ToMilliseconds() / 1000 or None,
         labels=dict(topic.labels),
+        cleanup=_CLEANUP_NAMES.get(topic.config.cleanup, "delete"),
     )

@@ -13,6 +13,7 @@ from . import _tracing
 Data = bytes | bytearray | memoryview | str
 Duration = float | timedelta
 Headers = Mapping[str, Data] | Sequence[tuple[str, Data]]
+Cleanup = Literal["delete", "compact", "compact+delete"]
 Position = Literal["earliest", "latest"] | int | datetime
 
 ROUTING_KEY = "routing-key"
@@ -120,3 +121,4 @@ class Topic:
     max_batch_bytes: int
     dedup_window: float | None
     labels: Mapping[str, str]
+    cleanup: Cleanup = "delete"

@@ -3,7 +3,7 @@
 use super::browser::{Browser, Page, reload_until};
 use super::site::Site;
 use flotilla_broker::produce::NewRecord;
-use flotilla_types::{PartitionId, TopicName};
+use flotilla_types::{FeatureLevel, PartitionId, TopicName};
 
 const UPDATE: &str = "/console/topics/update?topic=orders";
 const TRIM_ALL: &str = "/console/topics/trim?topic=orders&before=end";
@@ -91,6 +91,7 @@ async fn an_update_keeps_concurrent_changes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_irreversible_update_needs_a_dry_run() {
     let (site, mut admin) = start().await;
+    admin.until(UPDATE, |_| site.broker().has_level(FeatureLevel::COMPACTION)).await;
     let state = || {
         let topic = site.broker().topic_route(&site.context(), &orders()).unwrap();
         (topic.config.clone(), topic.partitions.len())
@@ -104,6 +105,10 @@ async fn only_an_irreversible_update_needs_a_dry_run() {
         (("retention_bytes", "1GiB"), Some("per partition are deleted")),
         (("retention_bytes", "unlimited"), None),
         (("partitions", "3"), Some("increases to 3")),
+        (("cleanup", "compact"), Some("only the latest record of each key")),
+        (("tombstone_retention", "2d"), None),
+        (("cleanup", "compact+delete"), Some("older than 7d")),
+        (("cleanup", ""), Some("The topic is not compacted")),
     ] {
         let before = state();
         let mut page = fill(&mut admin, UPDATE, &[change]).await;
