@@ -295,6 +295,7 @@ pub struct TopicConfig {
     /// The maximum retained size of each partition. 0 and -1 mean unlimited.
     #[prost(int64, tag = "2")]
     pub retention_bytes: i64,
+    /// Compaction requires feature level 14. To disable it, the update mask must list `config.cleanup`.
     #[prost(enumeration = "topic_config::Cleanup", tag = "3")]
     pub cleanup: i32,
     #[prost(enumeration = "topic_config::Flush", tag = "4")]
@@ -318,6 +319,13 @@ pub struct TopicConfig {
     /// this field, so verify that a response with validate_only contains it.
     #[prost(int64, tag = "10")]
     pub max_backlog: i64,
+    /// How long a tombstone is retained after it was first compacted. 0 selects the default, 24 hours.
+    /// Requires feature level 14.
+    #[prost(message, optional, tag = "11")]
+    pub tombstone_retention: ::core::option::Option<::prost_types::Duration>,
+    /// The minimum age of a record before it is compacted. Requires feature level 14.
+    #[prost(message, optional, tag = "12")]
+    pub min_compaction_lag: ::core::option::Option<::prost_types::Duration>,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -335,9 +343,13 @@ pub mod topic_config {
     #[repr(i32)]
     pub enum Cleanup {
         Unspecified = 0,
+        /// Delete records by retention and retention_bytes. This is the default.
         Delete = 1,
-        /// Log compaction. Not implemented: the request fails with UNIMPLEMENTED.
+        /// Keep the latest record of each key. retention and retention_bytes do not apply, and a request
+        /// that sets such a limit fails with INVALID_ARGUMENT.
         Compact = 2,
+        /// Compact, and also delete records by retention and retention_bytes.
+        CompactDelete = 3,
     }
     impl Cleanup {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -349,6 +361,7 @@ pub mod topic_config {
                 Self::Unspecified => "CLEANUP_UNSPECIFIED",
                 Self::Delete => "CLEANUP_DELETE",
                 Self::Compact => "CLEANUP_COMPACT",
+                Self::CompactDelete => "CLEANUP_COMPACT_DELETE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -357,6 +370,7 @@ pub mod topic_config {
                 "CLEANUP_UNSPECIFIED" => Some(Self::Unspecified),
                 "CLEANUP_DELETE" => Some(Self::Delete),
                 "CLEANUP_COMPACT" => Some(Self::Compact),
+                "CLEANUP_COMPACT_DELETE" => Some(Self::CompactDelete),
                 _ => None,
             }
         }
@@ -468,6 +482,9 @@ pub struct PartitionState {
     pub log_end_offset: i64,
     #[prost(int64, tag = "10")]
     pub size_bytes: i64,
+    /// Unset if the partition has no compacted range, or if its leader did not respond.
+    #[prost(message, optional, tag = "11")]
+    pub compaction: ::core::option::Option<CompactionStatus>,
 }
 /// Nested message and enum types in `PartitionState`.
 pub mod partition_state {
@@ -529,6 +546,18 @@ pub mod partition_state {
             }
         }
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactionStatus {
+    /// The records before this offset are compacted.
+    #[prost(int64, tag = "1")]
+    pub compacted_offset: i64,
+    /// The number of files that store the compacted records.
+    #[prost(int32, tag = "2")]
+    pub chunk_count: i32,
+    /// The total size of those files on one replica.
+    #[prost(int64, tag = "3")]
+    pub compacted_bytes: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateTopicRequest {
@@ -597,6 +626,37 @@ pub mod trim_topic_request {
 pub struct TrimTopicResponse {
     #[prost(message, repeated, tag = "1")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactTopicRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// If empty, the call starts the passes and returns immediately. With the token of the previous
+    /// response, it waits up to 2 seconds for them.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompactTopicResponse {
+    /// All partitions in the first response, and afterwards those whose pass had not finished.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<compact_topic_response::Partition>,
+    /// Empty once all passes have finished or failed.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `CompactTopicResponse`.
+pub mod compact_topic_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Partition {
+        #[prost(int32, tag = "1")]
+        pub partition: i32,
+        /// Set unless the pass failed.
+        #[prost(message, optional, tag = "2")]
+        pub status: ::core::option::Option<super::CompactionStatus>,
+        #[prost(message, optional, tag = "3")]
+        pub error: ::core::option::Option<super::Error>,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
@@ -1068,6 +1128,32 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
+        /// Requires feature level 14.
+        pub async fn compact_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompactTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompactTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/CompactTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "CompactTopic"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sets the quota of a principal.
         pub async fn set_quota(
             &mut self,
@@ -1365,6 +1451,15 @@ pub mod admin_server {
             request: tonic::Request<super::TrimTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TrimTopicResponse>,
+            tonic::Status,
+        >;
+        /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
+        /// Requires feature level 14.
+        async fn compact_topic(
+            &self,
+            request: tonic::Request<super::CompactTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompactTopicResponse>,
             tonic::Status,
         >;
         /// Sets the quota of a principal.
@@ -1762,6 +1857,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/CompactTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompactTopicSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::CompactTopicRequest>
+                    for CompactTopicSvc<T> {
+                        type Response = super::CompactTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompactTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::compact_topic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompactTopicSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3394,7 +3534,7 @@ pub struct RecoveryPlan {
 }
 /// Nested message and enum types in `RecoveryPlan`.
 pub mod recovery_plan {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Shard {
         /// 0 for the controller.
         #[prost(int64, tag = "1")]
@@ -3417,7 +3557,7 @@ pub mod recovery_plan {
         pub partition: ::core::option::Option<PartitionLoss>,
     }
     /// The records that a partition may lose. Only the lost replicas had their number.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct PartitionLoss {
         #[prost(string, tag = "1")]
         pub topic: ::prost::alloc::string::String,
@@ -3437,6 +3577,17 @@ pub mod recovery_plan {
         /// The append time of the last record that is kept.
         #[prost(message, optional, tag = "6")]
         pub last_record_time: ::core::option::Option<::prost_types::Timestamp>,
+        /// Compacted records that no surviving node has, in ascending order. They are certainly lost.
+        #[prost(message, repeated, tag = "7")]
+        pub lost_ranges: ::prost::alloc::vec::Vec<OffsetRange>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct OffsetRange {
+        #[prost(int64, tag = "1")]
+        pub start_offset: i64,
+        /// The offset after the range.
+        #[prost(int64, tag = "2")]
+        pub end_offset: i64,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct SkippedShard {
