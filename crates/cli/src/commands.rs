@@ -119,11 +119,13 @@ impl Command {
                 | Self::Queue(queue::Command::Receive(_))
                 | Self::Cluster(cluster::Command::Move(_))
                 | Self::Node(node::Command::Drain { .. } | node::Command::Remove { .. })
-                | Self::Topic(topics::Command::Compact(topics::compaction::Arguments { wait: true, .. }))
-                | Self::Topic(topics::Command::Update(topics::UpdateArguments {
-                    replication_factor: Some(_),
-                    ..
-                }))
+                | Self::Topic(
+                    topics::Command::Compact(topics::compaction::Arguments { wait: true, .. })
+                        | topics::Command::Update(topics::UpdateArguments {
+                            replication_factor: Some(_),
+                            ..
+                        })
+                )
         )
     }
 }

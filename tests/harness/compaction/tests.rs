@@ -87,11 +87,11 @@ fn each_violation_is_reported() {
 fn permitted_histories_are_accepted() {
     let cases: &[(&str, Change)] = &[
         ("a slow reader misses a tombstone", |history| {
-            history.reads.push(Read { finished: 200, ..read(10, &[0, 1, 2, 5, 6]) })
+            history.reads.push(Read { finished: 200, ..read(10, &[0, 1, 2, 5, 6]) });
         }),
         ("an unknown tombstone has expired", |history| history.final_reads[0] = read(500, &[2, 5])),
         ("a read ends before later writes", |history| {
-            history.reads.push(Read { end: 2, ..read(1, &[0, 1]) })
+            history.reads.push(Read { end: 2, ..read(1, &[0, 1]) });
         }),
         ("concurrent reads differ", |history| history.reads.push(read(21, &[0, 2, 3, 5, 6]))),
     ];

@@ -57,7 +57,10 @@ impl Writer {
                 match self.caller.produce(batch.clone()).await {
                     Ok(response) => break response.base_offset.get(),
                     Err(why) => {
-                        self.caller.cluster.trace.note(format_args!("process {}: {why}", self.caller.process))
+                        self.caller
+                            .cluster
+                            .trace
+                            .note(format_args!("process {}: {why}", self.caller.process));
                     }
                 }
                 self.caller.pause(BACKOFF).await;

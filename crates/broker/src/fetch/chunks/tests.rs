@@ -125,7 +125,7 @@ async fn check_fetches(node: &Node, kept: &[u64], case: &str) {
         let expected = &kept[kept.partition_point(|offset| *offset < from)..];
         for (api, isolation) in FORMATS.into_iter().flat_map(|api| ISOLATIONS.map(|level| (api, level))) {
             for max_bytes in [0, 1, 300] {
-                let read = read_to_end(node, api, Request { isolation, max_bytes, ..request(from) }).await;
+                let read = read_to_end(node, api, Request { max_bytes, isolation, ..request(from) }).await;
                 assert_eq!(read, expected, "{case}: {api:?} from {from}, {isolation:?}, {max_bytes} bytes");
             }
         }

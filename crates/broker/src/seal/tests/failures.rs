@@ -71,7 +71,7 @@ async fn a_pass_stops_when_its_leader_or_topic_changes() {
             }
             "cleanup" => topic.configure(TopicSettings::default()).await,
             "lag" => {
-                topic.configure(TopicSettings { min_compaction_lag: Some(RETENTION), ..compacted() }).await
+                topic.configure(TopicSettings { min_compaction_lag: Some(RETENTION), ..compacted() }).await;
             }
             _ => broker.delete_topic(&context(), name, None).await.unwrap(),
         }
