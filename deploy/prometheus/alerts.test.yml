@@ -231,6 +231,23 @@ tests:
               summary: "A scrub has not completed within its period."
               runbook: docs/operating/alerts.md#flotillascruboverdue
 
+  - name: compaction that recovers on one node and keeps failing on another
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_compaction_failing_partitions{node="1"}', values: '1x20 0x40' }
+      - { series: 'flotilla_compaction_failing_partitions{node="2"}', values: '2x60' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FlotillaCompactionFailing
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: FlotillaCompactionFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '2' }
+            exp_annotations:
+              summary: "Compaction of some partitions keeps failing."
+              runbook: docs/operating/alerts.md#flotillacompactionfailing
+
   - name: a sound cluster, a group that reads late and catches up, and a leader that moved
     interval: 15s
     input_series:

@@ -98,6 +98,14 @@ groups:
         annotations:
           summary: "A scrub has not completed within its period."
           runbook: docs/operating/alerts.md#flotillascruboverdue
+      - alert: FlotillaCompactionFailing
+        expr: 'flotilla_compaction_failing_partitions > 0'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Compaction of some partitions keeps failing."
+          runbook: docs/operating/alerts.md#flotillacompactionfailing
       - alert: FlotillaSlowSync
         expr: 'histogram_quantile(0.99, sum by (le, node) (rate(flotilla_store_sync_seconds_bucket[5m]))) > 0.05'
         for: 5m
