@@ -51,7 +51,7 @@ impl Obsolete {
         }
     }
 
-    /// Requires that the replica stores all listed chunks.
+    /// Deletes the files whose grace period has ended.
     pub async fn delete_due(&self, core: &Core, shard: ShardId) -> Result<(), String> {
         let (now, mut due) = (core.clock.monotonic(), self.0.clone());
         due.retain(|_, (found_at, _)| now.since(*found_at) >= GRACE);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::Shard;
-use flotilla_store::{Identity, MemoryStore, Store};
+use flotilla_store::{DiskUsage, Identity, MemoryStore, Store};
 use flotilla_types::{Chunk, ChunkId, ClusterId, LevelRange, NodeId, Offset, ShardId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ impl Fixture {
             config.groups.coordinators = 1;
             config.plan_interval = Duration::from_millis(500);
             config.balance_delay = Duration::ZERO;
+            config.disk.interval = Duration::from_secs(3600);
         })
         .await;
         let create = CreateTopic { replication_factor, ..create("prices") };
@@ -212,6 +213,20 @@ async fn a_replaced_chunk_stays_until_its_successor_is_copied_from_any_peer() {
     fixture.cluster.replace_script(None);
     fixture.await_files(late, &[new.id]).await;
     assert!(fixture.is_intact(late, &new));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_deletes_a_replaced_chunk_before_it_copies_the_successor() {
+    let fixture = Fixture::start(3, 3).await;
+    fixture.seal_everywhere().await;
+    let full = fixture.replicas[2];
+    let disk = &fixture.cluster.broker(full).core.disk;
+    let usage = disk.usage();
+    disk.observe(DiskUsage { total: 100 << 30, free: 0, ..usage });
+    let new = fixture.seal(2).await;
+    fixture.await_files(full, &[]).await;
+    disk.observe(usage);
+    fixture.await_files(full, &[new.id]).await;
 }
 
 #[tokio::test(start_paused = true)]

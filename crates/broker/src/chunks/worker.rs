@@ -5,6 +5,7 @@ use super::survey::{complete_nodes, is_listed};
 use super::transfer::{Rate, pull_at};
 use super::{ChunkReplicator, SWEEP_INTERVAL, with_files};
 use crate::damage::Change;
+use crate::disk::DiskState;
 use crate::replicas::other_replicas;
 use flotilla_raft::Shard;
 use flotilla_store::ChunkError;
@@ -100,6 +101,10 @@ impl Worker {
             self.repair = None;
             admin.notices.chunks.clear_unrepaired(id);
             return self.obsolete.delete_due(admin, id).await;
+        }
+        // Obsolete files may occupy the space that the missing chunks need. A majority has stored their successors.
+        if admin.disk.state() != DiskState::Normal {
+            self.obsolete.delete_due(admin, id).await?;
         }
         drop(turn);
         let started =
