@@ -234,6 +234,9 @@ impl Pass<'_> {
     async fn seal_log(&mut self, end: Offset, chunk_bytes: u64) -> Result<(), Error> {
         let mut from = self.guard.led.read(Partition::sealed_to);
         if from < end {
+            // After a trim into a batch, the records that remain of it could otherwise all precede the chunk.
+            let log_start = self.guard.led.read(Partition::log_start);
+            self.rewriter.lock().filter.log_start = log_start;
             self.step(move |rewriter| rewriter.start_output(from)).await?;
         }
         while from < end {
@@ -255,7 +258,7 @@ impl Pass<'_> {
     /// Replicates the finished chunks, if there are any, and lists them in place of `replaced`.
     async fn seal(&mut self, replaced: &[Chunk]) -> Result<(), Error> {
         let guard = self.guard;
-        let add = self.rewriter.lock().finished.clone();
+        let mut add = self.rewriter.lock().finished.clone();
         let Some(end) = add.last().map(|last| last.end) else { return Ok(()) };
         guard.compactor.replicator.replicate(&guard.led.shard, &add).await.map_err(Error::Replication)?;
         guard.check()?;
@@ -263,7 +266,14 @@ impl Pass<'_> {
         let proposed = std::mem::take(&mut self.rewriter.lock().finished);
         let sealed_to = end.max(guard.led.read(Partition::sealed_to));
         let remove = replaced.iter().map(|chunk| chunk.id).collect();
-        let seal = Seal { remove, add, sealed_to, entries_start: sealed_to, now: guard.now() };
+        let now = guard.now();
+        if replaced.is_empty() {
+            // The log has served the deleted values while the files were written and copied.
+            for chunk in &mut add {
+                chunk.oldest_tombstone = chunk.oldest_tombstone.map(|written_at| written_at.max(now));
+            }
+        }
+        let seal = Seal { remove, add, sealed_to, entries_start: sealed_to, now };
         let outcome = guard.commit("seal", Command::Seal(seal)).await?;
         if let Outcome::SealRefused(refusal) = outcome {
             self.rewriter.lock().finished = proposed;

@@ -60,7 +60,8 @@ pub(super) struct Rewriter {
     files: Chunks,
     shard: ShardId,
     next_id: ChunkId,
-    input: Option<ChunkReader>,
+    /// With the listed sealing time of its oldest tombstone, which overrides earlier times in the file.
+    input: Option<(ChunkReader, TimestampMs)>,
     output: Option<ChunkWriter>,
 }
 
@@ -70,15 +71,18 @@ impl Rewriter {
     }
 
     pub fn open_input(&mut self, chunk: &Chunk) -> Result<(), Error> {
-        self.input = Some(self.files.read(self.shard, chunk, Seek::Offset(chunk.start))?);
+        let reader = self.files.read(self.shard, chunk, Seek::Offset(chunk.start))?;
+        self.input = Some((reader, chunk.oldest_tombstone.unwrap_or(TimestampMs::MIN)));
         Ok(())
     }
 
     /// The batches for one step. Empty at the end of the input.
     pub fn read_input(&mut self) -> Result<Vec<SealedBatch>, Error> {
         let (mut batches, mut bytes) = (Vec::new(), 0);
+        let (reader, listed_at) = self.input.as_mut().expect("the input was opened");
         while bytes < STEP_BYTES {
-            let Some(sealed) = self.input.as_mut().and_then(Iterator::next).transpose()? else { break };
+            let Some(mut sealed) = reader.next().transpose()? else { break };
+            sealed.sealed_at = sealed.sealed_at.max(*listed_at);
             bytes += sealed.batch.weight();
             batches.push(sealed);
         }

@@ -8,7 +8,7 @@ use crate::testing::context;
 use flotilla_machine::partitions::Partition;
 use flotilla_store::{DiskUsage, Store};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Offset, PartitionId, Reason};
+use flotilla_types::{ChunkId, LevelRange, Offset, PartitionId, Reason};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::task::Poll;
@@ -23,6 +23,10 @@ async fn with_chunks() -> Fixture {
     assert_eq!(topic.compact().await.unwrap().chunks, 2);
     topic.write(&format!("a b={value}, d e={value}, f={value}")).await;
     topic
+}
+
+fn listed_ids(topic: &Fixture) -> BTreeSet<ChunkId> {
+    topic.state(|state| state.chunks().iter().map(|chunk| chunk.id).collect())
 }
 
 /// Starts a pass, and suspends it when that many of its `Seal` commands are applied.
@@ -56,6 +60,45 @@ async fn a_deleted_key_does_not_return_if_the_leader_crashes_between_two_seals()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_power_cut_that_rolls_back_a_seal_loses_no_record_and_restores_no_key() {
+    // The last command replaces a chunk, or seals a part of the log.
+    for seals in [1, 3] {
+        let mut topic = with_chunks().await;
+        let (nodes, original) = (topic.cluster.ids(), listed_ids(&topic));
+        drop(suspended_pass(&topic, seals).await);
+        let (listed, leader) = (listed_ids(&topic), topic.leader().core.node());
+        let store = topic.cluster.store(leader).clone();
+        let applied = topic.leader().core.shard(topic.shard).unwrap().progress().applied.unwrap();
+        for &node in &nodes {
+            topic.cluster.kill(node);
+            topic.cluster.store(node).crash();
+            // A deletion can reach the disk before the state that has unlisted the file.
+            for id in original.difference(&listed) {
+                topic.cluster.store(node).lose_chunk(topic.shard, *id);
+            }
+        }
+        let restored = store.shard_marks(topic.shard).unwrap().applied.unwrap().id;
+        assert!(restored.index < applied.index, "the state was not rolled back after {seals} seals");
+        for &node in &nodes {
+            topic.cluster.restart(node, LevelRange::SUPPORTED).await;
+        }
+        topic.await_leaders().await;
+        assert_eq!(listed_ids(&topic), listed);
+        topic.compact().await.unwrap();
+        tokio::time::sleep(RETENTION).await;
+        assert_eq!(topic.compact_and_read().await, "c@2 b@5 e@7 f@8", "after {seals} seals");
+        let expected: Vec<ChunkId> = listed_ids(&topic).into_iter().collect();
+        for node in nodes {
+            let files = topic.cluster.store(node).chunks();
+            topic
+                .cluster
+                .until("only the listed files", |_| files.list(topic.shard).unwrap() == expected)
+                .await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pass_stops_when_its_leader_or_topic_changes() {
     for change in ["leader", "cleanup", "lag", "deletion"] {
         let topic = with_chunks().await;
@@ -83,14 +126,19 @@ async fn a_pass_stops_when_its_leader_or_topic_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_concurrent_trim_does_not_fail_compaction() {
-    for (seals, before, expected) in [
-        (1, 1, COMPACTED),
-        (1, 3, "-a@4 b@5 -d@6 e@7 f@8"),
-        (1, 5, "b@5 -d@6 e@7 f@8"),
-        (2, 7, "e@7 f@8"),
-        (2, 9, ""),
+    for (later, seals, before, expected) in [
+        (None, 1, 1, COMPACTED),
+        (None, 1, 3, "-a@4 b@5 -d@6 e@7 f@8"),
+        (None, 1, 5, "b@5 -d@6 e@7 f@8"),
+        (None, 2, 7, "e@7 f@8"),
+        (None, 2, 9, ""),
+        // The trim splits a batch whose remaining record is superseded.
+        (Some("b=2"), 2, 5, "-d@6 e@7 f@8 b@9"),
     ] {
         let topic = with_chunks().await;
+        if let Some(records) = later {
+            topic.write(records).await;
+        }
         let running = suspended_pass(&topic, seals).await;
         let trim = Trim {
             topic: topic.target.topic.clone(),

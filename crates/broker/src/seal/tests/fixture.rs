@@ -12,6 +12,7 @@ use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce};
 use flotilla_machine::partitions::Partition;
 use flotilla_types::bytesize::ByteSize;
+use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::topic::{Cleanup, TopicSettings};
 use flotilla_types::{
     Compression, Failure, FeatureLevel, NodeId, ProducerStamp, Sequence, ShardId, TransactionalId,
@@ -67,7 +68,7 @@ impl Fixture {
     }
 
     /// Waits until every node knows running leaders of the partition and the controller.
-    async fn await_leaders(&self) {
+    pub async fn await_leaders(&self) {
         let leads = |leader: Option<NodeId>, shard: ShardId| {
             self.cluster
                 .brokers()
@@ -130,6 +131,26 @@ impl Fixture {
         for records in batches.split(',') {
             self.append(self.batch(records, None)).await;
         }
+    }
+
+    /// Appends one batch in Kafka's format.
+    pub async fn write_kafka(&self, records: &str, codec: Codec) {
+        let mut builder = Builder::new(1000);
+        for (index, record) in (0..).zip(records.split_whitespace()) {
+            let mut parts = record.split('=').map(str::as_bytes);
+            builder.push(index, 0, parts.next(), parts.next(), &[]);
+        }
+        let request = produce::KafkaRequest {
+            topic: self.target.topic.clone(),
+            partition: self.target.partition,
+            records: testing::framed(&testing::compressed(&builder.finish(), codec)),
+            timeout: Duration::ZERO,
+            client_id: None,
+            transactional_id: None,
+        };
+        let permit = self.leader().admit(request.records.len()).await.unwrap();
+        let session = produce::KafkaSession::default();
+        self.leader().produce_kafka(&context(), &session, request, permit).await.await.unwrap();
     }
 
     /// Appends a batch in a new transaction, which stays open.

@@ -1,8 +1,10 @@
 //! Which records a pass keeps.
 
 use super::fixture::{Fixture, RETENTION, compacted, manual, small};
+use crate::testing::{context, fetch_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_types::Offset;
+use flotilla_types::record::kafka::{self, Codec};
 use flotilla_types::topic::TopicSettings;
 use tokio::time::sleep;
 
@@ -36,6 +38,50 @@ async fn a_tombstone_expires_after_its_first_sealing_and_an_empty_value_never() 
     assert_eq!(topic.compact_and_read().await, "empty@1 -b@4");
     sleep(RETENTION / 2).await;
     assert_eq!(topic.compact_and_read().await, "empty@1", "the reader crosses the gap at the end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_copy_does_not_shorten_the_tombstone_retention() {
+    let topic = Fixture::start(manual(), compacted()).await;
+    topic.write("a=1 a b=1").await;
+    let block_copies = |is_blocked| {
+        for node in topic.cluster.ids() {
+            topic.cluster.store(node).set_chunks_full(is_blocked && node != topic.leader().core.node());
+        }
+    };
+    block_copies(true);
+    let page = topic.leader().compactor.compact(&topic.target.topic, "").await.unwrap();
+    sleep(RETENTION).await;
+    assert_eq!(topic.read().await, "a@0 -a@1 b@2");
+    block_copies(false);
+    assert!(topic.resume(page.next_page_token).await.unwrap().is_done);
+    // The second rewrite reads the time that the first one has stored.
+    for expected in ["-a@1 b@3", "-a@1 b@4"] {
+        topic.write("b=2").await;
+        assert_eq!(topic.compact_and_read().await, expected);
+    }
+    sleep(RETENTION).await;
+    assert_eq!(topic.compact_and_read().await, "b@4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn kafka_batches_keep_their_offsets_and_codec_through_two_passes() {
+    let topic = Fixture::start(manual(), compacted()).await;
+    for codec in Codec::ALL {
+        let base = topic.state(Partition::next_offset).get();
+        let [kept, replaced, deleted, last] = [1, 2, 3, 4].map(|delta| base + delta);
+        topic.write_kafka("a=1 b=1 a=2 c", codec).await;
+        assert_eq!(
+            topic.compact_and_read().await,
+            format!("b@{kept} a@{replaced} -c@{deleted}"),
+            "{codec:?}"
+        );
+        topic.write("a=3").await;
+        assert_eq!(topic.compact_and_read().await, format!("b@{kept} -c@{deleted} a@{last}"), "{codec:?}");
+        let request = fetch_request(&[(&topic.target.topic, 0, base)]);
+        let batch = topic.leader().fetch_kafka(&context(), request).await.remove(0).batches.remove(0);
+        assert_eq!((kafka::codec(&batch.body).unwrap(), batch.header.record_count), (codec, 2));
+    }
 }
 
 #[tokio::test(start_paused = true)]
