@@ -135,6 +135,13 @@ impl Node {
         Self::start_on(config, Self::new_store()).await
     }
 
+    /// A new cluster sets its feature level shortly after it starts.
+    pub async fn await_level(&self, level: flotilla_types::FeatureLevel) {
+        while !self.broker.has_level(level) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// The empty store of a cluster of one.
     pub fn new_store() -> MemoryStore {
         MemoryStore::new(Identity::new(ClusterId::from_number(7), NodeId(1)))

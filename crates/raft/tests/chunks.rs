@@ -1,11 +1,11 @@
 //! A replica keeps sealed entries until it holds their chunk, or no longer needs it.
 
-use crate::harness::{Cluster, SHARD, config, eventually};
+use crate::harness::{Cluster, SHARD, config, eventually, store_at};
 use crate::replicas::propose;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::store::Store;
-use flotilla_types::{Chunk, ChunkId, NodeId, Offset};
+use flotilla_types::{Chunk, ChunkId, FeatureLevel, NodeId, Offset};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ async fn the_log_is_purged_only_where_the_listed_chunks_are_held() {
         Command::Trim { log_start: end, now: 2 },
         Command::DropChunks { ranges: vec![(Offset(0), end)], now: 2 },
     ] {
-        let mut cluster = Cluster::start(3, config()).await;
+        let stores = [1, 2, 3].map(NodeId).map(|node| (node, store_at(node, FeatureLevel::COMPACTION)));
+        let mut cluster = Cluster::start_with(config(), stores.into()).await;
         cluster.start_shard(SHARD, &[1, 2, 3]).await;
         cluster.append(SHARD, b"x").await;
         propose(&cluster, Command::Checkpoint { now: 2 }).await;

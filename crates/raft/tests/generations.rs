@@ -1,11 +1,11 @@
 //! Replicas that are created again on the same node: each generation is a different member of the Raft group.
 
-use crate::harness::{Cluster, SHARD, change, config, eventually, first, identity, offset};
+use crate::harness::{Cluster, SHARD, change, config, eventually, first, offset, store_at};
 use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, RemoveLearners, SetVoters};
-use flotilla_raft::store::{MemoryStore, NodeLevel, ReplicaRecord, Store};
+use flotilla_raft::store::{MemoryStore, ReplicaRecord, Store};
 use flotilla_raft::{Error, Shard};
-use flotilla_types::{FeatureLevel, Generation, LevelRange, NodeId, ReplicaId};
+use flotilla_types::{FeatureLevel, Generation, NodeId, ReplicaId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ const REBUILT: ReplicaId = ReplicaId { node: NodeId(3), generation: Generation(7
 const A_WHILE: Duration = Duration::from_secs(10);
 
 fn empty_store(node: NodeId) -> MemoryStore {
-    let level = FeatureLevel::GENERATIONS;
-    MemoryStore::new(identity(node)).with_level(NodeLevel::in_memory(LevelRange::up_to(level), level))
+    store_at(node, FeatureLevel::GENERATIONS)
 }
 
 /// A shard with 20 records on three nodes, and its leader, node 1.

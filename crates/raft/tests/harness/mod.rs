@@ -7,14 +7,14 @@
 use bytes::Bytes;
 use flotilla_machine::{Append, Command, Kind, Outcome};
 use flotilla_raft::memory::{MemoryNetwork, Process};
-use flotilla_raft::store::{Identity, MemoryStore, Store};
+use flotilla_raft::store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_raft::{
     AppliedEntry, Config, Host, Leadership, MembershipChange, Observer, PeerState, ProposeError, Shard,
 };
 use flotilla_types::random::Seeded;
 use flotilla_types::{
-    BatchHeader, Clock, ClusterId, Monotonic, NodeId, ProducerEpoch, ProducerId, ProducerStamp, ReplicaId,
-    Sequence, ShardId, StoreId, Term, TimestampMs,
+    BatchHeader, Clock, ClusterId, FeatureLevel, LevelRange, Monotonic, NodeId, ProducerEpoch, ProducerId,
+    ProducerStamp, ReplicaId, Sequence, ShardId, StoreId, Term, TimestampMs,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,6 +101,10 @@ pub struct Cluster {
     disks: BTreeMap<NodeId, Arc<dyn Store>>,
     /// Starts of nodes so far: the seed of the next one.
     starts: u64,
+}
+
+pub fn store_at(node: NodeId, level: FeatureLevel) -> MemoryStore {
+    MemoryStore::new(identity(node)).with_level(NodeLevel::in_memory(LevelRange::up_to(level), level))
 }
 
 pub fn identity(node: NodeId) -> Identity {

@@ -6,7 +6,7 @@ use crate::queue::UpdateQueue;
 use crate::testing::{Node, config, context, create};
 use flotilla_machine::queue::Policy;
 use flotilla_types::topic::{Cleanup, Retention};
-use flotilla_types::{GroupId, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, TopicName};
 
 fn compact() -> TopicSettings {
     TopicSettings { cleanup: Some(Cleanup::Compact), ..TopicSettings::default() }
@@ -35,6 +35,7 @@ fn assert_rejected(result: Result<Topic, Error>, hint: &str) {
 #[tokio::test(start_paused = true)]
 async fn a_retention_is_neither_ignored_nor_activated_silently() {
     let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::COMPACTION).await;
     let name = node.topic("t", 1, compact()).await;
     assert_eq!(node.broker.routes().topics[&name].resolved.retention, None);
     let retention = Some(Retention::For(Duration::from_secs(60)));
