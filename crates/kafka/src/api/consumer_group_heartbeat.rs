@@ -59,6 +59,14 @@ async fn heartbeat(
 fn convert(call: &Call<'_>, request: &ConsumerGroupHeartbeatRequest) -> Result<Heartbeat, Error> {
     let group = groups::group_id(&request.group_id)
         .map_err(|error| error.replace(Code::InvalidGroupId, Code::InvalidRequest))?;
+    // librdkafka can omit unchanged fields when it joins again. Kafka's INVALID_REQUEST is fatal for it,
+    // whereas this code causes a full request. Accepting the join would lose the instance id.
+    if request.member_epoch == 0 && request.rebalance_timeout_ms < 0 && request.topic_partitions.is_none() {
+        return Err(Error::new(
+            Code::UnknownMemberId,
+            "joining a group requires a heartbeat with all fields",
+        ));
+    }
     let intent = intent(request).map_err(|message| Error::new(Code::InvalidRequest, message))?;
     // From version 1, the client generates its id (KIP-1082).
     let has_id = call.version >= 1 || intent != Intent::Join || !request.member_id.is_empty();

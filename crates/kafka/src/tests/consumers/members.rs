@@ -136,6 +136,8 @@ async fn invalid_heartbeats_get_an_explanation_and_change_nothing() {
         (join("b").with_rack_id(Some(text("r".repeat(250)))), 42, "limit 249"),
         (join("b").with_server_assignor(Some(text("sticky"))), 112, "uniform"),
         (join("b").with_subscribed_topic_regex(Some(text("("))), 128, "not a valid pattern"),
+        (join("b").with_rebalance_timeout_ms(-1).with_topic_partitions(None), 25, "all fields"),
+        (member.request().with_member_epoch(0), 25, "all fields"),
         (join("b").with_member_epoch(1), 25, "no such member"),
         (join("b").with_member_epoch(-1), 25, "no such member"),
         (member.request().with_group_id(id("missing")), 25, "no such member"),
