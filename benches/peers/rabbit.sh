@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# RabbitMQ quorum queues: three nodes on one host (Debian's rabbitmq-server, PerfTest).
+# RabbitMQ quorum queues: three nodes on one host (conda-forge's rabbitmq-server, PerfTest).
 #   rabbit.sh install | start | stop | status | clean | bench | failover | idle
 # Quorum queues always fsync their log before confirming, so there is one mode.
 set -u
@@ -8,13 +8,21 @@ D=$PEERS_WORK/data/rabbit
 K=$PEERS_WORK/rabbit
 URLS=127.0.0.1:5672,127.0.0.1:5673,127.0.0.1:5674
 AURLS=amqp://guest:guest@127.0.0.1:5672
-SB=$(dpkg -L rabbitmq-server 2>/dev/null | grep 'rabbitmq_server-[^/]*/sbin$')
+RABBIT_VERSION=${RABBIT_VERSION:-4.2.5}
+PREFIX=$PEERS_WORK/rabbitmq-$RABBIT_VERSION
+SB=$PREFIX/lib/rabbitmq/sbin
 export CLASSPATH="$K/libs/*"
 PT="java -Xmx1G com.rabbitmq.perf.PerfTest"
 export HOME_REAL=$HOME ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=${RABBIT_EPMD_PORT:-14369}
 
+install_server() {
+  local conda
+  conda=$(type -P micromamba || type -P mamba || type -P conda) ||
+    { echo "please install micromamba, mamba or conda: RabbitMQ $RABBIT_VERSION comes from conda-forge" >&2; exit 1; }
+  "$conda" create --yes --quiet --prefix "$PREFIX" --override-channels --channel conda-forge "rabbitmq-server=$RABBIT_VERSION" || exit 1
+}
 install() {
-  command -v rabbitmqctl >/dev/null || { apt-get update -qq; apt-get install -y --no-install-recommends rabbitmq-server; }
+  [ -x "$SB/rabbitmq-server" ] || install_server
   [ "${NO_OFFICIAL:-0}" = 1 ] || {
     need java default-jre-headless
     need mvn maven
@@ -24,7 +32,7 @@ install() {
   build_probe
 }
 env_() { # node: settings for one node
-  export HOME=$D RABBITMQ_NODENAME=rabbit$1@localhost RABBITMQ_NODE_PORT=567$(($1 + 1)) RABBITMQ_DIST_PORT=2567$(($1 + 1)) \
+  export PATH=$PREFIX/bin:$PATH HOME=$D RABBITMQ_NODENAME=rabbit$1@localhost RABBITMQ_NODE_PORT=567$(($1 + 1)) RABBITMQ_DIST_PORT=2567$(($1 + 1)) \
     RABBITMQ_NODE_IP_ADDRESS=127.0.0.1 RABBITMQ_MNESIA_BASE=$D/n$1 RABBITMQ_LOG_BASE=$PEERS_WORK/log/rabbit-n$1 \
     RABBITMQ_PID_FILE=$D/n$1.pid RABBITMQ_CONFIG_FILE=$D/rabbitmq.conf RABBITMQ_ENABLED_PLUGINS_FILE=$D/plugins \
     RABBITMQ_CONF_ENV_FILE=$D/none RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-kernel inet_dist_use_interface {127,0,0,1}"
@@ -45,10 +53,10 @@ vm_memory_high_watermark.absolute = 4GB
 disk_free_limit.absolute = 1GB
 log.file.level = warning
 C
-  epmd -address 127.0.0.1 -port $ERL_EPMD_PORT >/dev/null 2>&1 & echo $! >"$D/epmd.pid"
+  "$PREFIX/bin/epmd" -address 127.0.0.1 -port $ERL_EPMD_PORT >/dev/null 2>&1 & echo $! >"$D/epmd.pid"
   t=$(now_ms)
   for i in 1 2 3; do node $i; done
-  for i in $(seq 1 200); do [ "$(ctl eval 'length(rabbit_nodes:all_running()).' 2>/dev/null)" = 3 ] && break; sleep 0.2; done
+  for i in $(seq 1 200); do [ "$(ctl eval 'length(rabbit_nodes:list_running()).' 2>/dev/null)" = 3 ] && break; sleep 0.2; done
   for i in 1 2 3; do (env_ $i; "$SB/rabbitmqctl" -n rabbit$i@localhost await_startup >/dev/null 2>&1); done
   echo "rabbit ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
@@ -61,7 +69,7 @@ P_() { "$BIN/probe" -driver amqp -urls $URLS "$@"; }
 topic() { P_ -mode create -topic "$1" -parts "$2" >/dev/null; }
 drop() { P_ -mode drop -topic "$1" -parts "$2" >/dev/null; }
 urls() { echo "$URLS"; }
-version() { dpkg-query -W -f 'RabbitMQ ${Version}\n' rabbitmq-server; }
+version() { echo "RabbitMQ $(ctl version)"; }
 victim() { # the producer is connected to a node that is not killed
   local l o
   for o in 1 2 3; do l=$(leader "$1-0" $o); [ -n "$l" ] && break; done

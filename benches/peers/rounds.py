@@ -7,6 +7,10 @@ CPU load from other processes is marked as noisy and repeated. All runs, includi
 """
 import argparse, json, os, platform, re, socket, statistics, subprocess, sys, time
 
+sys.dont_write_bytecode = True
+import targets
+from cpus import Cpus, pinned
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 WORK = os.environ.get("PEERS_WORK", os.path.expanduser("~/.cache/peers"))
 PROBE = os.path.join(WORK, "bin", "probe")
@@ -17,6 +21,7 @@ SERVERS = {
     "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same, with `flotilla bench` as the load generator"),
     "flotilla-tls": ("flotilla.sh", "tls", "flotilla", "Flotilla, Rust client, TLS", "the same; with TLS between nodes too"),
     "flotilla-kafka": ("flotilla.sh", "kafka", "kafka", "Flotilla, Kafka client", "the same, through the Kafka listener"),
+    "flotilla-previous": ("flotilla.sh", "previous", "flotilla", "Flotilla, previous release", "the same"),
     "kafka-fsync": ("kafka.sh", "fsync", "kafka", "Kafka, fsync per append",
                     "RF 3, min ISR 2, acks=all, `log.flush.interval.messages=1`: synced on all in-sync replicas"),
     "nats-always": ("nats.sh", "always", "nats", "NATS JetStream, sync always", "R3, file storage, `sync_interval: always`"),
@@ -28,7 +33,7 @@ SERVERS = {
 # Whose load comes from `flotilla bench`.
 OWN_CLIENT = ("flotilla-rust", "flotilla-tls")
 # Runs only where it is named.
-ASIDE = ("flotilla-tls",)
+ASIDE = ("flotilla-tls", "flotilla-previous")
 
 a = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 a.add_argument("--rounds", type=int, default=3)
@@ -38,19 +43,25 @@ a.add_argument("--idle-seconds", type=float, default=30)
 a.add_argument("--servers", default=",".join(s for s in SERVERS if s not in ASIDE))
 a.add_argument("--works", default="", help="comma-separated workloads to run, such as a1,b")
 a.add_argument("--repeats", type=int, default=2, help="maximum repeats of a noisy run")
+a.add_argument("--shared-cpus", action="store_true", help="let the servers and the load generator use all CPUs")
 a.add_argument("--page", required=True)
 a.add_argument("--runs", required=True, help="output file with one JSON line per run")
 a.add_argument("--command", default="scripts/bench")
 a.add_argument("--page-only", action="store_true", help="write the page from the existing --runs file")
 o = a.parse_args()
 S, L = o.seconds, o.latency_seconds
+CPUS = Cpus.divide(shared=o.shared_cpus)
 
 # letter: title, figures of the table (key, title, digits), whether more is better
 RATE = [("msg_per_s", "records/s", 0), ("MB_per_s", "MB/s", 1)]
 TIMES = [("p50_ms", "p50 ms", 2), ("p99_ms", "p99 ms", 2), ("p999_ms", "p99.9 ms", 1)]
+UNBATCHED = RATE[:1] + TIMES[:2] + [("server_us_per_record", "node CPU µs", 0), ("client_us_per_record", "client CPU µs", 0)]
 WORKS = {
     "a1": ("Batched produce, 1 partition, 4,000 records in flight", RATE),
     "a12": ("Batched produce, 12 partitions, 1,000 records in flight each", RATE),
+    "s1": ("Batched produce of 100 bytes, 1 partition, 4,000 records in flight", RATE),
+    "s12": ("Batched produce of 100 bytes, 12 partitions, 1,000 records in flight each", RATE),
+    **{work: (f"{title}, one record in flight each", UNBATCHED) for work, title in targets.PRODUCERS.items()},
     "c": ("One record in flight", [("msg_per_s", "records/s", 0)] + TIMES[:2]),
     "b": ("Produce at 1,000 records/s, from scheduled send to acknowledgement", TIMES),
     "e": ("End to end at 1,000 records/s, from scheduled send to consumption", TIMES),
@@ -67,6 +78,14 @@ TABLES = [
     ("Throughput", "Records/s. Producers have 4,000 records in flight with 1 partition, and 1,000 per partition with 12.",
      [("a1", "msg_per_s", "Produce, 1 partition"), ("a12", "msg_per_s", "Produce, 12 partitions"),
       ("d1", "msg_per_s", "Catch-up read, 1 partition"), ("d12", "msg_per_s", "Catch-up read, 12 partitions")]),
+    ("Small records", "Records/s with batched records of 100 bytes, and as many records in flight as above.",
+     [("s1", "msg_per_s", "Produce, 1 partition"), ("s12", "msg_per_s", "Produce, 12 partitions")]),
+    ("Many producers", "Records/s. Each producer has its own connections and one record in flight, and sends to the partitions in turn.\n"
+     "Connecting is not measured.",
+     [(work, "msg_per_s", title) for work, title in targets.PRODUCERS.items()]),
+    ("Latency and CPU with many producers", "With 12 partitions. Latency is in milliseconds, p50 / p99, and CPU time in microseconds per record.",
+     [("k100", "p50_ms", "Latency, 100 producers"), ("k1000", "p50_ms", "Latency, 1,000 producers"),
+      ("k100", "server_us_per_record", "CPU of all nodes, 100 producers"), ("k100", "client_us_per_record", "CPU of the client, 100 producers")]),
     ("Latency", "Milliseconds, p50 / p99. Produce latency ends at the acknowledgement, and end-to-end latency at consumption.",
      [("c", "p50_ms", "Produce, one record in flight"), ("b", "p50_ms", "Produce, 1,000 records/s"),
       ("e", "p50_ms", "End to end, 1,000 records/s")]),
@@ -77,12 +96,6 @@ TABLES = [
     ("Leader failure and idle usage", "The leader is killed with SIGKILL at 200 records/s. Idle usage is per node, with 100 partitions.",
      [("f", "longest_ack_gap_ms", "Longest acknowledgement gap, ms"), ("g", "cpu_pct", "Idle CPU, % of a core"),
       ("g", "rss_mb", "Idle memory, MB")]),
-]
-# Targets of the Kafka listener: title, baseline server, workloads with 1 and 12 partitions, minimum ratio.
-KAFKA_TARGETS = [
-    ("Produce, relative to Kafka without fsync", "kafka-default", ("a1", "a12"), 2),
-    ("Produce, relative to Flotilla's gRPC API", "flotilla", ("a1", "a12"), 0.85),
-    ("Catch-up read, relative to Kafka", "kafka-default", ("d1", "d12"), 1),
 ]
 # letter: workers, records per second (0 = as many as they take)
 QUEUES: dict[str, tuple[int, int]] = {"h1": (1, 0), "h50": (50, 0), "i": (50, 1000)}
@@ -107,7 +120,7 @@ def script(server, *words, check=True, within=300):
     words = [mode if w == "MODE" else w for w in words]
     # To a file, not a pipe: servers that are started keep it open.
     with open(os.path.join(WORK, "script.out"), "w+") as out:
-        done = subprocess.run([os.path.join(HERE, name), *[w for w in words if w]], stdout=out,
+        done = subprocess.run(pinned(CPUS.servers, [os.path.join(HERE, name), *[w for w in words if w]]), stdout=out,
                               stderr=open(os.path.join(WORK, "log", "scripts.log"), "a"), timeout=within)
         out.seek(0)
         text = out.read().strip()
@@ -126,24 +139,32 @@ def measured(label, server, command, idle=0):
     out = os.path.join(WORK, "one.jsonl")
     if os.path.exists(out):
         os.unlink(out)
-    how = ["--idle", str(idle)] if idle else ["--", *command]
+    how = ["--idle", str(idle)] if idle else ["--", *pinned(CPUS.load, command)]
     subprocess.run([sys.executable, os.path.join(HERE, "measure.py"), "--label", label, "--pids", pids, "--out", out, *how],
                    check=True, stdout=subprocess.DEVNULL)
     return json.loads(open(out).read())
 
 
-def load(server, mode, topic, parts=1, secs=None, count=0, kill="", urls=None):
+def load(server, mode, topic, parts=1, secs=None, count=0, kill="", urls=None, size=1024):
     """The command of one run."""
     window = 4000 if parts == 1 else 1000
     if server not in OWN_CLIENT:
-        words = ["-mode", mode, "-topic", topic, "-parts", parts, "-secs", secs, "-window", window, "-rate", 200 if kill else 1000]
+        words = ["-mode", mode, "-topic", topic, "-parts", parts, "-secs", secs, "-window", window, "-size", size, "-rate", 200 if kill else 1000]
         return probe(server, *words, *(["-count", count] if count else []), *(["-kill-at", 4, "-kill-cmd", kill] if kill else []), urls=urls)
     flat, paced = ["--rate", 0, "--window"], ["--duration", f"{secs:g}s"]
-    words = {"tput": ["produce", topic, *paced, *flat, window], "sync": ["produce", topic, *paced, *flat, 1],
+    words = {"tput": ["produce", topic, *paced, "--size", size, *flat, window], "sync": ["produce", topic, *paced, *flat, 1],
              "rate": ["produce", topic, *paced, "--rate", 1000], "e2e": ["e2e", topic, *paced, "--rate", 1000],
              "consume": ["consume", topic, "--records", count, *paced],
              "failover": ["failover", topic, *paced, "--rate", 200, "--kill-at", "4s", "--kill", kill]}[mode]
     return bench(server, *words)
+
+
+def producers_load(server: str, topic: str, parts: int, producers: int) -> list[str]:
+    """The command of one run with many producers."""
+    if server in OWN_CLIENT:
+        return bench(server, "produce", topic, "--producers", producers, "--rate", 0, "--window", 1, "--warm-up", "2s", "--duration", f"{S:g}s")
+    return probe(server, "-mode", "producers", "-topic", topic, "-parts", parts, "-secs", S, "-producers", producers,
+                 "-server-pids", script(server, "pids"))
 
 
 def queue_load(server: str, topic: str, work: str) -> list[str]:
@@ -163,13 +184,13 @@ def bench(server: str, *words: object) -> list[str]:
     return [*start, *map(str, words), "-o", "jsonl"]
 
 
-def same_words(run):
+def same_words(run, size):
     """The report of `flotilla bench` in the words of the probe."""
     p = run.get("probe")
     if p is None or "reached_rate" not in p:
         return
-    q = {"mode": p["mode"], "size": 1024, "acked": p["records"], "read": p["records"], "errors": p["failed"] + p["unknown"],
-         "msg_per_s": p["reached_rate"], "MB_per_s": p["reached_rate"] * 1024 / 1e6, "longest_ack_gap_ms": p["longest_gap_ms"]}
+    q = {"mode": p["mode"], "size": size, "acked": p["records"], "read": p["records"], "errors": p["failed"] + p["unknown"],
+         "msg_per_s": p["reached_rate"], "MB_per_s": p["reached_rate"] * size / 1e6, "longest_ack_gap_ms": p["longest_gap_ms"]}
     if p["latency_us"]:
         q.update({f"{name}_ms": p["latency_us"][name] / 1000 for name in ("p50", "p95", "p99", "p999", "max")})
     if p["mode"] == "e2e":
@@ -213,10 +234,15 @@ def fill(server, topic, parts):
 def one(server, work, round_, attempt):
     """One run of one work; topics are named by round and attempt, so that each begins empty."""
     tag, label = f"{work}-{round_}-{attempt}", f"{server}/{work}"
-    parts = 12 if work.endswith("12") else 1
-    if work in ("a1", "a12"):
+    parts = 12 if work.endswith("12") or work.startswith("k") else 1
+    size = 100 if work.startswith("s") else 1024
+    if work in ("a1", "a12", "s1", "s12"):
         script(server, "topic", tag, str(parts))
-        run = measured(label, server, load(server, "tput", tag, parts, S))
+        run = measured(label, server, load(server, "tput", tag, parts, S, size=size))
+        script(server, "drop", tag, str(parts), check=False)
+    elif work in targets.PRODUCERS:
+        script(server, "topic", tag, str(parts))
+        run = measured(label, server, producers_load(server, tag, parts, int(work[1:])))
         script(server, "drop", tag, str(parts), check=False)
     elif work in ("d1", "d12"):
         fill(server, tag, parts)
@@ -246,7 +272,7 @@ def one(server, work, round_, attempt):
         script(server, "topic", tag, "1")
         run = measured(label, server, load(server, mode, tag, 1, L))
         script(server, "drop", tag, "1", check=False)
-    same_words(run)
+    same_words(run, size)
     return run
 
 
@@ -275,6 +301,8 @@ def failed(run):
         return "; ".join(run.get("tail", []))[-300:] or f"exit code {run['rc']}"
     if p.get("errors") or p.get("unfinished"):
         return f"{p.get('errors', 0)} errors{', unfinished' if p.get('unfinished') else ''}"
+    if p.get("mode") == "producers" and not p.get("acked"):
+        return "nothing was acknowledged"
     if p.get("mode") == "consume" and not p.get("read"):
         return "nothing was read"
     if p.get("mode") == "e2e" and p.get("got", 0) < p.get("acked", 0):
@@ -283,6 +311,8 @@ def failed(run):
 
 
 def does(server: str, work: str) -> bool:
+    if work.startswith("k") and server in OWN_CLIENT:
+        return False  # the window of `flotilla bench` applies to each partition
     return work not in QUEUES or server in WITH_QUEUES
 
 
@@ -305,7 +335,7 @@ def all_rounds():
                 script(server, "clean", check=False)
                 script(server, "start", "MODE")
                 if round_ == 0:
-                    note("version", server=server, version=script(server, "version"))
+                    note("version", server=server, version=script(server, "version", "MODE"))
                 for work in (w for w in wanted if does(server, w)):
                     for attempt in range(o.repeats + 1):
                         try:
@@ -351,7 +381,7 @@ def machine():
         "cpu": first("/proc/cpuinfo", r"model name\s*:\s*(.*)"), "cores": os.cpu_count(),
         "memory_gib": round(int(memory) / 2**20) if memory.isdigit() else memory,
         "kernel": platform.release(), "filesystem": told("df", "--output=fstype", WORK).split()[-1],
-        "command": o.command, "rounds": o.rounds, "seconds": S, "latency_seconds": L,
+        "cpus": CPUS.describe(), "command": o.command, "rounds": o.rounds, "seconds": S, "latency_seconds": L,
     }
 
 
@@ -364,9 +394,10 @@ def page():
     noisy = sum(bool(r["noisy"]) for r in runs)
     fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
     busy = f", and {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}) before and after the runs" if fs else ""
+    cpus = [f"  {m['cpus']}"] if "cpus" in m else []
     out = [f"- **Run:** commit {m['commit']}, {m['at']},", f"  `{m['command']}`",
            f"- **Machine:** {m['cpu']}, {m['cores']} cores, {m['memory_gib']} GiB, Linux {m['kernel']}, {m['filesystem']}.",
-           f"  A 4 KiB append with fsync takes {m['calm']} µs on the idle disk{busy}.",
+           f"  A 4 KiB append with fsync takes {m['calm']} µs on the idle disk{busy}.", *cpus,
            f"- **Method:** Each figure is the median of {m['rounds']} rounds (lowest–highest). Throughput runs last {m['seconds']:g} s, "
            f"and latency runs {m['latency_seconds']:g} s.",
            "  Records are incompressible. The servers run one at a time, in rotating order, and start empty in each round. Latency is",
@@ -397,10 +428,10 @@ def page():
         p99 = [r["probe"]["p99_ms"] for r in rs if key == "p50_ms" and "p99_ms" in r["probe"]]
         return f(statistics.median(v)) + spread + (f" / {f(statistics.median(p99))}" if p99 else "") + mark
 
-    def kafka_ratio(baseline, work):
-        (ours, our_mark), (theirs, their_mark) = counted("flotilla-kafka", work), counted(baseline, work)
-        rate = lambda rs: statistics.median(r["probe"]["msg_per_s"] for r in rs)
-        return f"{rate(ours) / rate(theirs):.2f}{our_mark or their_mark}" if ours and theirs else "–"
+    def median(server: str, work: str, key: str) -> tuple[float, str] | None:
+        rs, mark = counted(server, work)
+        values = [r["probe"][key] for r in rs if key in r["probe"]]
+        return (statistics.median(values), mark) if values else None
 
     for heading, caption, columns in TABLES:
         columns = [c for c in columns if any(r["work"] == c[0] for r in runs)]
@@ -410,11 +441,7 @@ def page():
                 "| --- |" + " ---: |" * len(columns)]
         out += [f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, key) for work, key, _ in columns)} |"
                 for s in here if does(s, columns[0][0])]
-    if "flotilla-kafka" in here:
-        out += ["", "### Kafka listener", "", "Ratios of median throughput. The Kafka client is franz-go, with the same settings for both servers.", "",
-                "| Workload | 1 partition | 12 partitions | Target |", "| --- | ---: | ---: | ---: |"]
-        out += [f"| {title} | {' | '.join(kafka_ratio(baseline, work) for work in works)} | ≥ {target:.2f} |"
-                for title, baseline, works, target in KAFKA_TARGETS]
+    out += targets.section(median)
     out += ["", "### Resource usage", "", "Measured while producing to 12 partitions. CPU is in seconds per million records. Memory and writes are the per-node maximum.", "",
             "| Server | CPU, all nodes | CPU, client | Peak memory, MB | Bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
     for s in here:

@@ -4,18 +4,25 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 // One quorum queue per partition: NAME-0, NAME-1, ...
-type amqpDrv struct{ us []string }
+type amqpDrv struct {
+	us    []string
+	dials atomic.Int64
+}
 
-func newAmqp(us []string) (Driver, error) { return &amqpDrv{us}, nil }
+func newAmqp(us []string) (Driver, error) { return &amqpDrv{us: us}, nil }
 
+// dial connects to the next node in turn. With one queue, it starts at the first node, which is that queue's leader.
 func (d *amqpDrv) dial() (c *amqp.Connection, err error) {
-	for _, u := range d.us {
+	first := int(d.dials.Add(1)-1) % min(*parts, len(d.us))
+	for i := range d.us {
+		u := d.us[(first+i)%len(d.us)]
 		if c, err = amqp.Dial("amqp://guest:guest@" + u + "/"); err == nil {
 			return c, nil
 		}
@@ -94,6 +101,10 @@ func (d *amqpDrv) Producer(topic string, parts int, batching bool) (Producer, er
 	}
 	p := &amqpProd{c: c, topic: topic, batch: batching}
 	for k := 0; k < parts; k++ {
+		if !batching && k > 0 { // one channel can publish to all queues
+			p.lanes = append(p.lanes, p.lanes[0])
+			continue
+		}
 		ch, err := c.Channel()
 		if err != nil {
 			return nil, err
@@ -101,13 +112,16 @@ func (d *amqpDrv) Producer(topic string, parts int, batching bool) (Producer, er
 		if err = ch.Confirm(false); err != nil {
 			return nil, err
 		}
-		l := amqpLane{&sync.Mutex{}, ch, make(chan amqpWait, 1<<18)}
+		l := amqpLane{mu: &sync.Mutex{}, ch: ch}
+		if batching {
+			l.q = make(chan amqpWait, 1<<18)
+			go func() {
+				for w := range l.q {
+					w.wait()
+				}
+			}()
+		}
 		p.lanes = append(p.lanes, l)
-		go func() {
-			for w := range l.q {
-				w.wait()
-			}
-		}()
 	}
 	return p, nil
 }

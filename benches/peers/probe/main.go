@@ -42,7 +42,7 @@ var (
 	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
 	isQueue  = flag.Bool("queue", false, "create a work queue for -mode queue, which deletes acknowledged records (nats)")
 	replicas = flag.Int("replicas", 3, "replicas for -mode create")
-	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover")
+	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | producers | tput | consume | e2e | queue | failover")
 	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = unlimited")
 	secs     = flag.Float64("secs", 30, "seconds to run")
 	size     = flag.Int("size", 1024, "payload bytes")
@@ -139,6 +139,8 @@ func main() {
 		runRate(d, out, *mode == "failover")
 	case "sync":
 		runSync(d, out)
+	case "producers":
+		runProducers(d, out)
 	case "tput":
 		runTput(d, out)
 	case "consume":

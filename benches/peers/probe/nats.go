@@ -115,7 +115,7 @@ func (d *natsDrv) Producer(topic string, parts int, batching bool) (Producer, er
 		return nil, err
 	}
 	p := &natsProd{nc: nc, js: js, topic: topic, batch: batching}
-	for k := 0; k < parts; k++ {
+	for k := 0; batching && k < parts; k++ {
 		ch := make(chan natsWait, 1<<18)
 		p.lanes = append(p.lanes, ch)
 		p.wg.Add(1)

@@ -1,0 +1,84 @@
+"""The performance targets of the comparison, as ratios between the figures of one run."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+# A server and a workload.
+Run = tuple[str, str]
+# Returns the median of a figure and its noise marker, or None if the run does not have it.
+Median = Callable[[str, str, str], tuple[float, str] | None]
+
+SYNCING_PEERS = ("kafka-fsync", "nats-always", "rabbit")
+PARTITIONS = {"1": "1 partition", "12": "12 partitions"}
+PRODUCERS = {
+    "j100": "100 producers, 1 partition",
+    "j1000": "1,000 producers, 1 partition",
+    "k100": "100 producers, 12 partitions",
+    "k1000": "1,000 producers, 12 partitions",
+}
+
+
+@dataclass(frozen=True)
+class Target:
+    """A bound on the ratio between a figure of `run` and the best of `baselines`."""
+
+    title: str
+    baseline_title: str
+    run: Run
+    baselines: list[Run]
+    bound: float
+    figure: str = "msg_per_s"
+
+    def row(self, median: Median) -> str | None:
+        """Returns the table row, unless a figure is missing. A missing peer could have been the best one."""
+        found = [median(server, work, self.figure) for server, work in (self.run, *self.baselines)]
+        figures = [figure for figure in found if figure is not None]
+        if len(figures) < len(found):
+            return None
+        ours, *theirs = (value for value, _ in figures)
+        if self.figure == "msg_per_s":
+            ratio = ours / max(theirs)
+            relation, is_met = "≥", ratio >= self.bound
+        else:
+            ratio = ours / min(theirs)
+            relation, is_met = "<", ratio < self.bound
+        marker = max(marker for _, marker in figures)
+        verdict = "" if is_met else ", missed"
+        return f"| {self.title} | {self.baseline_title} | {ratio:.2f}{marker} | {relation} {self.bound:g}{verdict} |"
+
+
+def _against(title: str, run: Run, baseline_title: str, servers: tuple[str, ...], bound: float) -> Target:
+    return Target(title, baseline_title, run, [(server, run[1]) for server in servers], bound)
+
+
+def _targets() -> list[Target]:
+    targets = []
+    for work, title in PRODUCERS.items():
+        targets.append(_against(title, ("flotilla", work), "the best peer that syncs", SYNCING_PEERS, 1.5))
+        targets.append(_against(title, ("flotilla", work), "the previous release", ("flotilla-previous",), 3))
+    for many, few in (("j1000", "j100"), ("k1000", "k100")):
+        targets.append(Target(PRODUCERS[many], "100 producers", ("flotilla", many), [("flotilla", few)], 0.8))
+    for letter, server, title, baseline_title, baseline, bound in (
+        ("s", "flotilla", "Records of 100 bytes", "Kafka without fsync", "kafka-default", 2),
+        ("d", "flotilla", "Catch-up read", "Kafka", "kafka-default", 1),
+        ("d", "flotilla-rust", "Catch-up read, Rust client", "Kafka", "kafka-default", 1),
+        ("a", "flotilla-kafka", "Produce, Kafka client", "Kafka without fsync", "kafka-default", 2),
+        ("a", "flotilla-kafka", "Produce, Kafka client", "Flotilla's gRPC API", "flotilla", 0.85),
+        ("d", "flotilla-kafka", "Catch-up read, Kafka client", "Kafka", "kafka-default", 1),
+    ):
+        for count, partitions in PARTITIONS.items():
+            targets.append(_against(f"{title}, {partitions}", (server, letter + count), baseline_title, (baseline,), bound))
+    for name in ("p50", "p99"):
+        targets.append(
+            Target(f"Work queue latency, {name}", "RabbitMQ", ("flotilla-rust", "i"), [("rabbit", "i")], 1, f"{name}_ms")
+        )
+    return targets
+
+
+def section(median: Median) -> list[str]:
+    """Returns the lines of the page's section, or none if the run has the figures of no target."""
+    rows = [row for target in _targets() if (row := target.row(median))]
+    if not rows:
+        return []
+    header = ["| Workload | Relative to | Ratio | Target |", "| --- | --- | ---: | --- |"]
+    return ["", "### Targets", "", "Ratios of the medians in this run.", "", *header, *rows]
