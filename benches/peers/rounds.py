@@ -246,7 +246,10 @@ def one(server, work, round_, attempt):
         script(server, "drop", tag, str(parts), check=False)
     elif work in ("d1", "d12"):
         fill(server, tag, parts)
-        run = measured(label, server, load(server, "consume", tag, parts, 60, count=o_read(server)))
+        read = load(server, "consume", tag, parts, 60, count=o_read(server))
+        if server != "rabbit":  # warms up a JVM's read path; RabbitMQ would delete the records
+            subprocess.run(read, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        run = measured(label, server, read)
         script(server, "drop", tag, str(parts), check=False)
     elif work in QUEUES:
         script(server, "topic", tag, "1", "queue")
@@ -402,7 +405,8 @@ def page():
            f"and latency runs {m['latency_seconds']:g} s.",
            "  Records are incompressible. The servers run one at a time, in rotating order, and start empty in each round. Latency is",
            "  measured from a record's scheduled send time. A NATS stream or a RabbitMQ queue takes the place of a partition, and",
-           "  reading a RabbitMQ queue deletes its records. `benches/peers` has the server settings and the load generator.",
+           "  reading a RabbitMQ queue deletes its records. The other servers' catch-up reads follow one unmeasured read.",
+           "  `benches/peers` has the server settings and the load generator.",
            f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
            "  processes used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]
     out += ["| Server | Version | Durability at acknowledgement |", "| --- | --- | --- |"]
