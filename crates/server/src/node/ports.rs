@@ -4,7 +4,12 @@ use super::error::StartError;
 use crate::config::{AuthMode, Config};
 use flotilla_broker::store::Expected;
 use flotilla_tls::Require;
+use socket2::SockRef;
 use std::net::{SocketAddr, TcpListener};
+
+/// The connections that may wait to be accepted; the kernel caps it at `net.core.somaxconn`. With the standard library's
+/// 128, a burst of clients loses SYN packets, which are retransmitted only after a second.
+const BACKLOG: i32 = 4096;
 
 /// The addresses that a node is bound to, with the actual ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +69,7 @@ fn bind_optional(
 fn bind(key: &'static str, address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
     let failed = |error| StartError::Listen { key, address: address.to_owned(), error };
     let listener = TcpListener::bind(address).map_err(failed)?;
+    SockRef::from(&listener).listen(BACKLOG).map_err(failed)?;
     listener.set_nonblocking(true).map_err(failed)?;
     let at = listener.local_addr().map_err(failed)?;
     Ok((listener, at))
@@ -147,6 +153,9 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
+    use std::net::TcpStream;
+    use std::time::Duration;
 
     #[test]
     fn a_node_is_exposed_if_other_hosts_reach_a_port_without_authentication() {
@@ -174,5 +183,17 @@ mod tests {
         assert_eq!(exposed(AuthMode::Required, Some(Require::None), far, far), nodes);
         assert_eq!(exposed(AuthMode::Required, Some(Require::Tls), far, far), None);
         assert_eq!(exposed(AuthMode::Required, None, far, near), None);
+    }
+
+    #[test]
+    fn a_burst_of_connections_waits_to_be_accepted() {
+        let kernel_limit = std::fs::read_to_string("/proc/sys/net/core/somaxconn").ok();
+        let kernel_limit: usize = kernel_limit.and_then(|text| text.trim().parse().ok()).unwrap_or(128);
+        let (listener, address) = bind("listen.client", "127.0.0.1:0").unwrap();
+        let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(120)).unwrap();
+        let clients: Vec<TcpStream> = (0..kernel_limit.min(300)).map(connect).collect();
+        listener.set_nonblocking(false).unwrap();
+        let accepted: BTreeSet<SocketAddr> = clients.iter().map(|_| listener.accept().unwrap().1).collect();
+        assert_eq!(accepted, clients.iter().map(|client| client.local_addr().unwrap()).collect());
     }
 }
