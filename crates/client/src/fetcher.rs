@@ -325,7 +325,7 @@ impl Fetcher {
         let went_elsewhere = metadata.hint(self.topic.as_str(), self.partition, error.leader());
         let pause = backoff.pause(&*self.client.options.random, error.retry_after());
         if !went_elsewhere {
-            metadata.refresh();
+            metadata.refresh_after(&error);
         }
         tracing::debug!(topic = %self.topic, partition = %self.partition, %error, ?pause, "retrying the fetch");
         self.note(order, |progress| progress.trouble = Some(error));

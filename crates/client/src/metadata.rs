@@ -7,6 +7,8 @@
 //!
 //! The node list follows the newest metadata. The seeds are kept, in case all known nodes are replaced.
 
+mod pacing;
+
 use crate::addresses::ADDRESS_WARNINGS;
 use crate::config::Options;
 use crate::connection::{Lane, Pool};
@@ -16,9 +18,10 @@ use crate::routes::{Routes, TopicRoute};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
-use flotilla_types::{LeaderHint, Monotonic, PartitionId, Reason, TopicName};
+use flotilla_types::{LeaderHint, PartitionId, Reason, TopicName};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use pacing::Pacing;
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -32,8 +35,6 @@ const REFRESH_EVERY: Duration = Duration::from_millis(50);
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Longest time of a metadata request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// A node that has not answered by then may hang: the next one is asked as well.
-const NEXT_AFTER: Duration = Duration::from_millis(200);
 /// How often the cluster is asked whether a leader that does not answer still leads.
 pub(crate) const LEADER_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A topic that no node knows may have been made a moment ago.
@@ -43,6 +44,12 @@ const CUT_OFF_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a new client waits for the cluster ids of all nodes. A slower node is checked before its first call.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How a watch ended after its first message.
+enum WatchEnd {
+    Closed,
+    Broken,
+}
 
 /// The client's view of the cluster.
 #[derive(Debug)]
@@ -54,23 +61,14 @@ pub(crate) struct Metadata {
     options: Options,
     routes: watch::Sender<Arc<Routes>>,
     wanted: Notify,
-    /// When the cluster was last asked whether a silent leader still leads.
-    leader_checked: Mutex<Monotonic>,
+    pacing: Mutex<Pacing>,
 }
 
 impl Metadata {
     pub(crate) fn new(seeds: Vec<String>, pool: Arc<Pool>, options: Options) -> Self {
         let routes = watch::Sender::new(Arc::new(Routes::default()));
-        let leader_checked = Mutex::new(options.clock.monotonic());
-        Self {
-            seeds,
-            removed_seeds: Mutex::default(),
-            pool,
-            options,
-            routes,
-            wanted: Notify::new(),
-            leader_checked,
-        }
+        let pacing = Mutex::new(Pacing::new(options.clock.monotonic()));
+        Self { seeds, removed_seeds: Mutex::default(), pool, options, routes, wanted: Notify::new(), pacing }
     }
 
     /// The routes now.
@@ -88,13 +86,19 @@ impl Metadata {
         self.wanted.notify_one();
     }
 
-    /// Asks for new metadata because a leader does not answer. The cluster, which may only be busy, is asked
-    /// at most twice in [`LEADER_CHECK_EVERY`], whatever the number of callers.
+    /// Requests a refresh after a request to a leader has failed. An overloaded node is probably still the leader.
+    pub(crate) fn refresh_after(&self, error: &Error) {
+        if error.reason() == Some(Reason::Overloaded) {
+            self.check_leader();
+        } else {
+            self.refresh();
+        }
+    }
+
+    /// Requests a refresh because a leader is slow, at most twice in [`LEADER_CHECK_EVERY`] for all callers, and less
+    /// often while the cluster is slow.
     pub(crate) fn check_leader(&self) {
-        let now = self.options.clock.monotonic();
-        let mut leader_checked = self.leader_checked.lock();
-        if now.since(*leader_checked) >= LEADER_CHECK_EVERY / 2 {
-            *leader_checked = now;
+        if self.pacing.lock().start_leader_check(self.options.clock.monotonic()) {
             self.refresh();
         }
     }
@@ -211,6 +215,7 @@ impl Metadata {
         let mut endpoints = self.endpoints().into_iter();
         let mut asked = FuturesUnordered::new();
         let mut has_response = false;
+        let hedge_delay = self.pacing.lock().hedge_delay();
         loop {
             let next = endpoints.next();
             let is_last = next.is_none();
@@ -229,24 +234,24 @@ impl Metadata {
                     None if has_response => return Ok(()),
                     None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
                 },
-                () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
+                () = tokio::time::sleep(hedge_delay), if !is_last => {}
             }
         }
     }
 
     async fn ask_in_time(&self, endpoint: String) -> Result<v1::Metadata> {
-        tokio::time::timeout(ASK_TIMEOUT, self.ask_at(&endpoint))
-            .await
-            .unwrap_or_else(|_| Err(self.pool.timed_out(&endpoint, ASK_TIMEOUT)))
-    }
-
-    async fn ask_at(&self, endpoint: &str) -> Result<v1::Metadata> {
-        self.get_metadata(endpoint, Vec::new()).await
+        let started = self.options.clock.monotonic();
+        let response = tokio::time::timeout(ASK_TIMEOUT, self.get_metadata(&endpoint, Vec::new())).await;
+        // A refused connection fails quickly however slow the other nodes are.
+        if !matches!(response, Ok(Err(_))) {
+            self.pacing.lock().record_latency(self.options.clock.monotonic().since(started));
+        }
+        response.unwrap_or_else(|_| Err(self.pool.timed_out(&endpoint, ASK_TIMEOUT)))
     }
 
     /// Requests the routes of these topics from one node. An empty list requests all topics.
     async fn get_metadata(&self, endpoint: &str, topics: Vec<String>) -> Result<v1::Metadata> {
-        let connection = self.pool.connect(endpoint, Lane::Metadata).await?;
+        let connection = self.pool.connect(endpoint, Lane::Control).await?;
         let is_named = !topics.is_empty();
         let answer = client(&connection).get_metadata(v1::GetMetadataRequest { topics }).await;
         match answer {
@@ -257,7 +262,7 @@ impl Metadata {
                 Ok(metadata)
             }
             Err(status) => {
-                self.pool.discard(endpoint, Lane::Metadata, &connection).await;
+                self.pool.discard(endpoint, Lane::Control, &connection).await;
                 let trouble = connection.trouble().map(|trouble| Error::of_tls(&trouble, "connection ended"));
                 let error = trouble.unwrap_or_else(|| Error::from_status(&status));
                 let is_about_topic = is_named && error.is_about_access();
@@ -349,7 +354,7 @@ impl Metadata {
             let begun = self.options.clock.monotonic();
             let nodes = self.routes().nodes.clone();
             for endpoint in self.endpoints() {
-                match self.follow_at(&endpoint).await {
+                match self.follow_paced(&endpoint).await {
                     Ok(()) => backoff.reset(),
                     Err(error) => tracing::debug!(%endpoint, %error, "failed to start the metadata watch"),
                 }
@@ -364,15 +369,33 @@ impl Metadata {
         }
     }
 
-    /// Follows one node until it goes. An error means that not even the first message came.
-    async fn follow_at(&self, endpoint: &str) -> Result<()> {
-        let connection = self.pool.connect(endpoint, Lane::Metadata).await?;
-        let watch = client(&connection).watch_metadata(v1::GetMetadataRequest::default()).await;
-        let mut watch = match watch {
+    /// Follows one node on the lane that [`Pacing`] selects. An error means that not even the first message came.
+    async fn follow_paced(&self, endpoint: &str) -> Result<()> {
+        let started = self.options.clock.monotonic();
+        let (lane, limit) = self.pacing.lock().watch_lane(started);
+        let watch = self.follow_at(endpoint, lane);
+        let ended = match limit {
+            Some(limit) => tokio::time::timeout(limit, watch).await.unwrap_or(Ok(WatchEnd::Closed)),
+            None => watch.await,
+        };
+        if !matches!(ended, Ok(WatchEnd::Closed)) {
+            self.pacing.lock().record_watch_failure(endpoint, started, self.options.clock.monotonic());
+        }
+        ended.map(drop)
+    }
+
+    /// Follows one node until it goes.
+    async fn follow_at(&self, endpoint: &str, lane: Lane) -> Result<WatchEnd> {
+        let connection = self.pool.connect(endpoint, lane).await?;
+        let mut cluster = client(&connection);
+        // The pings of a shared connection would take long to detect a node that hangs.
+        let watch =
+            tokio::time::timeout(ASK_TIMEOUT, cluster.watch_metadata(v1::GetMetadataRequest::default()));
+        let mut watch = match watch.await.map_err(|_| self.pool.timed_out(endpoint, ASK_TIMEOUT))? {
             Ok(watch) => watch.into_inner(),
             Err(status) if status.code() == tonic::Code::Unimplemented => return self.poll(endpoint).await,
             Err(status) => {
-                self.pool.discard(endpoint, Lane::Metadata, &connection).await;
+                self.pool.discard(endpoint, lane, &connection).await;
                 return Err(Error::from_status(&status));
             }
         };
@@ -382,7 +405,7 @@ impl Metadata {
             // A node that was removed while it was cut off never sends another update.
             let message = tokio::select! {
                 message = watch.message() => message,
-                () = tokio::time::sleep(CUT_OFF_WAIT), if !first && !had_controller => return Ok(()),
+                () = tokio::time::sleep(CUT_OFF_WAIT), if !first && !had_controller => return Ok(WatchEnd::Closed),
             };
             match message {
                 Ok(Some(news)) => {
@@ -397,25 +420,25 @@ impl Metadata {
                     self.merge(news, std::mem::take(&mut first));
                     let is_removed = was_listed && !self.routes().has_endpoint(endpoint);
                     if is_removed || (had_controller && !has_controller) {
-                        return Ok(());
+                        return Ok(WatchEnd::Closed);
                     }
                     had_controller = has_controller;
                 }
-                Ok(None) if !first => return Ok(()),
+                Ok(None) if !first => return Ok(WatchEnd::Closed),
                 Ok(None) => {
                     return Err(Error::outcome_unknown("metadata watch ended before its first response"));
                 }
                 Err(status) => {
-                    self.pool.discard(endpoint, Lane::Metadata, &connection).await;
-                    return if first { Err(Error::from_status(&status)) } else { Ok(()) };
+                    self.pool.discard(endpoint, lane, &connection).await;
+                    return if first { Err(Error::from_status(&status)) } else { Ok(WatchEnd::Broken) };
                 }
             }
         }
     }
 
-    async fn poll(&self, endpoint: &str) -> Result<()> {
+    async fn poll(&self, endpoint: &str) -> Result<WatchEnd> {
         loop {
-            self.merge(self.ask_at(endpoint).await?, true);
+            self.merge(self.ask_in_time(endpoint.to_owned()).await?, true);
             tokio::time::sleep(POLL_EVERY).await;
         }
     }

@@ -67,7 +67,7 @@ async fn follow(
             return Err(error);
         }
         if !went_elsewhere {
-            client.metadata.refresh();
+            client.metadata.refresh_after(&error);
         }
         if let Some(around) = around {
             around.retried(&client.tracing, &error);

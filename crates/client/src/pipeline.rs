@@ -480,7 +480,7 @@ impl Pipeline {
         // The first hop to a leader that was just named needs no pause.
         let pause = if went_elsewhere && self.backoff.failures() == 1 { Duration::ZERO } else { pause };
         if !went_elsewhere && !is_expected {
-            self.shared.client.metadata.refresh();
+            self.shared.client.metadata.refresh_after(&error);
         }
         tracing::debug!(
             target: RETRIES, topic = %self.topic, partition = %self.partition, %error, pause_ms = pause.as_millis() as u64, "retrying the produce request"

@@ -1,20 +1,7 @@
 //! A client does not rely on the metadata of a node that is cut off from the cluster.
 
-use crate::mock::{Mock, PROGRESS};
+use crate::mock::Mock;
 use flotilla_client::{Client, Options};
-use std::time::Duration;
-
-async fn wait_for_watch(mock: &Mock, count: usize) -> usize {
-    let started = async {
-        loop {
-            if let Some(node) = mock.cluster.metadata_watches.lock().get(count - 1).copied() {
-                return node;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PROGRESS, started).await.expect("a metadata watch starts")
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_requests_continue_until_a_node_names_the_controller() {
@@ -33,8 +20,8 @@ async fn metadata_requests_continue_until_a_node_names_the_controller() {
 async fn the_metadata_watch_leaves_a_node_that_becomes_isolated() {
     let mock = Mock::start(3, 1);
     let _client = Client::connect(mock.endpoints(), Options::default()).await.unwrap();
-    let first = wait_for_watch(&mock, 1).await;
+    let first = mock.wait_for_watch(1).await;
     mock.cluster.isolated.lock().insert(first);
     mock.cluster.changed.send_modify(|version| *version += 1);
-    assert_ne!(wait_for_watch(&mock, 2).await, first);
+    assert_ne!(mock.wait_for_watch(2).await, first);
 }

@@ -22,6 +22,7 @@ mod membership;
 mod mock;
 mod moves;
 mod news;
+mod overload;
 mod process;
 mod produce;
 mod queue;

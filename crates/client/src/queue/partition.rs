@@ -95,7 +95,7 @@ async fn pause(shared: &Shared, key: &Key, error: Error, asked: Term, backoff: &
     let went_elsewhere = metadata.hint(key.0.as_str(), key.1, error.leader());
     let pause = backoff.pause(&*shared.client.options.random, error.retry_after());
     if !went_elsewhere {
-        metadata.refresh();
+        metadata.refresh_after(&error);
     }
     tracing::debug!(topic = %key.0, partition = %key.1, %error, ?pause, "reopening the queue stream");
     shared.look(|inside| inside.trouble.insert(key.clone(), error));

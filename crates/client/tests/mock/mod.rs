@@ -222,6 +222,19 @@ impl Mock {
         resume
     }
 
+    /// Returns the node of the watch with this number, counted from 1.
+    pub async fn wait_for_watch(&self, count: usize) -> usize {
+        let started = async {
+            loop {
+                if let Some(node) = self.cluster.metadata_watches.lock().get(count - 1).copied() {
+                    return node;
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(PROGRESS, started).await.expect("a metadata watch starts")
+    }
+
     pub fn script(&self, faults: impl IntoIterator<Item = Fault>) {
         self.cluster.faults.lock().extend(faults);
     }
