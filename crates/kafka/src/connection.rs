@@ -31,6 +31,8 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 const IN_FLIGHT_MAX: usize = 64;
 /// How long input is discarded before closing. Unread input resets a TCP connection, which can drop the last responses.
 const LINGER: Duration = Duration::from_millis(250);
+/// How long a client has to read a login error. kafka-python discards a response that arrives with the end of the stream.
+const LOGIN_ERROR_LINGER: Duration = Duration::from_secs(1);
 
 /// A request that has started.
 struct InFlight<'a> {
@@ -92,6 +94,10 @@ impl Service {
             error = connection.authentication.login_expired() => Err(error),
             result = stages => result,
         };
+        if matches!(result, Err(ConnectionError::LoginFailed(_))) {
+            let mut sink = tokio::io::sink();
+            tokio::time::timeout(LOGIN_ERROR_LINGER, tokio::io::copy_buf(&mut reader, &mut sink)).await.ok();
+        }
         let close = async {
             writer.shutdown().await?;
             tokio::io::copy_buf(&mut reader, &mut tokio::io::sink()).await

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 const MECHANISMS: [&str; 2] = ["PLAIN", "OAUTHBEARER"];
@@ -113,6 +113,22 @@ async fn produce(client: &mut Client) -> i16 {
 async fn assert_closed(client: Client, expected: &str) {
     let error = timeout(2 * SECOND, client.closed()).await.unwrap().unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_login_error_arrives_before_the_end_of_the_stream() {
+    let (_node, first) = start().await;
+    // The mechanism, the token if the handshake succeeds, and the error code.
+    for (mechanism, token, code) in [("PLAIN", Some("9"), 58), ("SCRAM-SHA-256", None, 33)] {
+        let mut client = Tokens::connect(&first);
+        let error_code = match token {
+            Some(token) => log_in(&mut client, mechanism, token).await.error_code,
+            None => handshake(&mut client, 1, mechanism).await,
+        };
+        assert_eq!(error_code, code, "{mechanism}");
+        assert!(timeout(SECOND / 2, client.stream.read_u8()).await.is_err(), "{mechanism}: closed at once");
+        assert_closed(client, "SASL authentication failed").await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
