@@ -8,6 +8,7 @@ CPU load from other processes is marked as noisy and repeated. All runs, includi
 import argparse, json, os, platform, re, socket, statistics, subprocess, sys, time
 
 sys.dont_write_bytecode = True
+import chart
 import targets
 from cpus import Cpus, pinned
 
@@ -437,6 +438,11 @@ def page():
         values = [r["probe"][key] for r in rs if key in r["probe"]]
         return (statistics.median(values), mark) if values else None
 
+    if image := chart.draw(median):
+        name = os.path.splitext(os.path.basename(o.page))[0] + ".svg"
+        with open(os.path.join(os.path.dirname(o.page), name), "w") as f:
+            f.write(image)
+        out = [f"![{chart.DESCRIPTION}; the tables below have the same figures]({name})", "", *out]
     for heading, caption, columns in TABLES:
         columns = [c for c in columns if any(r["work"] == c[0] for r in runs)]
         if not columns:

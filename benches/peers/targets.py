@@ -16,6 +16,18 @@ PRODUCERS = {
     "k100": "100 producers, 12 partitions",
     "k1000": "1,000 producers, 12 partitions",
 }
+# Figures that may be at most 10 % worse than in the previous release.
+UNCHANGED = {
+    "a1": ("Produce, 1 partition", "msg_per_s"),
+    "a12": ("Produce, 12 partitions", "msg_per_s"),
+    "d1": ("Catch-up read, 1 partition", "msg_per_s"),
+    "d12": ("Catch-up read, 12 partitions", "msg_per_s"),
+    "c": ("Latency with one record in flight, p50", "p50_ms"),
+    "b": ("Latency at 1,000 records/s, p50", "p50_ms"),
+    "e": ("End-to-end latency, p50", "p50_ms"),
+    "f": ("Gap after a leader failure", "longest_ack_gap_ms"),
+    "g": ("Idle memory", "rss_mb"),
+}
 
 
 @dataclass(frozen=True)
@@ -72,6 +84,10 @@ def _targets() -> list[Target]:
         targets.append(
             Target(f"Work queue latency, {name}", "RabbitMQ", ("flotilla-rust", "i"), [("rabbit", "i")], 1, f"{name}_ms")
         )
+    for work, (title, figure) in UNCHANGED.items():
+        bound = 0.9 if figure == "msg_per_s" else 1.1
+        baselines = [("flotilla-previous", work)]
+        targets.append(Target(title, "the previous release", ("flotilla", work), baselines, bound, figure))
     return targets
 
 
