@@ -1,18 +1,22 @@
 //! Memory permits: how much may be under way, per node and per partition.
 //!
 //! A permit is taken before anything is queued and held until the outcome is known, also when the caller has
-//! stopped waiting. That is the whole of backpressure; there is no other buffer to fill. A request that finds
-//! no room waits a little, then is answered OVERLOADED with a pause. A Kafka batch waits until its timeout instead.
+//! stopped waiting. That is the whole of backpressure; there is no other buffer to fill. A request waits for
+//! capacity while earlier requests make progress, and otherwise fails with OVERLOADED. A Kafka batch waits until its
+//! timeout instead.
+
+mod budget;
 
 use crate::config::Config;
 use crate::metrics::Metrics;
+use budget::Budget;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Monotonic, ShardId};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 /// A limit is reached. Nothing was queued.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +33,7 @@ pub struct Overloaded {
 /// The node's own bound, and a gate per partition.
 #[derive(Debug)]
 pub struct Admission {
-    node: Arc<Semaphore>,
+    node: Budget,
     limits: Limits,
     gates: Mutex<HashMap<ShardId, Arc<Gate>>>,
     metrics: Metrics,
@@ -37,7 +41,6 @@ pub struct Admission {
 
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    node_bytes: u64,
     shard_bytes: u64,
     shard_batches: u32,
     wait: Duration,
@@ -81,8 +84,8 @@ impl Drop for Permit {
 /// One partition's bound: bytes, batches, and the age of the oldest batch without outcome.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    bytes: Arc<Semaphore>,
-    batches: Arc<Semaphore>,
+    bytes: Budget,
+    batches: Budget,
     waiting: Mutex<Waiting>,
     released: Notify,
 }
@@ -90,7 +93,29 @@ pub(crate) struct Gate {
 #[derive(Debug, Default)]
 struct Waiting {
     next: u64,
-    since: BTreeMap<u64, Monotonic>,
+    /// The numbers of the batches in flight.
+    numbers: BTreeSet<u64>,
+    /// The lowest number when it was last observed, and since when it has been the lowest.
+    oldest: Option<(u64, Monotonic)>,
+}
+
+impl Waiting {
+    fn add(&mut self, now: Monotonic) -> u64 {
+        let number = self.next;
+        self.next += 1;
+        self.numbers.insert(number);
+        self.stalled_for(now);
+        number
+    }
+
+    /// How long the same batch has been the oldest.
+    fn stalled_for(&mut self, now: Monotonic) -> Duration {
+        let first = self.numbers.first().copied();
+        if self.oldest.map(|(number, _)| number) != first {
+            self.oldest = first.map(|number| (number, now));
+        }
+        self.oldest.map_or(Duration::ZERO, |(_, since)| now.since(since))
+    }
 }
 
 /// Lets one batch of a partition be in flight. Dropping it ends that.
@@ -105,7 +130,7 @@ pub(crate) struct PartitionPermit {
 
 impl Drop for PartitionPermit {
     fn drop(&mut self) {
-        self.gate.waiting.lock().since.remove(&self.number);
+        self.gate.waiting.lock().numbers.remove(&self.number);
         self.gate.released.notify_waiters();
         self.metrics.produce_in_flight_batches.dec();
     }
@@ -114,28 +139,25 @@ impl Drop for PartitionPermit {
 impl Admission {
     pub(crate) fn new(config: &Config, metrics: Metrics) -> Self {
         let limits = Limits {
-            node_bytes: config.produce_in_flight_bytes.0,
             shard_bytes: config.produce_in_flight_shard_bytes.0,
             shard_batches: config.produce_in_flight_shard_batches,
             wait: config.admission_wait,
             shed_after: config.shed_after,
             retry: config.overloaded_retry,
         };
-        let node = Arc::new(Semaphore::new(limits.node_bytes as usize));
+        let node = Budget::new(config.produce_in_flight_bytes.0);
         Self { node, limits, gates: Mutex::default(), metrics }
     }
 
-    /// Waits a little for room for `bytes` on this node. Take it before decoding where possible.
+    /// Waits for room for `bytes` on this node. Take it before decoding where possible.
     pub async fn admit(&self, bytes: usize) -> Result<Permit, Overloaded> {
-        let limit = self.limits.node_bytes;
-        let node =
-            self.take(&self.node, bytes, limit, "node_bytes", "produce bytes in flight of the node").await?;
+        let node = self.take(&self.node, bytes, "node_bytes", "produce bytes in flight of the node").await?;
         Ok(self.permit(bytes, node))
     }
 
     /// Like [`Admission::admit`], but waits without a time limit.
     pub(crate) async fn reserve(&self, bytes: usize) -> Permit {
-        self.permit(bytes, acquire(&self.node, bytes, self.limits.node_bytes).await)
+        self.permit(bytes, self.node.acquire(bytes).await)
     }
 
     fn permit(&self, bytes: usize, node: OwnedSemaphorePermit) -> Permit {
@@ -143,28 +165,24 @@ impl Admission {
         Permit { bytes, waited: Duration::ZERO, node, metrics: self.metrics.clone() }
     }
 
-    /// Waits a little for a place at a partition.
+    /// Waits for a place at a partition.
     pub(crate) async fn enter(
         &self,
         shard: ShardId,
         bytes: usize,
-        now: Monotonic,
+        now: impl Fn() -> Monotonic,
     ) -> Result<PartitionPermit, Overloaded> {
         let gate = self.gate(shard);
-        if self.is_congested(&gate, now) {
+        if self.is_stalled(&gate, now()) {
             self.metrics.shed("shard_age");
             return Err(self
                 .overloaded("age of the partition's oldest batch", format!("{:?}", self.limits.shed_after)));
         }
-        let limit = self.limits.shard_bytes;
-        let bytes = self
-            .take(&gate.bytes, bytes, limit, "shard_bytes", "produce bytes in flight of the partition")
-            .await?;
-        let batches = u64::from(self.limits.shard_batches);
-        let batch = self
-            .take(&gate.batches, 1, batches, "shard_batches", "batches in flight of the partition")
-            .await?;
-        Ok(self.partition_permit(gate, bytes, batch, now))
+        let bytes =
+            self.take(&gate.bytes, bytes, "shard_bytes", "produce bytes in flight of the partition").await?;
+        let batch =
+            self.take(&gate.batches, 1, "shard_batches", "batches in flight of the partition").await?;
+        Ok(self.partition_permit(gate, bytes, batch, now()))
     }
 
     /// Like [`Admission::enter`], but waits without a time limit.
@@ -177,13 +195,13 @@ impl Admission {
         let gate = self.gate(shard);
         loop {
             let released = gate.released.notified();
-            if !self.is_congested(&gate, now()) {
+            if !self.is_stalled(&gate, now()) {
                 break;
             }
             released.await;
         }
-        let bytes = acquire(&gate.bytes, bytes, self.limits.shard_bytes).await;
-        let batch = acquire(&gate.batches, 1, u64::from(self.limits.shard_batches)).await;
+        let bytes = gate.bytes.acquire(bytes).await;
+        let batch = gate.batches.acquire(1).await;
         self.partition_permit(gate, bytes, batch, now())
     }
 
@@ -194,11 +212,7 @@ impl Admission {
         batch: OwnedSemaphorePermit,
         now: Monotonic,
     ) -> PartitionPermit {
-        let mut waiting = gate.waiting.lock();
-        let number = waiting.next;
-        waiting.next += 1;
-        waiting.since.insert(number, now);
-        drop(waiting);
+        let number = gate.waiting.lock().add(now);
         self.metrics.produce_in_flight_batches.inc();
         PartitionPermit { gate, number, metrics: self.metrics.clone(), _bytes: bytes, _batch: batch }
     }
@@ -210,15 +224,15 @@ impl Admission {
 
     /// Bytes under way.
     pub fn in_flight(&self) -> u64 {
-        self.limits.node_bytes - self.node.available_permits() as u64
+        self.node.used()
     }
 
     fn gate(&self, shard: ShardId) -> Arc<Gate> {
         let mut gates = self.gates.lock();
         let gate = gates.entry(shard).or_insert_with(|| {
             Arc::new(Gate {
-                bytes: Arc::new(Semaphore::new(self.limits.shard_bytes as usize)),
-                batches: Arc::new(Semaphore::new(self.limits.shard_batches as usize)),
+                bytes: Budget::new(self.limits.shard_bytes),
+                batches: Budget::new(u64::from(self.limits.shard_batches)),
                 waiting: Mutex::default(),
                 released: Notify::new(),
             })
@@ -226,51 +240,34 @@ impl Admission {
         gate.clone()
     }
 
-    /// Age tells of overload before length does; but an old batch that is nearly alone tells of a slow disk
-    /// or a lost peer, and refusing others would not help it.
-    fn is_congested(&self, gate: &Gate, now: Monotonic) -> bool {
-        let queued = self.limits.shard_batches as usize - gate.batches.available_permits();
-        let taken = self.limits.shard_bytes as usize - gate.bytes.available_permits();
-        let crowded =
-            queued * 8 >= self.limits.shard_batches as usize || taken * 4 >= self.limits.shard_bytes as usize;
-        let is_old = |since: &Monotonic| now.since(*since) > self.limits.shed_after;
-        crowded && gate.waiting.lock().since.values().next().is_some_and(is_old)
+    /// Whether the partition has a backlog that does not advance, as after losing its majority. Without a backlog, more
+    /// batches cost little memory.
+    fn is_stalled(&self, gate: &Gate, now: Monotonic) -> bool {
+        let has_backlog =
+            gate.batches.used() * 8 >= gate.batches.limit || gate.bytes.used() * 4 >= gate.bytes.limit;
+        has_backlog && gate.waiting.lock().stalled_for(now) > self.limits.shed_after
     }
 
     async fn take(
         &self,
-        from: &Arc<Semaphore>,
+        from: &Budget,
         amount: usize,
-        limit: u64,
         bound: &'static str,
         what: &'static str,
     ) -> Result<OwnedSemaphorePermit, Overloaded> {
-        let amount = clamp(amount, limit);
-        if let Ok(permit) = from.clone().try_acquire_many_owned(amount) {
-            return Ok(permit);
-        }
-        match tokio::time::timeout(self.limits.wait, from.clone().acquire_many_owned(amount)).await {
-            Ok(Ok(permit)) => Ok(permit),
-            Ok(Err(_)) | Err(_) => {
-                self.metrics.shed(bound);
-                let limit = if limit >= 1 << 10 { ByteSize(limit).to_string() } else { limit.to_string() };
-                Err(self.overloaded(what, limit))
-            }
-        }
+        from.acquire_while_advancing(amount, self.limits.wait).await.ok_or_else(|| {
+            self.metrics.shed(bound);
+            let limit = from.limit;
+            self.overloaded(
+                what,
+                if limit >= 1 << 10 { ByteSize(limit).to_string() } else { limit.to_string() },
+            )
+        })
     }
 
     fn overloaded(&self, what: &'static str, limit: String) -> Overloaded {
         Overloaded { what, limit, retry_after: self.limits.retry }
     }
-}
-
-async fn acquire(from: &Arc<Semaphore>, amount: usize, limit: u64) -> OwnedSemaphorePermit {
-    Arc::clone(from).acquire_many_owned(clamp(amount, limit)).await.expect("the semaphore is never closed")
-}
-
-/// A request above the limit takes the whole limit, because it could never be admitted otherwise.
-fn clamp(amount: usize, limit: u64) -> u32 {
-    u32::try_from((amount.max(1) as u64).min(limit)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

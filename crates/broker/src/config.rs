@@ -23,12 +23,12 @@ pub struct Config {
     pub produce_in_flight_shard_bytes: ByteSize,
     /// Batches of one partition proposed and not yet answered. Default 1024.
     pub produce_in_flight_shard_batches: u32,
-    /// How long a produce may wait for room before it is answered OVERLOADED. Default 250ms: longer than
-    /// a burst, shorter than a client's patience.
+    /// A produce request that waits for capacity fails with OVERLOADED once no request has been admitted for
+    /// this long, or after 20 times as long in total. Default 250ms.
     #[serde(with = "flotilla_types::duration")]
     pub admission_wait: Duration,
-    /// A partition whose oldest unanswered batch is older than this, and that has a queue, takes no more.
-    /// Default 500ms: age shows overload before length does.
+    /// A partition with a backlog rejects batches once the same batch has been its oldest for this long.
+    /// Default 500ms.
     #[serde(with = "flotilla_types::duration")]
     pub shed_after: Duration,
     /// The pause that an OVERLOADED answer asks for. Default 100ms.

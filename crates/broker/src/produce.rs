@@ -134,15 +134,18 @@ impl Writer {
             return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
         }
         let timeout = self.timeout(context, request.timeout, begun)?;
-        let of_partition = if request.header.is_kafka() {
-            // The batches that are pipelined behind a rejected one would overtake its retry.
-            let reserved =
-                self.admission.reserve_partition(shard.id(), request.body.len(), || self.clock.monotonic());
-            let left = timeout.saturating_sub(self.clock.monotonic().since(begun));
-            tokio::time::timeout(left, reserved).await.map_err(|_| Error::TooLate)?
-        } else {
-            self.admission.enter(shard.id(), request.body.len(), begun).await?
+        let now = || self.clock.monotonic();
+        let (bytes, is_kafka) = (request.body.len(), request.header.is_kafka());
+        let admitted = async {
+            if is_kafka {
+                // The batches that are pipelined behind a rejected one would overtake its retry.
+                Ok(self.admission.reserve_partition(shard.id(), bytes, now).await)
+            } else {
+                self.admission.enter(shard.id(), bytes, now).await
+            }
         };
+        let left = timeout.saturating_sub(now().since(begun));
+        let of_partition = tokio::time::timeout(left, admitted).await.map_err(|_| Error::TooLate)??;
         let rules = Rules {
             hash_ids: topic.resolved.dedup_window.is_some(),
             require_keys: topic.resolved.cleanup.is_compacted(),

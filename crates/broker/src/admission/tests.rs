@@ -13,8 +13,8 @@ fn admission(shard_batches: u32) -> Admission {
     Admission::new(&config, Metrics::default())
 }
 
-fn at(ms: u64) -> Monotonic {
-    Monotonic(Duration::from_millis(ms))
+fn at(ms: u64) -> impl Fn() -> Monotonic {
+    move || Monotonic(Duration::from_millis(ms))
 }
 
 #[tokio::test]
@@ -66,4 +66,43 @@ async fn an_old_queue_sheds_but_a_lone_old_batch_does_not() {
     assert!(admission.enter(shard, 1, at(501)).await.is_err());
     permits.remove(0);
     assert!(admission.enter(shard, 1, at(501)).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_backlog_of_old_batches_sheds_only_once_it_stops_advancing() {
+    let admission = admission(64);
+    let shard = ShardId(1024);
+    let mut permits = Vec::new();
+    for _ in 0..20 {
+        permits.push(admission.enter(shard, 1, at(0)).await.unwrap());
+    }
+    for ms in [400, 800, 1_200, 1_600] {
+        permits.remove(0);
+        assert!(admission.enter(shard, 1, at(ms)).await.is_ok(), "{ms} ms");
+    }
+    assert!(admission.enter(shard, 1, at(2_100)).await.is_ok());
+    assert!(admission.enter(shard, 1, at(2_101)).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_at_every_limit_while_the_queue_advances() {
+    const INTERVALS: usize = budget::INTERVALS_MAX as usize;
+    // Each request takes the whole limit. The queue advances in each interval of 10 ms unless a request takes longer.
+    for (limit, shard_batches) in [("node bytes", 64), ("partition bytes", 64), ("partition batches", 1)] {
+        for (hold_ms, requests, expected) in [(8, 10, 10), (15, 10, 1), (9, 40, INTERVALS * 10 / 9 + 1)] {
+            let admission = &admission(shard_batches);
+            let request = || async move {
+                let _permits = match limit {
+                    "node bytes" => (Some(admission.admit(1000).await?), None),
+                    "partition bytes" => (None, Some(admission.enter(ShardId(1024), 600, at(0)).await?)),
+                    _ => (None, Some(admission.enter(ShardId(1024), 1, at(0)).await?)),
+                };
+                tokio::time::sleep(Duration::from_millis(hold_ms)).await;
+                Ok::<_, Overloaded>(())
+            };
+            let results = futures::future::join_all((0..requests).map(|_| request())).await;
+            let admitted = results.iter().filter(|result| result.is_ok()).count();
+            assert_eq!(admitted, expected, "{limit}, {requests} requests of {hold_ms} ms");
+        }
+    }
 }

@@ -116,7 +116,7 @@ async fn too_much_in_flight_is_overload_with_a_pause() {
     let mut permits = Vec::new();
     for _ in 0..4 {
         permits.push(
-            node.broker.core.admission.enter(shard, 1, node.broker.core.clock.monotonic()).await.unwrap(),
+            node.broker.core.admission.enter(shard, 1, || node.broker.core.clock.monotonic()).await.unwrap(),
         );
     }
     let failure = node.produce(batch(&topic, &["x"], None)).await.unwrap_err().describe();

@@ -114,7 +114,7 @@ async fn a_batch_waits_for_a_busy_partition_until_its_timeout() {
     for (expected, (limit, batches, bytes, age)) in (0..).zip(table) {
         let mut held = Vec::new();
         for _ in 0..batches {
-            held.push(core.admission.enter(shard, bytes, core.clock.monotonic()).await.unwrap());
+            held.push(core.admission.enter(shard, bytes, || core.clock.monotonic()).await.unwrap());
         }
         tokio::time::sleep(Duration::from_secs(age)).await;
         let release = async move {
@@ -124,7 +124,7 @@ async fn a_batch_waits_for_a_busy_partition_until_its_timeout() {
         let (sent, ()) = tokio::join!(send(&node.broker, records.clone()), release);
         assert_eq!(sent, Ok(expected), "{limit}");
     }
-    let _held = core.admission.enter(shard, 16 << 20, core.clock.monotonic()).await.unwrap();
+    let _held = core.admission.enter(shard, 16 << 20, || core.clock.monotonic()).await.unwrap();
     assert_eq!(send(&node.broker, records).await, Err(Reason::RequestTimedOut));
     assert_eq!(core.admission.in_flight(), 0);
 }
