@@ -137,7 +137,11 @@ fn base_family(cache: &Cache) -> Options {
     // Index blocks count against the cache too, so that memory stays within the configured size.
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    let mut options = Options::default();
+    // Each shard inserts into a few key ranges, mostly in ascending order. With the last position of each range, an insert
+    // need not search the memtable. The prefix covers the shard and the kind of row. This option has no setter.
+    let mut options = Options::default()
+        .get_options_from_string("memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.6")
+        .expect("the pinned version of RocksDB has this option");
     options.set_block_based_table_factory(&table);
     // Retention per shard needs compactions that drop deleted ranges. FIFO compaction never does, nor does a
     // database without compaction (measured).
