@@ -102,7 +102,7 @@ impl Chain {
     /// Extends the chain by an entry and the rows it wrote, and adds the chain's own rows to `changes`. A
     /// `command` of `None` stands for one of Raft's own entries.
     pub fn extend(&mut self, at: LogId, command: Option<&Command>, changes: &mut ChangeSet) {
-        let mut bytes = Vec::with_capacity(512);
+        let mut bytes = Vec::with_capacity(1024);
         self.position.value.put(&mut bytes);
         at.put(&mut bytes);
         command.is_some().put(&mut bytes);

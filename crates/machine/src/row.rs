@@ -218,6 +218,8 @@ impl RowKind {
 
 /// The first byte of every value this build writes.
 const VERSION: u8 = 1;
+/// Fits the rows that an append writes, of which a producer's is the largest.
+const VALUE_CAPACITY: usize = 192;
 
 /// A row as it is read: its kind, the key after the kind, the value with its version.
 #[derive(Clone, Copy, Debug)]
@@ -292,7 +294,11 @@ pub fn key(kind: RowKind, id: &[u8]) -> Bytes {
 
 /// The value of one row.
 pub fn value(fields: &impl Field) -> Bytes {
-    let mut value = vec![VERSION];
+    encode_value(fields, Vec::new())
+}
+
+fn encode_value(fields: &impl Field, mut value: Vec<u8>) -> Bytes {
+    value.push(VERSION);
     fields.put(&mut value);
     value.into()
 }
@@ -304,7 +310,8 @@ pub fn row(kind: RowKind, id: &[u8], fields: &impl Field) -> (Bytes, Bytes) {
 
 /// Adds a written row to a change set.
 pub fn put(changes: &mut ChangeSet, kind: RowKind, id: &[u8], fields: &impl Field) {
-    changes.state.push(StateWrite { key: key(kind, id), value: Some(value(fields)) });
+    let value = encode_value(fields, Vec::with_capacity(VALUE_CAPACITY));
+    changes.state.push(StateWrite { key: key(kind, id), value: Some(value) });
 }
 
 /// Adds a deleted row to a change set.
