@@ -11,7 +11,7 @@ use bytes::Bytes;
 use flotilla_machine::{self as machine, Applied, Command, Outcome};
 use flotilla_store::Write;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{ChangeSet, LogIndex};
+use flotilla_types::{ChangeSet, LogIndex, StateWrite};
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -22,6 +22,8 @@ use tokio::sync::oneshot;
 
 /// Most entries applied under one lock and written as one change set.
 const BATCH_MAX_ENTRIES: usize = 256;
+/// The state rows that an idempotent producer's batch usually writes.
+const ROWS_PER_APPEND: usize = 4;
 
 /// Applies committed entries to one shard's state.
 ///
@@ -79,7 +81,9 @@ impl Applier {
     ) -> Result<(Batch, crate::status::Progress), io::Error> {
         let level = self.replica.store.level().current();
         let mut machine = self.replica.machine.lock();
-        let mut batch = Batch::default();
+        let mut batch = Batch { items: Vec::with_capacity(entries.len()), ..Batch::default() };
+        batch.changes.index.reserve(entries.len());
+        batch.changes.state.reserve(entries.len() * ROWS_PER_APPEND);
         for (entry, responder) in entries {
             let at = from_raft(&entry.log_id);
             let (command, payload, journey) = match entry.payload {
@@ -131,7 +135,10 @@ impl Applier {
     /// Queues the change set, calls the observer, publishes progress and answers the callers.
     async fn finish(&self, batch: Batch, progress: crate::status::Progress) {
         let replica = &self.replica;
-        let Batch { changes, items, checkpoint, purge_to, audit_due } = batch;
+        let Batch { mut changes, items, checkpoint, purge_to, audit_due } = batch;
+        if items.len() > 1 {
+            remove_superseded(&mut changes.state);
+        }
         let Some(last) = items.last().map(|item| from_raft(&item.id)) else { return };
         let index = changes.index.clone();
         let membership = encode_stored_membership(&replica.membership.lock());
@@ -188,6 +195,15 @@ impl Applier {
             replica.changed.notify_one();
         }
     }
+}
+
+/// Keeps only the last write of each row, in key order. Every entry rewrites its shard's position and head, and the store
+/// writes a change set atomically.
+fn remove_superseded(writes: &mut Vec<StateWrite>) {
+    // The sort is stable, so the newest write of each key comes first.
+    writes.reverse();
+    writes.sort_by(|a, b| a.key.cmp(&b.key));
+    writes.dedup_by(|older, newer| older.key == newer.key);
 }
 
 impl RaftStateMachine<Types> for Applier {
@@ -303,5 +319,29 @@ impl RaftSnapshotBuilder<Types> for Builder {
         self.replica.log.set_index_floor(wanted.index, wanted.index_rows_below);
         *self.replica.snapshot.lock() = Some(meta.clone());
         Ok(Snapshot { meta, snapshot })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_write_or_deletion_of_a_row_is_stored() {
+        let write = |(key, value): (&'static str, Option<&'static str>)| StateWrite {
+            key: key.into(),
+            value: value.map(Bytes::from),
+        };
+        let all = [
+            ("c", Some("1")),
+            ("a", None),
+            ("b", Some("2")),
+            ("c", Some("3")),
+            ("b", None),
+            ("a", Some("4")),
+        ];
+        let mut writes = Vec::from(all.map(write));
+        remove_superseded(&mut writes);
+        assert_eq!(writes, [("a", Some("4")), ("b", None), ("c", Some("3"))].map(write));
     }
 }

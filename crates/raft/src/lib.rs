@@ -36,6 +36,7 @@
 
 mod applier;
 mod barrier;
+mod batching;
 mod campaign;
 mod chunks;
 pub mod config;

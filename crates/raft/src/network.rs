@@ -1,5 +1,6 @@
 //! The consensus library's network over the transport: pipelined, bounded, with a deadline for every answer.
 
+mod commit_pacer;
 mod pipeline;
 
 use crate::campaign::Campaign;

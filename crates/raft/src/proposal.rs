@@ -78,6 +78,12 @@ pub(crate) struct Gate {
     refused: Vec<(u64, Waiting)>,
     /// Commands that were not given to consensus yet.
     queue: VecDeque<Waiting>,
+    /// The size of their headers and payloads.
+    queue_bytes: usize,
+    /// One above the highest number of a command that has a result.
+    completed: u64,
+    /// See [`crate::batching`].
+    pub has_hold_timer: bool,
 }
 
 /// The commands that leave a gate when it opens.
@@ -105,6 +111,21 @@ impl Gate {
         self.given - 1
     }
 
+    /// The number of commands given to consensus so far.
+    pub fn given(&self) -> u64 {
+        self.given
+    }
+
+    /// Records that consensus has applied or rejected a command.
+    pub fn complete(&mut self, number: u64) {
+        self.completed = self.completed.max(number + 1);
+    }
+
+    /// The number of commands that were given to consensus after the newest one with a result.
+    pub fn in_flight(&self) -> u64 {
+        self.given - self.completed
+    }
+
     /// The newest command waits for room in consensus' queue. Until it is queued no other may follow: of
     /// several that wait for room, any could come first.
     pub fn block(&mut self) {
@@ -122,7 +143,10 @@ impl Gate {
 
     /// The next command for consensus, if one may go now.
     pub fn next(&mut self) -> Option<Waiting> {
-        if self.closed || self.is_blocked { None } else { self.queue.pop_front() }
+        if self.closed || self.is_blocked {
+            return None;
+        }
+        self.queue.pop_front().inspect(|waiting| self.queue_bytes -= waiting.data.bytes())
     }
 
     /// Number of commands that wait here and were never given to consensus.
@@ -130,7 +154,12 @@ impl Gate {
         self.queue.len()
     }
 
+    pub fn waiting_bytes(&self) -> usize {
+        self.queue_bytes
+    }
+
     pub fn queue(&mut self, waiting: Waiting) {
+        self.queue_bytes += waiting.data.bytes();
         self.queue.push_back(waiting);
     }
 
@@ -157,6 +186,7 @@ impl Gate {
             to.push(waiting);
         }
         released.ready.extend(self.queue.drain(..));
+        self.queue_bytes = 0;
         released
     }
 }

@@ -101,7 +101,7 @@ impl Shard {
 
     fn quiesce(&self) -> bool {
         let gate = self.gate.lock();
-        if !gate.is_open() {
+        if !gate.is_open() || gate.waiting() > 0 {
             return false;
         }
         if !self.quiesced.swap(true, Ordering::AcqRel) {

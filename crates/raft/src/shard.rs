@@ -120,7 +120,7 @@ impl Shard {
         self.replica.touch();
         let mut gate = self.gate.lock();
         if gate.is_open() && !gate.is_blocked() && !(self.is_quiesced() && self.leads()) {
-            self.submit(&mut gate, waiting);
+            self.submit_in_round(&mut gate, waiting);
         } else if gate.waiting() < self.links.config.proposals_max {
             let is_blocked = gate.is_blocked();
             gate.queue(waiting);
@@ -291,6 +291,7 @@ impl Shard {
                     shard.wait_for_lease(number, Waiting { data: retry, caller: reply_to, waited: true });
                 }
             }
+            shard.complete(number);
         });
         let raft = self.raft.clone();
         let mut sent: Sent = Box::pin(async move { raft.client_write_ff(data, Some(reply)).await.is_ok() });
@@ -316,10 +317,15 @@ impl Shard {
             }
             let mut gate = shard.gate.lock();
             gate.unblock();
-            while let Some(waiting) = gate.next() {
-                shard.submit(&mut gate, waiting);
-            }
+            shard.submit_waiting(&mut gate);
         });
+    }
+
+    /// Submits the commands that wait at the gate, unless it is closed or blocked.
+    pub(crate) fn submit_waiting(&self, gate: &mut Gate) {
+        while let Some(waiting) = gate.next() {
+            self.submit(gate, waiting);
+        }
     }
 
     /// Runs a call to consensus to its end, even if its caller is dropped. openraft panics at the next call

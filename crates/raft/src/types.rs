@@ -58,6 +58,11 @@ impl Data {
         Self { header, payload, journey: None }
     }
 
+    /// The size of the header and the payload.
+    pub(crate) fn bytes(&self) -> usize {
+        self.header.len() + self.payload.len()
+    }
+
     /// The entry's parent span, if its trace is sampled.
     pub(crate) fn place(&self) -> Option<SpanIds> {
         self.journey.as_ref().and_then(|journey| journey.place())

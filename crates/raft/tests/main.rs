@@ -7,6 +7,7 @@
 )]
 
 mod acknowledge;
+mod batching;
 mod catch_up;
 mod chunks;
 mod cluster;

@@ -1,5 +1,6 @@
 //! One stream of append requests from a leader to a replica: several in flight, answered in order.
 
+use super::commit_pacer::CommitPacer;
 use super::{Network, Peer, failed, unreachable};
 use crate::lease::RequestStamp;
 use crate::links::{CallError, Pending};
@@ -40,13 +41,14 @@ pub(super) struct Pipeline<S> {
     /// A request with a new commit index and no entries. The next entries or heartbeat carry that index too,
     /// and a frame of its own would cost the leader and the follower as much as an entry's.
     waiting_commit: Option<AppendEntriesRequest<Types>>,
+    commit_pacer: CommitPacer<Option<LogId>>,
     pace: Pace,
     failed: bool,
 }
 
 fn weight(request: &AppendEntriesRequest<Types>) -> usize {
     let of = |entry: &crate::types::Entry| match &entry.payload {
-        EntryPayload::Normal(data) => data.header.len() + data.payload.len() + 64,
+        EntryPayload::Normal(data) => data.bytes() + 64,
         EntryPayload::Blank | EntryPayload::Membership(_) => 128,
     };
     128 + request.entries.iter().map(of).sum::<usize>()
@@ -70,6 +72,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             sent: VecDeque::new(),
             bytes: 0,
             waiting_commit: None,
+            commit_pacer: CommitPacer::default(),
             pace: Pace::default(),
             failed: false,
         };
@@ -105,12 +108,15 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         }
     }
 
-    async fn send(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
+    async fn send(&mut self, mut request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
         let term = request.vote.leader_id.term;
         if self.peer.matched.is_reverted(self.to, term) {
             return Err(unreachable("it has lost entries that it had acknowledged"));
         }
-        let bytes = weight(&request);
+        let (bytes, now) = (weight(&request), self.peer.links.now());
+        if self.peer.shard.is_partition() && !request.entries.is_empty() {
+            request.leader_commit = self.commit_pacer.pace(request.leader_commit, bytes, now);
+        }
         let frame = wire::append(self.peer.shard, self.lane, self.name, &request);
         if self.peer.shard.is_partition()
             && !frame.payloads.is_empty()
@@ -119,7 +125,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             return Err(failed(CallError::Refused(Refusal::Full)));
         }
         let pending = self.peer.links.expect(self.to.node);
-        let stamp = RequestStamp { term, number: pending.call, sent_at: self.peer.links.now() };
+        let stamp = RequestStamp { term, number: pending.call, sent_at: now };
         let listed = self.peer.links.spans.list(&request);
         let traces = listed.as_ref().map(SentTraces::traces).unwrap_or_default();
         let frame = Frame { generation: self.to.generation, call: pending.call, traces, ..frame };
