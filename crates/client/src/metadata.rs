@@ -9,6 +9,8 @@
 
 mod pacing;
 
+pub(crate) use pacing::leader_check_delay;
+
 use crate::addresses::ADDRESS_WARNINGS;
 use crate::config::Options;
 use crate::connection::{Lane, Pool};

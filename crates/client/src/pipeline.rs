@@ -17,7 +17,7 @@ use crate::batcher::{Batcher, Next, PendingBatch, Settled, Stored, pack};
 use crate::call::wire_ms;
 use crate::error::{Error, Result};
 use crate::identity::Identity;
-use crate::metadata::LEADER_CHECK_EVERY;
+use crate::metadata::leader_check_delay;
 use crate::produce_stream::{Attempt, ProduceStream, Refused};
 use crate::producer::Shared;
 use crate::retry::{Backoff, RETRIES};
@@ -139,6 +139,8 @@ pub(crate) struct Pipeline {
     given_up: bool,
     /// When the cluster was last asked whether the silent leader still leads.
     leader_checked: Monotonic,
+    /// How long the last acknowledged attempt took.
+    latency: Duration,
     /// The newest leadership that was tried.
     tried: Term,
     pause_until: Option<Monotonic>,
@@ -174,6 +176,7 @@ impl Pipeline {
             recovering: false,
             given_up: false,
             leader_checked: Monotonic::default(),
+            latency: Duration::ZERO,
             tried: Term(0),
             pause_until: None,
             abandon_at: None,
@@ -253,7 +256,7 @@ impl Pipeline {
             State::Waiting { since, .. } => Some(*since),
             _ => None,
         });
-        since.map(|since| since.max(self.leader_checked).plus(LEADER_CHECK_EVERY))
+        since.map(|since| since.max(self.leader_checked).plus(leader_check_delay(self.latency)))
     }
 
     fn any_waiting(&self) -> bool {
@@ -545,7 +548,11 @@ impl Pipeline {
         if attempt.is_ok() && self.scope.is_some() && self.stored_in.is_none() {
             self.stored_in = self.topic_id();
         }
+        let now = self.now();
         if let Some(sent) = self.window.get_mut(place) {
+            if let (State::Waiting { since, .. }, Ok(_)) = (&sent.state, &attempt) {
+                self.latency = now.since(*since);
+            }
             self.recovering |= attempt.as_ref().is_ok_and(|stored| sent.is_partial_duplicate(stored));
             sent.state = State::Answered(attempt);
         }

@@ -42,7 +42,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, OnceCell, Semaphore};
 use warning::{Destination, Warnings};
 
 /// Sends records to topics. Created by [`crate::Client::producer`]. Share it by reference or in an `Arc`.
@@ -50,6 +50,8 @@ use warning::{Destination, Warnings};
 pub struct Producer {
     shared: Arc<Shared>,
     topics: RwLock<HashMap<TopicName, Arc<Topic>>>,
+    /// The settings of topics that are being added to `topics`. Concurrent first sends share one request.
+    loading: Mutex<HashMap<TopicName, Arc<OnceCell<Option<TopicConfig>>>>>,
     pipelines: Group,
     closed: AtomicBool,
     /// The open transaction, if this producer sends in transactions.
@@ -190,6 +192,7 @@ impl Producer {
         Self {
             shared,
             topics: RwLock::new(HashMap::new()),
+            loading: Mutex::default(),
             pipelines: Group::default(),
             closed: AtomicBool::new(false),
             scope: RwLock::new(None),
@@ -212,6 +215,22 @@ impl Producer {
             }
             *topic.sticky.lock() = None;
         }
+    }
+
+    /// Loads the topic's settings, obtains a producer ID and connects to the topic's leaders, which the first
+    /// records would otherwise wait for. Fails if the topic cannot be looked up. An unreachable leader is not
+    /// an error, because sending retries the connection.
+    pub async fn prepare(&self, topic: &str) -> Result<()> {
+        let Shared { client, options, streams, identities, .. } = &*self.shared;
+        self.topic(topic).await?;
+        if options.idempotence {
+            identities.current(client).await;
+        }
+        let route = client.metadata.topic(topic).await?;
+        let leaders = route.partitions.iter().filter_map(|partition| partition.leader.as_ref());
+        let endpoints: BTreeSet<String> = leaders.map(|leader| leader.endpoint.clone()).collect();
+        futures::future::join_all(endpoints.iter().map(|endpoint| streams.to(endpoint))).await;
+        Ok(())
     }
 
     /// Queues a record for the partition that [`crate::partitioner`] selects. If the buffer is full, waits
@@ -297,9 +316,14 @@ impl Producer {
         let topic = self.topic(topic).await?;
         let partitions = self.partition_count(&topic, Some(partition))?;
         records.iter().for_each(|record| self.check(&topic, record, partitions, true));
-        let limit = batch_limit(self.shared.client.topic_config(topic.name.as_str()).await.as_ref());
-        let limit = limit.max(topic.batch_bytes.load(Ordering::Relaxed));
-        if records.iter().map(Encodable::max_len).sum::<usize>() > limit {
+        let bytes: usize = records.iter().map(Encodable::max_len).sum();
+        let mut limit = topic.batch_bytes.load(Ordering::Relaxed);
+        if bytes > limit || records.is_empty() || records.len() > limits::BATCH_MAX_RECORDS as usize {
+            // The topic may allow more, and an error must name its limit.
+            limit =
+                limit.max(batch_limit(self.shared.client.topic_config(topic.name.as_str()).await.as_ref()));
+        }
+        if bytes > limit {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
         }
         let held: usize = records.iter().map(Encodable::max_len).sum();
@@ -417,8 +441,9 @@ impl Producer {
         }
         let checked = TopicName::new(name).map_err(|error| Error::invalid(error.to_string()))?;
         self.shared.client.metadata.topic(name).await?;
-        let config = self.shared.client.topic_config(name).await;
-        let limit = batch_limit(config.as_ref());
+        let loading = Arc::clone(self.loading.lock().entry(checked.clone()).or_default());
+        let config = loading.get_or_init(|| self.shared.client.topic_config(name)).await.as_ref();
+        let limit = batch_limit(config);
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
@@ -427,7 +452,9 @@ impl Producer {
             deduplicates: config.map(|config| config.resolved().dedup_window.is_some()),
             warned: AtomicU8::new(0),
         };
-        Ok(Arc::clone(self.topics.write().entry(checked).or_insert_with(|| Arc::new(made))))
+        let topic = Arc::clone(self.topics.write().entry(checked).or_insert_with(|| Arc::new(made)));
+        self.loading.lock().remove(name);
+        Ok(topic)
     }
 
     fn partition_count(&self, topic: &Topic, asked: Option<PartitionId>) -> Result<u32> {

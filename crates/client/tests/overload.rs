@@ -64,6 +64,42 @@ async fn rejections_for_overload_cause_only_periodic_metadata_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_producer_requests_the_settings_of_a_topic_once() {
+    for case in ["concurrent records", "atomic batches", "prepared"] {
+        let mock = Mock::start(1, PARTITIONS);
+        let client = Client::connect(mock.endpoints(), Options::default()).await.unwrap();
+        let producer = &client.producer(ProducerOptions::default());
+        if case == "prepared" {
+            producer.prepare(TOPIC).await.unwrap();
+            assert_eq!(mock.heard("get_topic").len(), 1);
+        }
+        let sends = partitions().map(|partition| async move {
+            if case == "atomic batches" {
+                producer.send_batch(TOPIC, partition, vec![Record::new("one")], None).await?.remove(0).await
+            } else {
+                producer.send_to(TOPIC, partition, Record::new("one")).await?.await
+            }
+        });
+        futures::future::try_join_all(sends).await.unwrap();
+        assert_eq!(mock.heard("get_topic").len(), 1, "{case}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preparing_fails_for_a_missing_topic_but_not_for_a_dead_leader() {
+    let mut mock = Mock::start(2, 1);
+    mock.lead(0, Some(1));
+    let client = Client::connect(mock.endpoints(), Options::default()).await.unwrap();
+    let producer = client.producer(ProducerOptions::default());
+    let error = producer.prepare("missing").await.unwrap_err();
+    assert_eq!(error.reason(), Some(Reason::UnknownTopicOrPartition), "{error}");
+    mock.kill(1);
+    producer.prepare(TOPIC).await.unwrap();
+    mock.lead(0, Some(0));
+    producer.send(TOPIC, Record::new("one")).await.unwrap().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_watch_continues_after_two_nodes_have_stalled() {
     let mock = Mock::start(3, 1);
     let client = Client::connect(mock.endpoints(), Options::default()).await.unwrap();

@@ -22,6 +22,11 @@ const STALL_WINDOW: Duration = Duration::from_secs(10);
 /// How long the watch then shares the control connection, which is already open and has a longer ping timeout.
 const SHARED_WATCH_TIME: Duration = Duration::from_secs(30);
 
+/// How long a partition waits for a response before it checks the leader, if its last response took `latency`.
+pub(crate) fn leader_check_delay(latency: Duration) -> Duration {
+    latency.saturating_mul(3).clamp(LEADER_CHECK_EVERY, CHECK_INTERVAL_MAX)
+}
+
 #[derive(Debug)]
 pub(super) struct Pacing {
     /// The latency of the last metadata request that succeeded or timed out.
@@ -95,6 +100,13 @@ mod tests {
             let due =
                 (1..=600).filter(|tick| pacing.start_leader_check(at(minute * 60_000 + tick * 100))).count();
             assert_eq!((pacing.hedge_delay().as_millis(), due), (hedge_delay, checks), "{latency} ms");
+        }
+    }
+
+    #[test]
+    fn a_leader_is_checked_only_when_it_is_slower_than_before() {
+        for (latency, delay) in [(0, 1_000), (333, 1_000), (2_000, 6_000), (30_000, 10_000)] {
+            assert_eq!(leader_check_delay(Duration::from_millis(latency)).as_millis(), delay, "{latency} ms");
         }
     }
 
