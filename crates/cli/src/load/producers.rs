@@ -9,8 +9,10 @@ use crate::send_target::SendTarget;
 use crate::session::Session;
 use crate::warnings::warn;
 use flotilla_client::transactions::Ended;
-use flotilla_client::{Client, Delivery, Record, TransactionOptions, TransactionalProducer};
+use flotilla_client::{Client, Delivery, Producer, Record, TransactionOptions, TransactionalProducer};
 use flotilla_types::PartitionId;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryStreamExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// Records that a run which cannot keep up sends before it looks at the time again.
 const BURST: u64 = 1_000;
+/// Producers that connect at the same time.
+const CONNECTING_MAX: usize = 16;
 
 /// When a record of the load has ended.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +62,8 @@ fn window(plan: &Plan) -> Arc<Semaphore> {
 
 /// One producer of a run. It outlives [`run`], so that its open transaction can be aborted.
 pub struct Source {
-    client: Client,
+    /// `None` with transactions, and after the run.
+    plain: Option<Producer>,
     transactions: Option<Transactions>,
 }
 
@@ -72,26 +77,27 @@ struct Transactions {
 }
 
 /// A client for each producer, `first` among them: producers of one client would share its connections.
+/// Connecting is not measured.
 pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<Vec<Source>, Failed> {
     // The usual soft limit of 1,024 open files is too low for hundreds of clients. Where it cannot be raised, a
     // connection fails with the reason.
     let files = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
-    let mut sources = Vec::new();
-    for number in 0..plan.producers {
+    let connect = |number| async move {
         let client = if number == 0 { first.clone() } else { session.client().await? };
-        let mut transactions = None;
-        if let Some((id, interval)) = &plan.transactions {
-            let options =
-                TransactionOptions { producer: plan.options.clone(), ..TransactionOptions::default() };
-            let producer =
-                client.transactional_producer(format!("{id}-{number}")).options(options).start().await?;
-            transactions =
-                Some(Transactions { producer, commit_interval: *interval, committed: 0, committing: None });
-        }
-        sources.push(Source { client, transactions });
-    }
-    Ok(sources)
+        let Some((id, interval)) = &plan.transactions else {
+            let producer = client.producer(plan.options.clone());
+            producer.prepare(&plan.topic).await?;
+            return Ok(Source { plain: Some(producer), transactions: None });
+        };
+        let options = TransactionOptions { producer: plan.options.clone(), ..TransactionOptions::default() };
+        let producer =
+            client.transactional_producer(format!("{id}-{number}")).options(options).start().await?;
+        let transactions =
+            Transactions { producer, commit_interval: *interval, committed: 0, committing: None };
+        Ok(Source { plain: None, transactions: Some(transactions) })
+    };
+    futures::stream::iter(0..plan.producers).map(connect).buffered(CONNECTING_MAX).try_collect().await
 }
 
 /// Aborts the open transactions and completes the commits in flight. Returns the number of committed records.
@@ -117,8 +123,7 @@ pub async fn run(
 ) -> Result<(), Failed> {
     let each =
         sources.iter_mut().zip(0..).map(|(source, number)| one(source, plan, measure, checks, ends, number));
-    futures::future::try_join_all(each).await?;
-    Ok(())
+    each.collect::<FuturesUnordered<_>>().try_collect().await
 }
 
 struct Waiting {
@@ -191,7 +196,7 @@ async fn one(
     ends: Ends<'_>,
     number: u32,
 ) -> Result<(), Failed> {
-    let (mut lanes, mut answers) = (Vec::new(), Vec::new());
+    let (mut lanes, answers) = (Vec::new(), FuturesUnordered::new());
     for partition in 0..plan.partitions {
         let (outlet, inlet) = mpsc::channel(WINDOW_MAX as usize);
         let lane = Lane { run: plan.run, producer: number, partition };
@@ -206,17 +211,18 @@ async fn one(
     let limit = split(plan.records.unwrap_or(u64::MAX), plan.producers, number);
     let senders = Senders { plan, measure, lanes, begun: measure.elapsed(), sent: 0, limit };
     let sending = async {
-        match &mut source.transactions {
-            None => plainly(&source.client, plan, senders).await,
-            Some(state) => in_transactions(state, senders).await,
+        match (source.plain.take(), &mut source.transactions) {
+            (Some(producer), _) => plainly(producer, senders).await,
+            (None, Some(state)) => in_transactions(state, senders).await,
+            (None, None) => unreachable!("a source runs once"),
         }
     };
-    let (sent, _) = tokio::join!(sending, futures::future::join_all(answers));
+    // Unlike `join_all`, this polls only the lanes that were woken.
+    let (sent, ()) = tokio::join!(sending, answers.collect::<()>());
     sent
 }
 
-async fn plainly(client: &Client, plan: &Plan, mut senders: Senders<'_>) -> Result<(), Failed> {
-    let producer = client.producer(plan.options.clone());
+async fn plainly(producer: Producer, mut senders: Senders<'_>) -> Result<(), Failed> {
     let sent = senders.until(SendTarget::Producer(&producer), Duration::MAX).await;
     producer.flush().await;
     drop(senders);
@@ -258,7 +264,7 @@ impl Senders<'_> {
             let records = share(sender.lane);
             flat_out(sender, to, records, then.min(end))
         });
-        futures::future::try_join_all(all).await?;
+        all.collect::<FuturesUnordered<_>>().try_collect::<()>().await?;
         Ok(measure.elapsed() >= end || self.lanes.iter().all(|sender| sender.sequence >= share(sender.lane)))
     }
 
