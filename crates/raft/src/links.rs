@@ -1,5 +1,6 @@
 //! Requests to peers and their answers, over the transport that all shards share.
 
+use crate::batching::Gathering;
 use crate::config::Config;
 use crate::liveness::Table;
 use crate::metrics::Metrics;
@@ -29,6 +30,7 @@ pub(crate) struct Links {
     pub metrics: Metrics,
     pub spans: Arc<Spans>,
     pub throttle: Throttle,
+    pub gathering: Gathering,
     /// Requests without an answer yet. Bounded by the callers: each shard has a bounded pipeline per replica.
     waiting: Mutex<HashMap<u64, Asked>>,
     /// Peers without room for records, and when each last said so.
@@ -103,6 +105,7 @@ impl Links {
             level,
             metrics: Metrics::default(),
             spans,
+            gathering: Gathering::default(),
             waiting: Mutex::default(),
             full: Mutex::default(),
             table: Mutex::new(table),

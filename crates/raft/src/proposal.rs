@@ -84,6 +84,8 @@ pub(crate) struct Gate {
     completed: u64,
     /// See [`crate::batching`].
     pub has_hold_timer: bool,
+    /// Whether the node gathers the commands in `queue` with those of other shards.
+    pub is_gathering: bool,
 }
 
 /// The commands that leave a gate when it opens.

@@ -120,7 +120,7 @@ impl Shard {
         self.replica.touch();
         let mut gate = self.gate.lock();
         if gate.is_open() && !gate.is_blocked() && !(self.is_quiesced() && self.leads()) {
-            self.submit_in_round(&mut gate, waiting);
+            self.submit_in_round(gate, waiting);
         } else if gate.waiting() < self.links.config.proposals_max {
             let is_blocked = gate.is_blocked();
             gate.queue(waiting);
@@ -279,7 +279,9 @@ impl Shard {
         let Waiting { data, caller, waited } = waiting;
         let number = gate.give();
         let (me, retry, reply_to) = (self.me.clone(), data.clone(), caller.clone());
+        let in_flight = self.links.gathering.track();
         let reply = Reply::new(move |result| {
+            drop(in_flight);
             let Some(shard) = me.upgrade() else { return };
             match write_result(result, |to| shard.known(to)) {
                 WriteResult::Answered(answer) => reply_to.answer(answer),
@@ -339,7 +341,7 @@ impl Shard {
     }
 
     /// The runtime for such calls: the caller's, because the shard's may have ended with consensus.
-    fn tasks(&self) -> Handle {
+    pub(crate) fn tasks(&self) -> Handle {
         Handle::try_current().unwrap_or_else(|_| self.runtime.clone())
     }
 

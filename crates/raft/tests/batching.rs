@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, command, config, offset_of};
 use bytes::Bytes;
 use flotilla_raft::{Proposal, Shard};
-use flotilla_types::NodeId;
+use flotilla_types::{NodeId, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -54,6 +54,37 @@ async fn proposals_behind_a_busy_round_are_held_within_limits_and_keep_their_ord
             assert_eq!(offset_of(proposal.await), offset, "{case}");
         }
         cluster.converge(SHARD).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_node_gathers_small_batches_until_its_thread_is_idle_or_a_limit_is_reached() {
+    // Proposals that are made at once, the time that other tasks then keep the thread busy, and the entries in the log.
+    for (case, count, bytes, busy_ms, expected) in [
+        ("a saturated thread", 3, 10, 40, 0),
+        ("the time limit", 3, 10, 55, 3),
+        ("the limit of proposals", 64, 10, 40, 64),
+        ("large batches", 2, 128 << 10, 40, 2),
+    ] {
+        let (cluster, leader, shard, followers) = start().await;
+        let other = ShardId(SHARD.get() + 1);
+        cluster.start_shard(other, &[1, 2, 3]).await;
+        cluster.append(other, b"first").await;
+        assert_eq!(cluster.leader(other).await, leader);
+        let before = log_end(&shard);
+        followers.iter().for_each(|follower| cluster.net.hold(leader, *follower));
+        let _load: Vec<_> = (0..8).map(|_| propose(&cluster.shard(leader, other), 128 << 10)).collect();
+        let proposals: Vec<_> = (0..count).map(|_| propose(&shard, bytes)).collect();
+        for _ in 0..busy_ms {
+            tokio::time::advance(MOMENT).await;
+        }
+        assert_eq!(log_end(&shard) - before, expected, "{case}");
+        followers.iter().for_each(|follower| cluster.net.release(leader, *follower));
+        sleep(MOMENT).await;
+        assert_eq!(log_end(&shard) - before, count, "{case}: the thread is idle");
+        for (proposal, offset) in proposals.into_iter().zip(1..) {
+            assert_eq!(offset_of(proposal.await), offset, "{case}");
+        }
     }
 }
 
