@@ -75,9 +75,9 @@ def draw(median: Median) -> str | None:
     width = 2 * MARGIN + COLUMNS * PANEL_WIDTH
     height = HEADER + MARGIN + panel_height * ((len(panels) + COLUMNS - 1) // COLUMNS)
     size = f'width="{width}" height="{height}"'
+    style = 'font-family="sans-serif" font-size="13" fill="#1c2530"'
     lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width} {height}" role="img" '
-        'font-family="sans-serif" font-size="13" fill="#1c2530">',
+        f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width} {height}" role="img" {style}>',
         f"<title>{DESCRIPTION}</title>",
         f'<rect {size} fill="#ffffff"/>',
         _text(MARGIN, MARGIN + 12, DESCRIPTION, ' font-size="15" font-weight="bold"'),

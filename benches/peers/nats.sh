@@ -43,6 +43,10 @@ start() {
     [ $ok = 3 ] && break
     sleep 0.05
   done
+  for i in $(seq 1 60); do # a stream cannot be placed until the metadata leader has heard from every server
+    P_ -mode create -topic ready -parts 1 >/dev/null 2>&1 && P_ -mode drop -topic ready -parts 1 >/dev/null && break
+    sleep 0.5
+  done
   echo "nats $sync ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { for i in 1 2 3; do stop_pidfile "$D/n$i.pid"; done; }
