@@ -59,7 +59,7 @@ async fn proposals_behind_a_busy_round_are_held_within_limits_and_keep_their_ord
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_node_gathers_small_batches_until_its_thread_is_idle_or_a_limit_is_reached() {
-    // Proposals that are made at once, the time that other tasks then keep the thread busy, and the entries in the log.
+    // The number and size of proposals, the time that other tasks then keep the thread busy, and the entries in the log.
     for (case, count, bytes, busy_ms, expected) in [
         ("a saturated thread", 3, 10, 40, 0),
         ("the time limit", 3, 10, 55, 3),
