@@ -146,7 +146,8 @@ impl Caller {
         let leader = self.leader(&topic, partition).await;
         let sent = self
             .ask(leader, PATIENCE, move |broker| async move {
-                let permit = broker.admit(batch.body.len()).await.map_err(|error| error.describe())?;
+                let permit =
+                    broker.admit(batch.body.len(), Duration::ZERO).await.map_err(|error| error.describe())?;
                 broker.produce(&context(), batch, permit).await.await.map_err(|error| error.describe())
             })
             .await;

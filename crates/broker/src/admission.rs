@@ -1,15 +1,15 @@
 //! Memory permits: how much may be under way, per node and per partition.
 //!
 //! A permit is taken before anything is queued and held until the outcome is known, also when the caller has
-//! stopped waiting. That is the whole of backpressure; there is no other buffer to fill. A request waits for
-//! capacity while earlier requests make progress, and otherwise fails with OVERLOADED. A Kafka batch waits until its
+//! stopped waiting. No other buffer queues requests. A request waits for capacity while earlier requests make
+//! progress and its timeout has not expired, and otherwise fails with OVERLOADED. A Kafka batch waits until its
 //! timeout instead.
 
-mod budget;
+mod capacity;
 
 use crate::config::Config;
 use crate::metrics::Metrics;
-use budget::Budget;
+use capacity::Capacity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Monotonic, ShardId};
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ pub struct Overloaded {
 /// The node's own bound, and a gate per partition.
 #[derive(Debug)]
 pub struct Admission {
-    node: Budget,
+    node: Capacity,
     limits: Limits,
     gates: Mutex<HashMap<ShardId, Arc<Gate>>>,
     metrics: Metrics,
@@ -81,11 +81,11 @@ impl Drop for Permit {
     }
 }
 
-/// One partition's bound: bytes, batches, and the age of the oldest batch without outcome.
+/// One partition's bound: bytes, batches, and how long a backlog may make no progress.
 #[derive(Debug)]
 pub(crate) struct Gate {
-    bytes: Budget,
-    batches: Budget,
+    bytes: Capacity,
+    batches: Capacity,
     waiting: Mutex<Waiting>,
     released: Notify,
 }
@@ -145,13 +145,15 @@ impl Admission {
             shed_after: config.shed_after,
             retry: config.overloaded_retry,
         };
-        let node = Budget::new(config.produce_in_flight_bytes.0);
+        let node = Capacity::new(config.produce_in_flight_bytes.0);
         Self { node, limits, gates: Mutex::default(), metrics }
     }
 
-    /// Waits for room for `bytes` on this node. Take it before decoding where possible.
-    pub async fn admit(&self, bytes: usize) -> Result<Permit, Overloaded> {
-        let node = self.take(&self.node, bytes, "node_bytes", "produce bytes in flight of the node").await?;
+    /// Waits for capacity for `bytes` on this node, for at most `timeout`.
+    pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, Overloaded> {
+        let node = self
+            .take(&self.node, bytes, timeout, "node_bytes", "produce bytes in flight of the node")
+            .await?;
         Ok(self.permit(bytes, node))
     }
 
@@ -165,23 +167,28 @@ impl Admission {
         Permit { bytes, waited: Duration::ZERO, node, metrics: self.metrics.clone() }
     }
 
-    /// Waits for a place at a partition.
+    /// Waits for capacity in a partition, for at most `timeout`.
     pub(crate) async fn enter(
         &self,
         shard: ShardId,
         bytes: usize,
+        timeout: Duration,
         now: impl Fn() -> Monotonic,
     ) -> Result<PartitionPermit, Overloaded> {
-        let gate = self.gate(shard);
-        if self.is_stalled(&gate, now()) {
+        let (gate, started) = (self.gate(shard), now());
+        if self.is_stalled(&gate, started) {
             self.metrics.shed("shard_age");
-            return Err(self
-                .overloaded("age of the partition's oldest batch", format!("{:?}", self.limits.shed_after)));
+            return Err(self.overloaded(
+                "time without progress in the partition",
+                format!("{:?}", self.limits.shed_after),
+            ));
         }
-        let bytes =
-            self.take(&gate.bytes, bytes, "shard_bytes", "produce bytes in flight of the partition").await?;
+        let bytes = self
+            .take(&gate.bytes, bytes, timeout, "shard_bytes", "produce bytes in flight of the partition")
+            .await?;
+        let left = timeout.saturating_sub(now().since(started));
         let batch =
-            self.take(&gate.batches, 1, "shard_batches", "batches in flight of the partition").await?;
+            self.take(&gate.batches, 1, left, "shard_batches", "batches in flight of the partition").await?;
         Ok(self.partition_permit(gate, bytes, batch, now()))
     }
 
@@ -231,8 +238,8 @@ impl Admission {
         let mut gates = self.gates.lock();
         let gate = gates.entry(shard).or_insert_with(|| {
             Arc::new(Gate {
-                bytes: Budget::new(self.limits.shard_bytes),
-                batches: Budget::new(u64::from(self.limits.shard_batches)),
+                bytes: Capacity::new(self.limits.shard_bytes),
+                batches: Capacity::new(u64::from(self.limits.shard_batches)),
                 waiting: Mutex::default(),
                 released: Notify::new(),
             })
@@ -250,12 +257,13 @@ impl Admission {
 
     async fn take(
         &self,
-        from: &Budget,
+        from: &Capacity,
         amount: usize,
+        timeout: Duration,
         bound: &'static str,
         what: &'static str,
     ) -> Result<OwnedSemaphorePermit, Overloaded> {
-        from.acquire_while_advancing(amount, self.limits.wait).await.ok_or_else(|| {
+        from.acquire_while_advancing(amount, self.limits.wait, timeout).await.ok_or_else(|| {
             self.metrics.shed(bound);
             let limit = from.limit;
             self.overloaded(

@@ -64,10 +64,11 @@ impl Deref for Writer {
 }
 
 impl Writer {
-    pub async fn admit(&self, bytes: usize) -> Result<Permit, Error> {
+    pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, Error> {
         self.check_node_limit(bytes)?;
         let begun = self.clock.monotonic();
-        let mut permit = self.admission.admit(bytes).await.map_err(Error::from);
+        let mut permit =
+            self.admission.admit(bytes, self.effective_timeout(timeout)).await.map_err(Error::from);
         match &mut permit {
             Ok(permit) => permit.waited = self.clock.monotonic().since(begun),
             Err(error) => metrics::count(&self.metrics.produce_errors, error.describe().reason),
@@ -135,17 +136,14 @@ impl Writer {
         }
         let timeout = self.timeout(context, request.timeout, begun)?;
         let now = || self.clock.monotonic();
-        let (bytes, is_kafka) = (request.body.len(), request.header.is_kafka());
-        let admitted = async {
-            if is_kafka {
-                // The batches that are pipelined behind a rejected one would overtake its retry.
-                Ok(self.admission.reserve_partition(shard.id(), bytes, now).await)
-            } else {
-                self.admission.enter(shard.id(), bytes, now).await
-            }
+        let (bytes, left) = (request.body.len(), timeout.saturating_sub(now().since(begun)));
+        let of_partition = if request.header.is_kafka() {
+            // The batches that are pipelined behind a rejected one would overtake its retry.
+            let reserved = self.admission.reserve_partition(shard.id(), bytes, now);
+            tokio::time::timeout(left, reserved).await.map_err(|_| Error::TooLate)?
+        } else {
+            self.admission.enter(shard.id(), bytes, left, now).await?
         };
-        let left = timeout.saturating_sub(now().since(begun));
-        let of_partition = tokio::time::timeout(left, admitted).await.map_err(|_| Error::TooLate)??;
         let rules = Rules {
             hash_ids: topic.resolved.dedup_window.is_some(),
             require_keys: topic.resolved.cleanup.is_compacted(),
@@ -261,9 +259,13 @@ impl Writer {
 
     /// How long the outcome is waited for: as asked, within the node's limit and the caller's deadline.
     fn timeout(&self, context: &Context, asked: Duration, now: Monotonic) -> Result<Duration, Error> {
-        let asked = if asked.is_zero() { self.config.produce_timeout } else { asked };
-        let left = context.remaining(now, asked.min(self.config.produce_timeout_max));
+        let left = context.remaining(now, self.effective_timeout(asked));
         if left.is_zero() { Err(Error::TooLate) } else { Ok(left) }
+    }
+
+    fn effective_timeout(&self, requested: Duration) -> Duration {
+        let timeout = if requested.is_zero() { self.config.produce_timeout } else { requested };
+        timeout.min(self.config.produce_timeout_max)
     }
 
     fn note_answer(&self, answer: &Result<Answer, Error>, (records, bytes): (u32, usize)) {

@@ -202,7 +202,7 @@ impl Node {
     }
 
     pub async fn begin(&self, request: produce::Request) -> Pending {
-        let permit = self.broker.admit(request.body.len()).await.unwrap();
+        let permit = self.broker.admit(request.body.len(), request.timeout).await.unwrap();
         self.broker.produce(&context(), request, permit).await
     }
 

@@ -41,7 +41,7 @@ fn records(count: usize) -> Request {
 }
 
 async fn produce(broker: &Broker, request: Request) -> Result<Answer, Error> {
-    let permit = broker.admit(request.body.len()).await?;
+    let permit = broker.admit(request.body.len(), request.timeout).await?;
     broker.produce(&context(), request, permit).await.await
 }
 

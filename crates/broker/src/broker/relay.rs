@@ -148,7 +148,7 @@ impl Broker {
             header.compression = Compression::Lz4;
             body = compression::compress(Compression::Lz4, &body).into();
         }
-        let permit = self.writer.admit(body.len()).await.map_err(|error| error.describe())?;
+        let permit = self.writer.admit(body.len(), Duration::ZERO).await.map_err(|error| error.describe())?;
         let request = produce::Request {
             topic_id: Some(topic_id),
             has_checksum: false,

@@ -42,7 +42,7 @@ fn leader(cluster: &Cluster, partition: u32) -> NodeId {
 async fn send(cluster: &Cluster, partition: u32, request: produce::Request) {
     let broker = cluster.broker(leader(cluster, partition));
     let request = produce::Request { partition: PartitionId(partition), has_checksum: false, ..request };
-    let permit = broker.admit(request.body.len()).await.unwrap();
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
     broker.produce(&context(), request, permit).await.await.unwrap();
 }
 

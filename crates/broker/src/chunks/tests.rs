@@ -44,7 +44,7 @@ impl Fixture {
         let (broker, _) = fixture.leader().await;
         for letter in ["a", "b"] {
             let request = batch(&fixture.topic, &[letter.repeat(300 << 10).as_str()], None);
-            let permit = broker.admit(request.body.len()).await.unwrap();
+            let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
             broker.produce(&context(), request, permit).await.await.unwrap();
         }
         fixture

@@ -35,7 +35,7 @@ async fn start() -> Cluster {
         let request =
             produce::Request { partition: PartitionId(partition), ..batch(&topic(), &["v"; 4], None) };
         let trace = broker.start_produce_trace(Carried::Absent, None);
-        let permit = broker.admit(request.body.len()).await.unwrap();
+        let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
         let response = broker.produce(&context(), request, permit).await.await.unwrap();
         sleep(Duration::from_millis(100)).await;
         broker.record_produce_span(&trace, Ok(&response));

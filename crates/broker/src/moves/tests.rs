@@ -49,7 +49,7 @@ impl Fixture {
     async fn produce(&self) {
         let broker = self.cluster.broker(self.leader(self.shard).await);
         let request = batch(&self.topic, &["a record"], None);
-        let permit = broker.admit(request.body.len()).await.unwrap();
+        let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
         broker.produce(&context(), request, permit).await.await.unwrap();
     }
 

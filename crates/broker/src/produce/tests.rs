@@ -116,12 +116,19 @@ async fn too_much_in_flight_is_overload_with_a_pause() {
     let mut permits = Vec::new();
     for _ in 0..4 {
         permits.push(
-            node.broker.core.admission.enter(shard, 1, || node.broker.core.clock.monotonic()).await.unwrap(),
+            node.broker
+                .core
+                .admission
+                .enter(shard, 1, Duration::MAX, || node.broker.core.clock.monotonic())
+                .await
+                .unwrap(),
         );
     }
     let failure = node.produce(batch(&topic, &["x"], None)).await.unwrap_err().describe();
     assert_eq!(failure.reason, Reason::Overloaded);
     assert!(failure.retry_after.is_some() && !failure.outcome_unknown);
+    let impatient = Request { timeout: Duration::from_millis(1), ..batch(&topic, &["x"], None) };
+    assert_eq!(node.produce(impatient).await.unwrap_err().describe().reason, Reason::Overloaded);
     drop(permits);
     assert!(node.produce(batch(&topic, &["x"], None)).await.is_ok());
 }
@@ -187,7 +194,7 @@ async fn a_deadline_that_has_passed_is_definite() {
     let node = Node::start(config()).await;
     let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let late = Context { deadline: Some(Monotonic(Duration::ZERO)), ..context() };
-    let permit = node.broker.admit(10).await.unwrap();
+    let permit = node.broker.admit(10, Duration::ZERO).await.unwrap();
     let error = node.broker.produce(&late, batch(&topic, &["x"], None), permit).await.await.unwrap_err();
     assert!(!error.is_outcome_unknown(), "{error}");
     assert_eq!(node.produce(batch(&topic, &["x"], None)).await.unwrap().base_offset, Offset(0));

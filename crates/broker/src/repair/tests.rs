@@ -40,7 +40,7 @@ impl Fixture {
         for number in 0..RECORDS {
             let leader = fixture.cluster.broker(fixture.leader().await);
             let request = batch(&fixture.topic, &[&format!("value {number}")], None);
-            let permit = leader.admit(request.body.len()).await.unwrap();
+            let permit = leader.admit(request.body.len(), request.timeout).await.unwrap();
             leader.produce(&context(), request, permit).await.await.unwrap();
         }
         fixture.await_replicas().await;

@@ -66,7 +66,7 @@ async fn send(cluster: &Cluster, request: produce::Request) -> Result<produce::A
     let patient = async {
         loop {
             for broker in cluster.brokers() {
-                let permit = broker.admit(request.body.len()).await.unwrap();
+                let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
                 match broker.produce(&context(), request.clone(), permit).await.await {
                     Err(error) if error.describe().reason == Reason::NotLeader => {}
                     Err(error) if error.describe().reason == Reason::LeaderNotAvailable => {}

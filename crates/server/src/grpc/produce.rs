@@ -248,7 +248,7 @@ async fn take(api: &Api, context: &Context, wire: v1::ProduceRequest) -> Taken {
     let trace = broker.start_produce_trace(Carried::read(wire.traceparent.as_bytes()), state);
     let (answer, trace) = match request_from_wire(wire) {
         Err(invalid) => (Answer::Refused(invalid.describe()), Some(trace)),
-        Ok(request) => match broker.admit(request.body.len()).await {
+        Ok(request) => match broker.admit(request.body.len(), request.timeout).await {
             Err(error) => (Answer::Refused(error.describe()), Some(trace)),
             Ok(permit) => {
                 // The node keeps recent batches. Without a copy, each would keep the whole buffer that it was read into.

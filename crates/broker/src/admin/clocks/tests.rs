@@ -35,7 +35,7 @@ async fn single() -> Node {
 }
 
 async fn send(broker: &Broker, request: produce::Request) -> produce::Answer {
-    let permit = broker.admit(request.body.len()).await.unwrap();
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
     broker.produce(&context(), request, permit).await.await.unwrap()
 }
 

@@ -36,10 +36,10 @@ impl Broker {
         self.writer.start_trace(carried, state)
     }
 
-    /// Checks a batch's size against the node's limit, and waits briefly for memory. If possible, call it before
-    /// decoding the batch.
-    pub async fn admit(&self, bytes: usize) -> Result<Permit, produce::Error> {
-        self.writer.admit(bytes).await
+    /// Checks a batch's size against the node's limit, and waits for memory for at most the request's `timeout`.
+    /// Zero selects the node's default.
+    pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, produce::Error> {
+        self.writer.admit(bytes, timeout).await
     }
 
     /// Proposes a batch, whose position in the partition is fixed when this returns. Call it sequentially for the batches

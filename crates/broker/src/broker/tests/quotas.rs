@@ -71,7 +71,7 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
             let topic = TopicName::new(if exists { "sink" } else { "sink-missing" }).unwrap();
             let request = batch(&topic, &[VALUE], None);
             assert!(broker.ready_to_produce(caller).await);
-            let permit = broker.admit(request.body.len()).await.unwrap();
+            let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
             let pending = broker.produce(caller, request, permit).await;
             let throttle_time = pending.throttle_time();
             assert_eq!(pending.await.is_ok(), exists);

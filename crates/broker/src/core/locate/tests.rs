@@ -88,7 +88,7 @@ fn commit() -> CommitOffsets {
 
 async fn produce(broker: &Broker) -> Checked {
     let request = batch(&topic(), &["a record"], None);
-    let permit = broker.admit(request.body.len()).await.unwrap();
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
     check(broker.produce(&context(), request, permit).await.await, |_| true)
 }
 

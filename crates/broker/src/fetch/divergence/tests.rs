@@ -91,7 +91,7 @@ impl Fixture {
 
     async fn produce(&self, request: produce::Request) {
         let leader = self.leader().await;
-        let permit = leader.admit(request.body.len()).await.unwrap();
+        let permit = leader.admit(request.body.len(), request.timeout).await.unwrap();
         leader.produce(&context(), request, permit).await.await.unwrap();
     }
 

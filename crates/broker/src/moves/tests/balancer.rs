@@ -41,7 +41,7 @@ impl Fixture {
                 let broker = fixture.cluster.broker(fixture.leader(placed.shard).await);
                 let mut request = batch(&fixture.topic, &[value.as_str()], None);
                 request.partition = partition;
-                let permit = broker.admit(request.body.len()).await.unwrap();
+                let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
                 broker.produce(&context(), request, permit).await.await.unwrap();
             }
         }

@@ -114,7 +114,9 @@ async fn a_batch_waits_for_a_busy_partition_until_its_timeout() {
     for (expected, (limit, batches, bytes, age)) in (0..).zip(table) {
         let mut held = Vec::new();
         for _ in 0..batches {
-            held.push(core.admission.enter(shard, bytes, || core.clock.monotonic()).await.unwrap());
+            held.push(
+                core.admission.enter(shard, bytes, Duration::MAX, || core.clock.monotonic()).await.unwrap(),
+            );
         }
         tokio::time::sleep(Duration::from_secs(age)).await;
         let release = async move {
@@ -124,7 +126,8 @@ async fn a_batch_waits_for_a_busy_partition_until_its_timeout() {
         let (sent, ()) = tokio::join!(send(&node.broker, records.clone()), release);
         assert_eq!(sent, Ok(expected), "{limit}");
     }
-    let _held = core.admission.enter(shard, 16 << 20, || core.clock.monotonic()).await.unwrap();
+    let _held =
+        core.admission.enter(shard, 16 << 20, Duration::MAX, || core.clock.monotonic()).await.unwrap();
     assert_eq!(send(&node.broker, records).await, Err(Reason::RequestTimedOut));
     assert_eq!(core.admission.in_flight(), 0);
 }
@@ -182,7 +185,7 @@ async fn kafka_batches_require_the_upgrade_and_are_deduplicated_after_a_failover
     let create = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
     let native = async |broker: &Broker| {
-        let permit = broker.admit(100).await.unwrap();
+        let permit = broker.admit(100, Duration::ZERO).await.unwrap();
         broker.produce(&context(), batch(&orders(), &["v"], None), permit).await.await.unwrap()
     };
     let broker = cluster.broker(leader(&cluster).await);

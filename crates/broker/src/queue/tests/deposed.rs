@@ -40,7 +40,7 @@ fn shards(broker: &Broker) -> Vec<Arc<flotilla_raft::Shard>> {
 
 async fn produce(broker: &Broker, values: &[&str]) -> Option<()> {
     let request = batch(&topic(), values, None);
-    let permit = broker.admit(request.body.len()).await.ok()?;
+    let permit = broker.admit(request.body.len(), request.timeout).await.ok()?;
     broker.produce(&context(), request, permit).await.await.ok().map(|_| ())
 }
 

@@ -16,7 +16,7 @@ pub(super) async fn start(values: &[&str]) -> Cluster {
     let appended = async || {
         let broker = cluster.broker(leader_now(&cluster)?);
         let request = batch(&topic(), values, None);
-        let permit = broker.admit(request.body.len()).await.ok()?;
+        let permit = broker.admit(request.body.len(), request.timeout).await.ok()?;
         broker.produce(&context(), request, permit).await.await.ok()
     };
     until("a leader of the topic", appended).await;

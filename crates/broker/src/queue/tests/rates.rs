@@ -28,7 +28,7 @@ async fn start(rate: Rate, filled: u32) -> Cluster {
             let (broker, mut request) =
                 (leader(&cluster, partition)?, batch(&topic(), &vec!["x"; 4_000], None));
             request.partition = partition;
-            let permit = broker.admit(request.body.len()).await.ok()?;
+            let permit = broker.admit(request.body.len(), request.timeout).await.ok()?;
             broker.produce(&context(), request, permit).await.await.ok()
         };
         until("an append", appended).await;

@@ -21,7 +21,7 @@ pub(super) async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
     let appended = async || {
         let leader = leader_now(cluster)?;
         let request = batch_of(&topic(), &body(records), records.len() as u32, Compression::None, None);
-        let permit = cluster.broker(leader).admit(request.body.len()).await.ok()?;
+        let permit = cluster.broker(leader).admit(request.body.len(), request.timeout).await.ok()?;
         cluster.broker(leader).produce(&context(), request, permit).await.await.ok().map(|_| leader)
     };
     let leader = until("a leader of the topic", appended).await;

@@ -135,7 +135,7 @@ impl Fixture {
         let shard = self.shard(&request.topic);
         retry(async || {
             let leader = self.leader(shard).await;
-            let permit = leader.admit(request.body.len()).await.unwrap();
+            let permit = leader.admit(request.body.len(), request.timeout).await.unwrap();
             leader.produce(&context(), request.clone(), permit).await.await
         })
         .await

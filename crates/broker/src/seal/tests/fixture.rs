@@ -148,7 +148,7 @@ impl Fixture {
             client_id: None,
             transactional_id: None,
         };
-        let permit = self.leader().admit(request.records.len()).await.unwrap();
+        let permit = self.leader().admit(request.records.len(), Duration::ZERO).await.unwrap();
         let session = produce::KafkaSession::default();
         self.leader().produce_kafka(&context(), &session, request, permit).await.await.unwrap();
     }
@@ -225,7 +225,7 @@ impl Fixture {
     }
 
     async fn append(&self, batch: produce::Request) {
-        let permit = self.leader().admit(batch.body.len()).await.unwrap();
+        let permit = self.leader().admit(batch.body.len(), Duration::ZERO).await.unwrap();
         self.leader().produce(&context(), batch, permit).await.await.unwrap();
     }
 }

@@ -130,7 +130,7 @@ async fn a_lagging_node_does_not_refuse_a_new_id() {
     let lagging = cluster.broker(placed.replicas[0]);
     let send = async |id| {
         let request = produce::Request { partition, ..with_id(batch(&topic, &["{}"], None), Some(id)) };
-        lagging.produce(&context(), request, lagging.admit(100).await.unwrap()).await.await
+        lagging.produce(&context(), request, lagging.admit(100, Duration::ZERO).await.unwrap()).await.await
     };
     cluster.silence(placed.replicas[0]);
     register(leader, object("a", "id", "number")).await.unwrap();

@@ -14,7 +14,7 @@ async fn site_with_lag() -> Site {
     let (broker, context) = (site.broker(), site.context());
     broker.create_topic(&context, create("orders")).await.unwrap();
     let request = batch(&TopicName::new("orders").unwrap(), &["v"; 5], None);
-    let permit = broker.admit(request.body.len()).await.unwrap();
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
     broker.produce(&context, request, permit).await.await.unwrap();
     let mut routes = broker.watch_routes();
     routes

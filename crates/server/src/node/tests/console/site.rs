@@ -75,7 +75,7 @@ impl Site {
         let topic = TopicName::new(topic).unwrap();
         let mut request = batch_of(&topic, &body(records), records.len() as u32, Compression::None, None);
         (request.header.schema_id, request.has_checksum) = (schema_id, false);
-        let permit = self.broker().admit(request.body.len()).await.unwrap();
+        let permit = self.broker().admit(request.body.len(), request.timeout).await.unwrap();
         self.broker().produce(&self.context(), request, permit).await.await.unwrap();
     }
 

@@ -39,7 +39,7 @@ async fn append_traced(site: &Site, records: &[Vec<u8>]) {
     let mut request =
         batch_of(&queue_data::topic(), &body(records), records.len() as u32, Compression::None, None);
     request.trace = Some(broker.start_produce_trace(Carried::Context(context(9, 9)), None));
-    let permit = broker.admit(request.body.len()).await.unwrap();
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
     let mut pending = broker.produce(&site.context(), request, permit).await;
     let trace = pending.take_trace().unwrap();
     broker.record_produce_span(&trace, Ok(&pending.await.unwrap()));

@@ -30,7 +30,7 @@ async fn append(site: &Site, holder: &Holder) {
     let mut request = batch(&orders(), &["a", "b"], Some(stamp));
     request.transactional_id = Some(holder.id.clone());
     (request.header.transactional, request.has_checksum) = (true, false);
-    let permit = site.broker().admit(request.body.len()).await.unwrap();
+    let permit = site.broker().admit(request.body.len(), request.timeout).await.unwrap();
     site.broker().produce(&site.context(), request, permit).await.await.unwrap();
 }
 

@@ -12,14 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(super) const INTERVALS_MAX: u32 = 20;
 
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct Capacity {
     semaphore: Arc<Semaphore>,
     pub limit: u64,
     /// The number of requests that have acquired capacity.
     grants: AtomicU64,
 }
 
-impl Budget {
+impl Capacity {
     pub fn new(limit: u64) -> Self {
         Self { semaphore: Arc::new(Semaphore::new(limit as usize)), limit, grants: AtomicU64::new(0) }
     }
@@ -35,26 +35,28 @@ impl Budget {
         permit.expect("the semaphore is never closed")
     }
 
-    /// Returns `None` after an `interval` in which no request acquired capacity.
+    /// Returns `None` after an `interval` in which no request acquired capacity, or after `timeout`.
     pub async fn acquire_while_advancing(
         &self,
         amount: usize,
         interval: Duration,
+        timeout: Duration,
     ) -> Option<OwnedSemaphorePermit> {
         if let Ok(permit) = Arc::clone(&self.semaphore).try_acquire_many_owned(self.clamp(amount)) {
             return Some(permit);
         }
         let mut acquire = std::pin::pin!(self.acquire(amount));
-        for _ in 0..INTERVALS_MAX {
+        let mut left = timeout.min(interval.saturating_mul(INTERVALS_MAX));
+        loop {
             let grants = self.grants.load(Ordering::Relaxed);
-            if let Ok(permit) = tokio::time::timeout(interval, &mut acquire).await {
+            if let Ok(permit) = tokio::time::timeout(interval.min(left), &mut acquire).await {
                 return Some(permit);
             }
-            if self.grants.load(Ordering::Relaxed) == grants {
-                break;
+            left = left.saturating_sub(interval);
+            if left.is_zero() || self.grants.load(Ordering::Relaxed) == grants {
+                return None;
             }
         }
-        None
     }
 
     /// A request above the limit takes the whole limit, because it could never be admitted otherwise.
