@@ -221,11 +221,18 @@ impl Producer {
     /// records would otherwise wait for. Fails if the topic cannot be looked up. An unreachable leader is not
     /// an error, because sending retries the connection.
     pub async fn prepare(&self, topic: &str) -> Result<()> {
-        let Shared { client, options, streams, identities, .. } = &*self.shared;
-        self.topic(topic).await?;
+        let Shared { client, options, identities, .. } = &*self.shared;
+        self.prepare_topic(topic).await?;
         if options.idempotence {
             identities.current(client).await;
         }
+        Ok(())
+    }
+
+    /// Loads the topic's settings and connects to its leaders.
+    pub(crate) async fn prepare_topic(&self, topic: &str) -> Result<()> {
+        let Shared { client, streams, .. } = &*self.shared;
+        self.topic(topic).await?;
         let route = client.metadata.topic(topic).await?;
         let leaders = route.partitions.iter().filter_map(|partition| partition.leader.as_ref());
         let endpoints: BTreeSet<String> = leaders.map(|leader| leader.endpoint.clone()).collect();
@@ -318,7 +325,8 @@ impl Producer {
         records.iter().for_each(|record| self.check(&topic, record, partitions, true));
         let bytes: usize = records.iter().map(Encodable::max_len).sum();
         let mut limit = topic.batch_bytes.load(Ordering::Relaxed);
-        if bytes > limit || records.is_empty() || records.len() > limits::BATCH_MAX_RECORDS as usize {
+        let is_count_valid = (1..=limits::BATCH_MAX_RECORDS as usize).contains(&records.len());
+        if bytes > limit || !is_count_valid {
             // The topic may allow more, and an error must name its limit.
             limit =
                 limit.max(batch_limit(self.shared.client.topic_config(topic.name.as_str()).await.as_ref()));
@@ -327,10 +335,7 @@ impl Producer {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
         }
         let held: usize = records.iter().map(Encodable::max_len).sum();
-        if records.is_empty()
-            || records.len() > limits::BATCH_MAX_RECORDS as usize
-            || held > limits::largest_body(limit)
-        {
+        if !is_count_valid || held > limits::largest_body(limit) {
             let message = format!(
                 "batch has {} records and up to {held} bytes, expected 1 to {} records and at most {limit} bytes",
                 records.len(),

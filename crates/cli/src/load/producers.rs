@@ -93,6 +93,7 @@ pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<V
         let options = TransactionOptions { producer: plan.options.clone(), ..TransactionOptions::default() };
         let producer =
             client.transactional_producer(format!("{id}-{number}")).options(options).start().await?;
+        producer.prepare(&plan.topic).await?;
         let transactions =
             Transactions { producer, commit_interval: *interval, committed: 0, committing: None };
         Ok(Source { plain: None, transactions: Some(transactions) })

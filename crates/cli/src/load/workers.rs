@@ -10,8 +10,8 @@ use crate::session::Session;
 use flotilla_client::QueueOptions;
 use flotilla_client::queue::QueueConsumer;
 use flotilla_types::Reason;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryStreamExt};
 use std::time::Duration;
 
 /// How long one look for records waits.
@@ -37,8 +37,7 @@ impl Workers {
         windows: &Windows,
     ) -> Result<(), Failed> {
         let each = self.0.iter_mut().map(|worker| work(worker, run, measure, checks, windows));
-        futures::future::try_join_all(each).await?;
-        Ok(())
+        each.collect::<FuturesUnordered<_>>().try_collect().await
     }
 
     /// Gives back what was not begun.

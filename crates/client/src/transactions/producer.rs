@@ -135,6 +135,11 @@ impl TransactionalProducer {
         &self.core.transactional_id
     }
 
+    /// Loads the topic's settings and connects to its leaders, like [`Producer::prepare`].
+    pub async fn prepare(&self, topic: &str) -> Result<()> {
+        self.core.producer.prepare_topic(topic).await
+    }
+
     /// Begins a transaction. No request is sent for it yet.
     ///
     /// If the previous transaction is unresolved, because it was dropped or its commit received no response,
