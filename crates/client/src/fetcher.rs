@@ -5,9 +5,10 @@ use crate::batch_reader::{self, Density};
 use crate::call;
 use crate::client::Inner;
 use crate::config::{ConsumerOptions, OutOfRange};
-use crate::connection::{DECODE_MAX_BYTES, Lane};
+use crate::connection::Lane;
 use crate::consumer::{Position, Truncation};
 use crate::error::{Class, Error, Result};
+use crate::fetch_call;
 use crate::offsets::{self, OffsetQuery};
 use crate::record::ConsumedRecord;
 use crate::retry::Backoff;
@@ -17,7 +18,6 @@ use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::log::isolation_to_wire;
 use flotilla_proto::v1;
-use flotilla_proto::v1::log_client::LogClient;
 use flotilla_types::{LeaderHint, Monotonic, Offset, PartitionId, Reason, Term, TopicName};
 use parking_lot::Mutex;
 use prost::Message;
@@ -480,9 +480,7 @@ impl Fetcher {
         let timeout = self.options.max_wait.saturating_add(ANSWER_SLACK);
         let stamp = around.map(|around| &around.stamp);
         let answer = call::at(&self.client, &leader.endpoint, Lane::Fetch, timeout, stamp, |channel| {
-            let mut client = LogClient::new(channel).max_decoding_message_size(DECODE_MAX_BYTES);
-            let request = request.clone();
-            async move { client.fetch(request).await }
+            fetch_call::fetch(channel, request.clone())
         });
         let moved = self.moved(&mut routes, &leader);
         let answer = tokio::select! {

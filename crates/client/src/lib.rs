@@ -55,6 +55,7 @@ pub mod config;
 mod connection;
 pub mod consumer;
 pub mod error;
+mod fetch_call;
 mod fetcher;
 pub mod groups;
 mod identity;

@@ -13,6 +13,7 @@ mod cluster_id;
 mod consume;
 mod credit;
 mod features;
+mod fetch_frames;
 mod fetch_wire;
 mod filter;
 pub mod groups;
@@ -114,11 +115,11 @@ pub fn routes(
         ))
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?);
+    let router = routes.into_axum_router().layer(tower::util::MapResponseLayer::new(fetch_frames::attach));
     let router = match authenticator {
-        None => routes.into_axum_router(),
+        None => router,
         Some(authenticator) => {
-            let layer = axum::middleware::from_fn_with_state(authenticator, authentication::authenticate);
-            routes.into_axum_router().layer(layer)
+            router.layer(axum::middleware::from_fn_with_state(authenticator, authentication::authenticate))
         }
     };
     Ok(router.layer(axum::middleware::from_fn_with_state(ids, cluster_id::check)).into())

@@ -2,7 +2,7 @@
 
 use crate::grpc::call::Changes;
 use crate::grpc::fetch_wire::{fetch_from_wire, fetched_to_wire, isolation};
-use crate::grpc::{Api, consume, filter, produce};
+use crate::grpc::{Api, consume, fetch_frames, filter, produce};
 use flotilla_broker::{Fetched, fetch, offsets};
 use flotilla_proto::convert::{self, Invalid, errors};
 use flotilla_proto::v1;
@@ -38,7 +38,7 @@ impl Log for Api {
                 throttle_time_ms: throttle_time.as_millis() as i64,
             })
         };
-        self.calls.unary("Fetch", &context, Changes::Nothing, work).await
+        self.calls.unary("Fetch", &context, Changes::Nothing, work).await.map(fetch_frames::detach)
     }
 
     type ConsumeStream = BoxStream<'static, Result<v1::ConsumeResponse, Status>>;

@@ -4,6 +4,7 @@
 //! gracefully, with GOAWAY.
 
 mod activity;
+mod cork;
 mod preface;
 mod settings;
 #[cfg(test)]
