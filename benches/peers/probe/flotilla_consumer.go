@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	fetchBytes = 4 << 20
+	fetchBytes = 1 << 20 // per partition, as in the Kafka driver
 	fetchWait  = 500 * time.Millisecond
 )
 
@@ -103,19 +103,20 @@ func (d *flotillaDrv) offset(ctx context.Context, r *routes, topic string, part 
 	return at, err
 }
 
-func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (got *pb.FetchedPartition, err error) {
+// fetch returns a response with exactly one partition. The caller frees its buffer.
+func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (got *fetchResponse, err error) {
 	err = r.at(ctx, part, func(ctx context.Context, cc *grpc.ClientConn, l *pb.Leader) error {
-		a, err := pb.NewLogClient(cc).Fetch(ctx, &pb.FetchRequest{
+		request := &pb.FetchRequest{
 			Partitions: []*pb.FetchPartition{{Topic: topic, Partition: int32(part), FetchOffset: from, CurrentLeaderEpoch: &l.LeaderEpoch, MaxBytes: fetchBytes}},
-			MinBytes:   1, MaxBytes: fetchBytes, MaxWaitMs: int32(fetchWait.Milliseconds())})
-		if err != nil {
+			MinBytes:   1, MaxBytes: fetchBytes, MaxWaitMs: int32(fetchWait.Milliseconds())}
+		got = &fetchResponse{}
+		if err := cc.Invoke(ctx, pb.Log_Fetch_FullMethodName, request, got, grpc.ForceCodecV2(newFetchCodec())); err != nil {
 			return err
 		}
-		if len(a.Partitions) != 1 {
-			return fmt.Errorf("%d partitions", len(a.Partitions))
+		if len(got.Partitions) != 1 {
+			return fmt.Errorf("%d partitions", len(got.Partitions))
 		}
-		got = a.Partitions[0]
-		if e := got.Error; e != nil {
+		if e := got.Partitions[0].Error; e != nil {
 			r.learn(part, e.Leader)
 			return fmt.Errorf("%v: %s", e.Reason, e.Message)
 		}
@@ -127,7 +128,7 @@ func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (
 func read(ctx context.Context, r *routes, topic string, part int, from int64, f func([]byte)) error {
 	type page struct {
 		from int64
-		got  *pb.FetchedPartition
+		got  *fetchResponse
 		err  error
 	}
 	pages := make(chan page) // one is being handed out, one waits, one is fetched
@@ -142,7 +143,7 @@ func read(ctx context.Context, r *routes, topic string, part int, from int64, f 
 			if err != nil {
 				return
 			}
-			at = got.NextOffset
+			at = got.Partitions[0].NextOffset
 		}
 	}()
 	for {
@@ -153,11 +154,12 @@ func read(ctx context.Context, r *routes, topic string, part int, from int64, f 
 			if p.err != nil {
 				return p.err
 			}
-			for _, b := range p.got.Batches {
+			for _, b := range p.got.Partitions[0].Batches {
 				if err := eachValue(b, max(0, p.from-b.BaseOffset), f); err != nil {
 					return err
 				}
 			}
+			p.got.buffer.Free()
 		}
 	}
 }

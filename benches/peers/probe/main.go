@@ -31,7 +31,7 @@ type Driver interface {
 	Create(topic string, parts, replicas int) error
 	Producer(topic string, parts int, batching bool) (Producer, error)
 	// Consume from the beginning (fromEnd=false) or only new records; calls f
-	// for each record until ctx ends.
+	// for each record until ctx ends. The value is valid only during the call.
 	Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error
 }
 
