@@ -43,8 +43,9 @@ start() {
     [ $ok = 3 ] && break
     sleep 0.05
   done
-  for i in $(seq 1 60); do # a stream cannot be placed until the metadata leader has heard from every server
+  for i in $(seq 0 60); do # a stream cannot be placed until the metadata leader has heard from every server
     P_ -mode create -topic ready -parts 1 >/dev/null 2>&1 && P_ -mode drop -topic ready -parts 1 >/dev/null && break
+    [ "$i" != 60 ] || { echo "nats cannot place a stream after 60 retries; see $PEERS_WORK/log" >&2; exit 1; }
     sleep 0.5
   done
   echo "nats $sync ready in $(($(now_ms) - t)) ms (pids $(pids))"

@@ -33,6 +33,10 @@ SERVERS = {
 
 # Whose load comes from `flotilla bench`.
 OWN_CLIENT = ("flotilla-rust", "flotilla-tls")
+# Servers that reach their full rate only after their JIT compiler has run.
+WITH_JIT = ("kafka-fsync", "kafka-default")
+# A server writes the records of a catch-up read for at most this many times --seconds.
+FILL_FACTOR = 5
 # Runs only where it is named.
 ASIDE = ("flotilla-tls", "flotilla-previous")
 
@@ -41,6 +45,8 @@ a.add_argument("--rounds", type=int, default=3)
 a.add_argument("--seconds", type=float, default=20, help="duration of a throughput run")
 a.add_argument("--latency-seconds", type=float, default=20)
 a.add_argument("--idle-seconds", type=float, default=30)
+a.add_argument("--warm-up-seconds", type=float, default=120, help="unmeasured load for the JIT compiler of a Java server")
+a.add_argument("--read-records", type=int, default=1_000_000, help="size of a catch-up read")
 a.add_argument("--servers", default=",".join(s for s in SERVERS if s not in ASIDE))
 a.add_argument("--works", default="", help="comma-separated workloads to run, such as a1,b")
 a.add_argument("--repeats", type=int, default=2, help="maximum repeats of a noisy run")
@@ -226,10 +232,27 @@ def noise(run, calm):
     return why
 
 
-def fill(server, topic, parts):
+def unmeasured(command: list[str]) -> str:
+    return subprocess.run(pinned(CPUS.load, command), check=True, capture_output=True, text=True, timeout=600).stdout
+
+
+def fill(server: str, topic: str, parts: int) -> int:
+    """Creates the topic of a catch-up read, and returns the number of records to read."""
     script(server, "topic", topic, str(parts))
-    subprocess.run(probe(server, "-mode", "tput", "-topic", topic, "-parts", parts, "-secs", S, "-window", 4000 if parts == 1 else 1000),
-                   check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    limits = ["-secs", FILL_FACTOR * S, "-count", o.read_records, "-window", 4000 if parts == 1 else 1000]
+    report = json.loads(unmeasured(probe(server, "-mode", "tput", "-topic", topic, "-parts", parts, *limits)))
+    if not report["acked"]:
+        raise RuntimeError("nothing was acknowledged before the read")
+    return min(int(report["acked"]), o.read_records)
+
+
+def warm_up(server: str) -> None:
+    """Runs unbatched and batched producers. Each catch-up read has a warm-up of its own."""
+    topic, seconds = "warm-up", o.warm_up_seconds / 2
+    script(server, "topic", topic, "12")
+    unmeasured(probe(server, "-mode", "producers", "-topic", topic, "-parts", 12, "-secs", seconds))
+    unmeasured(load(server, "tput", topic, 12, seconds))
+    script(server, "drop", topic, "12", check=False)
 
 
 def one(server, work, round_, attempt):
@@ -246,10 +269,9 @@ def one(server, work, round_, attempt):
         run = measured(label, server, producers_load(server, tag, parts, int(work[1:])))
         script(server, "drop", tag, str(parts), check=False)
     elif work in ("d1", "d12"):
-        fill(server, tag, parts)
-        read = load(server, "consume", tag, parts, 60, count=o_read(server))
+        read = load(server, "consume", tag, parts, 60, count=fill(server, tag, parts))
         if server != "rabbit":  # warms up a JVM's read path; RabbitMQ would delete the records
-            subprocess.run(read, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            unmeasured(read)
         run = measured(label, server, read)
         script(server, "drop", tag, str(parts), check=False)
     elif work in QUEUES:
@@ -294,18 +316,13 @@ def listening(urls, within=60):
                 time.sleep(0.1)
 
 
-def o_read(server):
-    # Less than what the slowest writes in the time there is, so that every reader finds as much.
-    return int((3_000 if server == "rabbit" else 10_000) * S)
-
-
 def failed(run):
     p = run.get("probe")
     if run["rc"] or p is None:
         return "; ".join(run.get("tail", []))[-300:] or f"exit code {run['rc']}"
     if p.get("errors") or p.get("unfinished"):
         return f"{p.get('errors', 0)} errors{', unfinished' if p.get('unfinished') else ''}"
-    if p.get("mode") == "producers" and not p.get("acked"):
+    if p.get("acked") == 0:
         return "nothing was acknowledged"
     if p.get("mode") == "consume" and not p.get("read"):
         return "nothing was read"
@@ -340,6 +357,8 @@ def all_rounds():
                 script(server, "start", "MODE")
                 if round_ == 0:
                     note("version", server=server, version=script(server, "version", "MODE"))
+                if server in WITH_JIT and o.warm_up_seconds:
+                    warm_up(server)
                 for work in (w for w in wanted if does(server, w)):
                     for attempt in range(o.repeats + 1):
                         try:
@@ -386,6 +405,7 @@ def machine():
         "memory_gib": round(int(memory) / 2**20) if memory.isdigit() else memory,
         "kernel": platform.release(), "filesystem": told("df", "--output=fstype", WORK).split()[-1],
         "cpus": CPUS.describe(), "command": o.command, "rounds": o.rounds, "seconds": S, "latency_seconds": L,
+        "warm_up_seconds": o.warm_up_seconds, "read_records": o.read_records,
     }
 
 
@@ -407,6 +427,8 @@ def page():
            "  Records are incompressible. The servers run one at a time, in rotating order, and start empty in each round. Latency is",
            "  measured from a record's scheduled send time. A NATS stream or a RabbitMQ queue takes the place of a partition, and",
            "  reading a RabbitMQ queue deletes its records. The other servers' catch-up reads follow one unmeasured read.",
+           f"  Such a read covers {m['read_records']:,} records, or as many as the server writes in {FILL_FACTOR * m['seconds']:g} s.",
+           f"  Kafka first gets {m['warm_up_seconds']:g} s of unmeasured load for its JIT compiler.",
            "  `benches/peers` has the server settings and the load generator.",
            f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
            "  processes used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]

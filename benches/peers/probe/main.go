@@ -49,7 +49,7 @@ var (
 	window   = flag.Int("window", 1000, "records in flight per partition (tput, queue)")
 	workers  = flag.Int("workers", 1, "number of workers, each with its own connection (queue)")
 	held     = flag.Int("held", 100, "maximum unacknowledged records per worker (queue)")
-	count    = flag.Int64("count", 0, "records to read (consume)")
+	count    = flag.Int64("count", 0, "records after which the run ends early (tput, consume)")
 	killAt   = flag.Float64("kill-at", 5, "seconds into failover at which -kill-cmd runs")
 	killCmd  = flag.String("kill-cmd", "", "shell command that kills the leader")
 )
@@ -295,6 +295,7 @@ func runTput(d Driver, out map[string]any) {
 	p, err := d.Producer(*topic, *parts, true)
 	die(err)
 	b := payload()
+	prepare(p, b)
 	var h hist
 	var acked, errs atomic.Int64
 	sem := make([]chan struct{}, *parts)
@@ -309,7 +310,7 @@ func runTput(d Driver, out map[string]any) {
 		wg.Add(1)
 		go func(k int) {
 			defer wg.Done()
-			for i := 0; ; i++ {
+			for i := 0; *count == 0 || acked.Load() < *count; i++ {
 				select {
 				case <-stop:
 					return

@@ -67,7 +67,7 @@ func runProducers(d Driver, out map[string]any) {
 	latencies.pct(out)
 }
 
-// connect creates the producers. Each sends a record to every partition, which opens all of its connections.
+// connect creates the producers and opens their connections.
 func connect(d Driver, value []byte) []Producer {
 	all := make([]Producer, *producers)
 	slots := make(chan struct{}, connectingMax)
@@ -78,18 +78,23 @@ func connect(d Driver, value []byte) []Producer {
 			defer func() { <-slots }()
 			p, err := d.Producer(*topic, *parts, false)
 			die(err)
-			results := make(chan error, *parts)
-			for part := range *parts {
-				p.Send(part, value, func(err error) { results <- err })
-			}
-			for range *parts {
-				die(<-results)
-			}
+			prepare(p, value)
 			all[number] = p
 		})
 	}
 	connecting.Wait()
 	return all
+}
+
+// prepare sends a record to every partition, which waits for its leader and opens the connection to it.
+func prepare(p Producer, value []byte) {
+	results := make(chan error, *parts)
+	for part := range *parts {
+		p.Send(part, value, func(err error) { results <- err })
+	}
+	for range *parts {
+		die(<-results)
+	}
 }
 
 // cpuSeconds returns the user and system time of the comma-separated processes.
