@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use prost::Message;
 use tonic::body::Body;
 use tonic::{Response, Status};
-use tower::{BoxError, ServiceExt};
+use tower::ServiceExt;
 
 /// A gRPC message starts with a compression flag and its length.
 const PREFIX_BYTES: usize = 5;
@@ -24,7 +24,7 @@ pub(crate) async fn fetch(
     channel: TracedChannel,
     request: v1::FetchRequest,
 ) -> Result<Response<v1::FetchResponse>, Status> {
-    let service = channel.map_err(BoxError::from).and_then(extract_message);
+    let service = channel.map_err(|error| Status::from_error(Box::new(error))).and_then(extract_message);
     let mut response = LogClient::new(service).fetch(request).await?;
     if let Some(decoded) = response.extensions_mut().remove::<Decoded>() {
         *response.get_mut() = decoded?;
@@ -33,12 +33,13 @@ pub(crate) async fn fetch(
 }
 
 /// Moves the message from the body to the extensions. Errors of the node or of a proxy pass unchanged.
-async fn extract_message(response: http::Response<Body>) -> Result<http::Response<Body>, BoxError> {
+async fn extract_message(response: http::Response<Body>) -> Result<http::Response<Body>, Status> {
     if response.status() != http::StatusCode::OK || response.headers().contains_key(Status::GRPC_STATUS) {
         return Ok(response);
     }
     let (mut head, body) = response.into_parts();
-    let frames = Limited::new(body, PREFIX_BYTES + DECODE_MAX_BYTES).collect().await?;
+    let frames =
+        Limited::new(body, PREFIX_BYTES + DECODE_MAX_BYTES).collect().await.map_err(Status::from_error)?;
     let trailers = frames.trailers().cloned().map(Ok);
     head.extensions.insert(decode(frames.aggregate()));
     let body = Full::new(Bytes::from_static(EMPTY_MESSAGE)).with_trailers(std::future::ready(trailers));
