@@ -114,7 +114,7 @@ impl Client {
         };
         for _ in 0..1000 {
             for broker in cluster.brokers() {
-                let permit = broker.admit(batch.records.len()).await.unwrap();
+                let permit = broker.admit(batch.records.len(), Duration::ZERO).await.unwrap();
                 let pending = broker.produce_kafka(&self.context, &self.session, batch.clone(), permit).await;
                 match pending.await.map_err(|error| error.describe().reason) {
                     Err(Reason::NotLeader | Reason::LeaderNotAvailable | Reason::CoordinatorLoading) => {}
