@@ -27,6 +27,7 @@ mod heal;
 mod identity;
 mod join;
 mod kafka;
+mod large_fetches;
 mod limits;
 mod moves;
 mod queue;
