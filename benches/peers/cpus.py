@@ -1,6 +1,8 @@
 """Divides the machine's CPUs between the servers and the load generator."""
 
 import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 
@@ -20,6 +22,15 @@ class Cpus:
         reserved = max(1, len(available) // 4)
         return cls(frozenset(available[:-reserved]), frozenset(available[-reserved:]))
 
+    @contextmanager
+    def unpinned(self, pids: Sequence[int]) -> Iterator[None]:
+        """Lets running servers also use the load generator's CPUs."""
+        _set_affinity(pids, self.servers | self.load)
+        try:
+            yield
+        finally:
+            _set_affinity(pids, self.servers)
+
     def describe(self) -> str:
         if self.servers == self.load:
             return "The nodes and the load generator share all cores."
@@ -29,6 +40,14 @@ class Cpus:
 def pinned(cpus: frozenset[int], command: list[str]) -> list[str]:
     """Runtimes size their thread pools at startup, so a process must be pinned before it starts."""
     return ["taskset", "--cpu-list", ",".join(map(str, sorted(cpus))), *command]
+
+
+def _set_affinity(pids: Sequence[int], cpus: frozenset[int]) -> None:
+    # The second pass covers threads that were created during the first.
+    for pid in (*pids, *pids):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), cpus)
 
 
 def _cores(cpus: frozenset[int]) -> str:

@@ -5,10 +5,11 @@ Called by scripts/bench, which installs the prerequisites. In each round, every 
 runs the same workloads, and is removed. The order of the servers rotates. A run with a slow disk or with
 CPU load from other processes is marked as noisy and repeated. All runs, including noisy ones, are saved as JSON lines.
 """
-import argparse, json, os, platform, re, socket, statistics, subprocess, sys, time
+import argparse, itertools, json, os, platform, re, socket, statistics, subprocess, sys, time
 
 sys.dont_write_bytecode = True
 import chart
+import jit
 import targets
 from cpus import Cpus, pinned
 
@@ -45,7 +46,7 @@ a.add_argument("--rounds", type=int, default=3)
 a.add_argument("--seconds", type=float, default=20, help="duration of a throughput run")
 a.add_argument("--latency-seconds", type=float, default=20)
 a.add_argument("--idle-seconds", type=float, default=30)
-a.add_argument("--warm-up-seconds", type=float, default=120, help="unmeasured load for the JIT compiler of a Java server")
+a.add_argument("--warm-up-seconds", type=float, default=600, help="time limit for the warm-up of a Java server")
 a.add_argument("--read-records", type=int, default=1_000_000, help="size of a catch-up read")
 a.add_argument("--servers", default=",".join(s for s in SERVERS if s not in ASIDE))
 a.add_argument("--works", default="", help="comma-separated workloads to run, such as a1,b")
@@ -77,8 +78,9 @@ WORKS = {
     "h1": ("Work queue, 1 worker, 4,000 records between send and acknowledgement", RATE),
     "h50": ("Work queue, 50 workers, 4,000 records between send and acknowledgement", RATE),
     "i": ("Work queue, 50 workers at 1,000 records/s, from scheduled send to worker acknowledgement", TIMES),
-    "f": ("Leader killed (SIGKILL) at 200 records/s", [("longest_ack_gap_ms", "longest gap ms", 0), ("p99_ms", "p99 ms", 1)]),
     "g": ("Idle with 100 partitions", [("cpu_pct", "CPU % of a core, per node", 2), ("rss_mb", "memory MB, per node", 0)]),
+    # Last, because a restarted Java server is cold.
+    "f": ("Leader killed (SIGKILL) at 200 records/s", [("longest_ack_gap_ms", "longest gap ms", 0), ("p99_ms", "p99 ms", 1)]),
 }
 # Tables of the page: heading, caption, columns (work, figure, title). A p50 is followed by its p99.
 TABLES = [
@@ -147,9 +149,10 @@ def measured(label, server, command, idle=0):
     if os.path.exists(out):
         os.unlink(out)
     how = ["--idle", str(idle)] if idle else ["--", *pinned(CPUS.load, command)]
+    compilers = jit.CompilerLoad(server_pids(server) if server in WITH_JIT else [])
     subprocess.run([sys.executable, os.path.join(HERE, "measure.py"), "--label", label, "--pids", pids, "--out", out, *how],
                    check=True, stdout=subprocess.DEVNULL)
-    return json.loads(open(out).read())
+    return {**json.loads(open(out).read()), "jit_share": compilers.share()}
 
 
 def load(server, mode, topic, parts=1, secs=None, count=0, kill="", urls=None, size=1024):
@@ -229,6 +232,8 @@ def noise(run, calm):
         why.append(f"other processes used {100 * run['foreign_cpu_s'] / wall:.0f} % of a core")
     if run["steal_s"] > 0.05 * wall:
         why.append(f"{100 * run['steal_s'] / wall:.0f} % CPU steal")
+    if run["jit_share"] > jit.WARM_SHARE:
+        why.append(f"JIT compilers used {100 * run['jit_share']:.0f} % of a core")
     return why
 
 
@@ -246,13 +251,27 @@ def fill(server: str, topic: str, parts: int) -> int:
     return min(int(report["acked"]), o.read_records)
 
 
+def server_pids(server: str) -> list[int]:
+    return [int(pid) for pid in script(server, "pids").split(",")]
+
+
 def warm_up(server: str) -> None:
-    """Runs unbatched and batched producers. Each catch-up read has a warm-up of its own."""
-    topic, seconds = "warm-up", o.warm_up_seconds / 2
-    script(server, "topic", topic, "12")
-    unmeasured(probe(server, "-mode", "producers", "-topic", topic, "-parts", 12, "-secs", seconds))
-    unmeasured(load(server, "tput", topic, 12, seconds))
-    script(server, "drop", topic, "12", check=False)
+    """Repeats the kinds of load until the JIT compilers are nearly idle."""
+    pids, end = server_pids(server), time.monotonic() + o.warm_up_seconds
+    with CPUS.unpinned(pids):
+        for cycle in itertools.count():
+            topic, compilers = f"warm-up-{cycle}", jit.CompilerLoad(pids)
+            script(server, "topic", topic, "12")
+            report = json.loads(unmeasured(load(server, "tput", topic, 12, 5)))
+            unmeasured(load(server, "consume", topic, 12, 5, count=report["acked"]))
+            unmeasured(load(server, "tput", topic, 12, 2, size=100))
+            unmeasured(probe(server, "-mode", "producers", "-topic", topic, "-parts", 12, "-secs", 5))
+            unmeasured(load(server, "e2e", topic, 1, 5))
+            script(server, "drop", topic, "12", check=False)
+            share = compilers.share()
+            say(f"  warm-up: records/s {report['msg_per_s']:.0f}, JIT compilers {100 * share:.0f} % of a core")
+            if share < jit.WARM_SHARE or time.monotonic() > end:
+                return
 
 
 def one(server, work, round_, attempt):
@@ -428,10 +447,10 @@ def page():
            "  measured from a record's scheduled send time. A NATS stream or a RabbitMQ queue takes the place of a partition, and",
            "  reading a RabbitMQ queue deletes its records. The other servers' catch-up reads follow one unmeasured read.",
            f"  Such a read covers {m['read_records']:,} records, or as many as the server writes in {FILL_FACTOR * m['seconds']:g} s.",
-           f"  Kafka first gets {m['warm_up_seconds']:g} s of unmeasured load for its JIT compiler.",
+           f"  Kafka first gets unmeasured load until its JIT compilers are nearly idle, for at most {m['warm_up_seconds']:g} s.",
            "  `benches/peers` has the server settings and the load generator.",
            f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
-           "  processes used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]
+           "  processes or JIT compilers used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]
     out += ["| Server | Version | Durability at acknowledgement |", "| --- | --- | --- |"]
     out += [f"| {SERVERS[s][3]} | {versions.get(s, '?')} | {SERVERS[s][4]} |" for s in here]
 
