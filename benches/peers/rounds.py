@@ -373,6 +373,7 @@ def all_rounds():
             say(f"round {round_ + 1} of {o.rounds}: {SERVERS[server][3]}")
             try:
                 script(server, "clean", check=False)
+                os.sync()  # writeback of installed or deleted files would delay the server's fsyncs
                 script(server, "start", "MODE")
                 if round_ == 0:
                     note("version", server=server, version=script(server, "version", "MODE"))
