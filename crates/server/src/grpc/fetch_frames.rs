@@ -1,7 +1,8 @@
-//! Sends the large batches of a fetch response without copying them into the encoded message.
+//! Zero-copy fetch responses: large batches are sent without copying them into the encoded message.
 //!
 //! tonic encodes a message into one buffer. So the handler gives tonic an empty message and puts the real one, as a list
-//! of frames, into the response's extensions. A layer around the services then exchanges the two.
+//! of body frames, into the response's extensions. A layer around the services then exchanges the two. HTTP/2 may split
+//! a body frame further.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use flotilla_proto::v1;

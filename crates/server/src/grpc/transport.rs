@@ -4,7 +4,6 @@
 //! gracefully, with GOAWAY.
 
 mod activity;
-mod cork;
 mod preface;
 mod settings;
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Reads the HTTP/2 preface during the handshake, and replays it to the HTTP/2 library.
 
-use super::cork::{self, Cork};
 use super::settings::Settings;
 use flotilla_tls::Stream;
 use flotilla_tls::probe::{self, NodePort, Server};
@@ -23,7 +22,6 @@ const KAFKA_PREFIX_BYTES: usize = 8;
 pub(super) struct Prefaced {
     stream: Stream,
     replayed: usize,
-    cork: Cork,
 }
 
 impl Prefaced {
@@ -49,7 +47,7 @@ impl Prefaced {
             };
             return Err(io::Error::new(kind, "not an HTTP/2 preface"));
         }
-        Ok(Self { stream, replayed: 0, cork: Cork::default() })
+        Ok(Self { stream, replayed: 0 })
     }
 }
 
@@ -59,7 +57,10 @@ fn is_kafka_request(prefix: &[u8]) -> bool {
 }
 
 fn log_kafka_client(stream: &Stream, settings: &Settings) {
-    let remote = cork::socket(stream).peer_addr();
+    let remote = match stream {
+        Stream::Plain(socket) => socket.peer_addr(),
+        Stream::Tls(tls, _) => tls.get_ref().0.peer_addr(),
+    };
     // The source port is omitted so that repeated lines are identical and can be rate-limited.
     let from = remote.ok().map(|remote| tracing::field::display(remote.ip()));
     let address = settings.kafka_address.as_deref().unwrap_or("disabled by default");
@@ -93,9 +94,7 @@ impl AsyncRead for Prefaced {
     ) -> Poll<io::Result<()>> {
         let left = &PREFACE[self.replayed..];
         if left.is_empty() {
-            let Self { stream, cork, .. } = &mut *self;
-            cork.before_read(stream);
-            return Pin::new(stream).poll_read(cx, out);
+            return Pin::new(&mut self.stream).poll_read(cx, out);
         }
         let taken = left.len().min(out.remaining());
         out.put_slice(&left[..taken]);
@@ -122,9 +121,7 @@ impl AsyncWrite for Prefaced {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Self { stream, cork, .. } = &mut *self;
-        cork.before_write(stream, cx, slices);
-        Pin::new(stream).poll_write_vectored(cx, slices)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
