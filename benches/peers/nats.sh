@@ -31,23 +31,17 @@ C
 }
 node() { "$BIN/nats-server" -c "$D/n$1.conf" >/dev/null 2>&1 & }
 pids() { local i; for i in 1 2 3; do [ -s "$D/n$i.pid" ] && echo $(cat "$D/n$i.pid"); done | paste -sd, -; }
+is_healthy() { curl -fs "127.0.0.1:822$1/healthz" | grep -q '"ok"'; }
+can_place() { topic ready 1 && drop ready 1; }
 start() {
   local sync=${1:-default} t i
   mkdir -p "$D"
   for i in 1 2 3; do conf $i "$sync" >"$D/n$i.conf"; done
   t=$(now_ms)
   for i in 1 2 3; do node $i; done
-  for i in $(seq 1 600); do # ready: all healthy and the metadata group has a leader
-    ok=0
-    for k in 1 2 3; do curl -fs "127.0.0.1:822$k/healthz" 2>/dev/null | grep -q '"ok"' && ok=$((ok + 1)); done
-    [ $ok = 3 ] && break
-    sleep 0.05
-  done
-  for i in $(seq 0 60); do # a stream cannot be placed until the metadata leader has heard from every server
-    P_ -mode create -topic ready -parts 1 >/dev/null 2>&1 && P_ -mode drop -topic ready -parts 1 >/dev/null && break
-    [ "$i" != 60 ] || { echo "nats cannot place a stream after 60 retries; see $PEERS_WORK/log" >&2; exit 1; }
-    sleep 0.5
-  done
+  for i in 1 2 3; do await_ready "NATS server $i" is_healthy $i; done
+  # A stream cannot be placed until the metadata leader has heard from every server.
+  await_ready "the placement of a NATS stream" can_place
   echo "nats $sync ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { for i in 1 2 3; do stop_pidfile "$D/n$i.pid"; done; }

@@ -31,6 +31,16 @@ build_probe() {
   (cd "$HERE/probe" && go vet . && go test . >&2 && go build -o "$BIN/probe" .) || exit 1
 }
 
+# await_ready WHAT COMMAND...: retries the command until it succeeds, and exits if it still fails after READY_WAIT seconds.
+await_ready() {
+  local what=$1 limit=${READY_WAIT:-240} started=$SECONDS; shift
+  until "$@" >/dev/null 2>&1; do
+    [ $((SECONDS - started)) -lt "$limit" ] ||
+      { echo "timed out after $limit s (READY_WAIT) while waiting for $what; see $PEERS_WORK/log" >&2; exit 1; }
+    sleep 0.2
+  done
+}
+
 # stop_pidfile FILE [SIGNAL]: end one server that we started, by its id
 stop_pidfile() {
   local f=$1 sig=${2:-TERM} p i

@@ -40,6 +40,7 @@ env_() { # node: settings for one node
 ctl() { (env_ 1; "$SB/rabbitmqctl" -n "rabbit${CTLN:-1}@localhost" "$@"); }
 node() { (env_ $1; mkdir -p "$RABBITMQ_LOG_BASE"; exec "$SB/rabbitmq-server" >"$PEERS_WORK/log/rabbit-n$1.out" 2>&1) & }
 pids() { local i; for i in 1 2 3; do [ -s "$D/n$i.pid" ] && echo $(cat "$D/n$i.pid"); done | paste -sd, -; }
+is_clustered() { [ "$(ctl eval 'length(rabbit_nodes:list_running()).')" = 3 ]; }
 start() {
   local i t
   mkdir -p "$D"; echo '[].' >"$D/plugins"
@@ -56,8 +57,8 @@ C
   "$PREFIX/bin/epmd" -address 127.0.0.1 -port $ERL_EPMD_PORT >/dev/null 2>&1 & echo $! >"$D/epmd.pid"
   t=$(now_ms)
   for i in 1 2 3; do node $i; done
-  for i in $(seq 1 200); do [ "$(ctl eval 'length(rabbit_nodes:list_running()).' 2>/dev/null)" = 3 ] && break; sleep 0.2; done
-  for i in 1 2 3; do (env_ $i; "$SB/rabbitmqctl" -n rabbit$i@localhost await_startup >/dev/null 2>&1); done
+  await_ready "three running RabbitMQ nodes" is_clustered
+  for i in 1 2 3; do CTLN=$i await_ready "RabbitMQ node $i" ctl await_startup; done
   echo "rabbit ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { local i; for i in 1 2 3; do stop_pidfile "$D/n$i.pid"; done; stop_pidfile "$D/epmd.pid"; }

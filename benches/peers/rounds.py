@@ -238,14 +238,15 @@ def noise(run, calm):
 
 
 def unmeasured(command: list[str]) -> str:
-    return subprocess.run(pinned(CPUS.load, command), check=True, capture_output=True, text=True, timeout=600).stdout
+    return subprocess.run(pinned(CPUS.load, command), check=True, capture_output=True, text=True, timeout=600 + FILL_FACTOR * S).stdout
 
 
 def fill(server: str, topic: str, parts: int) -> int:
     """Creates the topic of a catch-up read, and returns the number of records to read."""
     script(server, "topic", topic, str(parts))
-    limits = ["-secs", FILL_FACTOR * S, "-count", o.read_records, "-window", 4000 if parts == 1 else 1000]
-    report = json.loads(unmeasured(probe(server, "-mode", "tput", "-topic", topic, "-parts", parts, *limits)))
+    # `flotilla bench` has another report format, so the probe writes its records.
+    writer = "flotilla" if server in OWN_CLIENT else server
+    report = json.loads(unmeasured(load(writer, "tput", topic, parts, FILL_FACTOR * S, count=o.read_records)))
     if not report["acked"]:
         raise RuntimeError("nothing was acknowledged before the read")
     return min(int(report["acked"]), o.read_records)
@@ -439,6 +440,11 @@ def page():
     fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
     busy = f", and {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}) before and after the runs" if fs else ""
     cpus = [f"  {m['cpus']}"] if "cpus" in m else []
+    # Runs files of earlier releases lack these settings.
+    preparation = [] if "read_records" not in m else [
+        "  On the other servers, a catch-up read follows one unmeasured read.",
+        f"  A read covers {m['read_records']:,} records, or as many as the server writes in {FILL_FACTOR * m['seconds']:g} s.",
+        f"  Kafka first gets unmeasured load until its JIT compilers are nearly idle, for at most {m['warm_up_seconds']:g} s."]
     out = [f"- **Run:** commit {m['commit']}, {m['at']},", f"  `{m['command']}`",
            f"- **Machine:** {m['cpu']}, {m['cores']} cores, {m['memory_gib']} GiB, Linux {m['kernel']}, {m['filesystem']}.",
            f"  A 4 KiB append with fsync takes {m['calm']} µs on the idle disk{busy}.", *cpus,
@@ -446,9 +452,7 @@ def page():
            f"and latency runs {m['latency_seconds']:g} s.",
            "  Records are incompressible. The servers run one at a time, in rotating order, and start empty in each round. Latency is",
            "  measured from a record's scheduled send time. A NATS stream or a RabbitMQ queue takes the place of a partition, and",
-           "  reading a RabbitMQ queue deletes its records. The other servers' catch-up reads follow one unmeasured read.",
-           f"  Such a read covers {m['read_records']:,} records, or as many as the server writes in {FILL_FACTOR * m['seconds']:g} s.",
-           f"  Kafka first gets unmeasured load until its JIT compilers are nearly idle, for at most {m['warm_up_seconds']:g} s.",
+           "  reading a RabbitMQ queue deletes its records.", *preparation,
            "  `benches/peers` has the server settings and the load generator.",
            f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
            "  processes or JIT compilers used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]

@@ -173,11 +173,8 @@ func openLoop(rate int, secs float64, f func(i int, due time.Time)) {
 func runRate(d Driver, out map[string]any, failover bool) {
 	p, err := d.Producer(*topic, *parts, false)
 	die(err)
-	// warm up: connection, metadata, first append
-	wu := make(chan error, 1)
-	p.Send(0, payload(), func(e error) { wu <- e })
-	die(<-wu)
 	base := payload()
+	prepare(p, base)
 	var h hist
 	var acked, errs, retries atomic.Int64
 	var ackMu sync.Mutex
@@ -372,6 +369,8 @@ func runConsume(d Driver, out map[string]any) {
 func runE2E(d Driver, out map[string]any) {
 	p, err := d.Producer(*topic, *parts, false)
 	die(err)
+	base := payload()
+	prepare(p, base)
 	ctx, cancel := context.WithCancel(context.Background())
 	var h hist
 	var got, acked, errs atomic.Int64
@@ -396,7 +395,6 @@ func runE2E(d Driver, out map[string]any) {
 		die(e)
 	}
 	time.Sleep(2 * time.Second)
-	base := payload()
 	openLoop(*rate, *secs, func(i int, due time.Time) {
 		b := append([]byte(nil), base...)
 		binary.BigEndian.PutUint64(b, uint64(due.Sub(epoch)))
