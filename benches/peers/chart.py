@@ -15,7 +15,7 @@ PANELS = {
 }
 COLUMNS = 2
 # Sizes in pixels.
-MARGIN, HEADER, PANEL_WIDTH, TITLE_HEIGHT, ROW_HEIGHT = 16, 40, 450, 42, 20
+MARGIN, HEADER, FOOTER, PANEL_WIDTH, TITLE_HEIGHT, ROW_HEIGHT = 16, 40, 36, 450, 42, 20
 LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT = 190, 185, 14
 
 
@@ -40,6 +40,7 @@ SERIES = (
     Series("nats-default", "NATS, default", UNSYNCED),
 )
 DESCRIPTION = "Median records per second with 12 partitions"
+NOISE_NOTE = "† Includes runs that a JIT compiler, another process or the host disturbed, so it may understate the rate."
 
 
 def _text(x: float, y: float, text: str, attributes: str = "") -> str:
@@ -50,16 +51,16 @@ def _rectangle(x: float, y: float, width: float, color: str) -> str:
     return f'<rect x="{x:.0f}" y="{y:.0f}" width="{width:.1f}" height="{BAR_HEIGHT}" fill="{color}"/>'
 
 
-def _panel(x: int, y: int, title: str, rates: dict[Series, float]) -> Iterator[str]:
+def _panel(x: int, y: int, title: str, rates: dict[Series, tuple[float, str]]) -> Iterator[str]:
     """Each panel has a linear scale of its own that starts at zero."""
     yield _text(x, y + TITLE_HEIGHT - 12, title, ' font-weight="bold"')
-    scale = BAR_WIDTH / max(1, *rates.values())
-    for row, (series, rate) in enumerate(rates.items()):
+    scale = BAR_WIDTH / max(1, *(rate for rate, _ in rates.values()))
+    for row, (series, (rate, marker)) in enumerate(rates.items()):
         top = y + TITLE_HEIGHT + row * ROW_HEIGHT
         baseline = top + BAR_HEIGHT - 3
         yield _text(x + LABEL_WIDTH - 8, baseline, series.label, ' text-anchor="end"')
         yield _rectangle(x + LABEL_WIDTH, top, rate * scale, series.color)
-        yield _text(x + LABEL_WIDTH + rate * scale + 6, baseline, f"{rate:,.0f}")
+        yield _text(x + LABEL_WIDTH + rate * scale + 6, baseline, f"{rate:,.0f}{marker}")
 
 
 def draw(median: Median) -> str | None:
@@ -67,13 +68,13 @@ def draw(median: Median) -> str | None:
     panels = {
         title: rates
         for work, title in PANELS.items()
-        if (rates := {series: found[0] for series in SERIES if (found := median(series.server, work, "msg_per_s"))})
+        if (rates := {series: found for series in SERIES if (found := median(series.server, work, "msg_per_s"))})
     }
     if not panels:
         return None
     panel_height = TITLE_HEIGHT + ROW_HEIGHT * max(map(len, panels.values()))
     width = 2 * MARGIN + COLUMNS * PANEL_WIDTH
-    height = HEADER + MARGIN + panel_height * ((len(panels) + COLUMNS - 1) // COLUMNS)
+    height = HEADER + FOOTER + panel_height * ((len(panels) + COLUMNS - 1) // COLUMNS)
     size = f'width="{width}" height="{height}"'
     style = 'font-family="sans-serif" font-size="13" fill="#1c2530"'
     lines = [
@@ -88,4 +89,6 @@ def draw(median: Median) -> str | None:
     for place, (title, rates) in enumerate(panels.items()):
         row, column = divmod(place, COLUMNS)
         lines += _panel(MARGIN + column * PANEL_WIDTH, HEADER + row * panel_height, title, rates)
+    if any(marker for rates in panels.values() for _, marker in rates.values()):
+        lines.append(_text(MARGIN, height - 10, NOISE_NOTE, ' font-size="12"'))
     return "\n".join([*lines, "</svg>", ""])

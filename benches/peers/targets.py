@@ -17,17 +17,18 @@ PRODUCERS = {
     "k1000": "1,000 producers, 12 partitions",
 }
 # Figures that may be at most 10 % worse than in the previous release.
-UNCHANGED = {
-    "a1": ("Produce, 1 partition", "msg_per_s"),
-    "a12": ("Produce, 12 partitions", "msg_per_s"),
-    "d1": ("Catch-up read, 1 partition", "msg_per_s"),
-    "d12": ("Catch-up read, 12 partitions", "msg_per_s"),
-    "c": ("Latency with one record in flight, p50", "p50_ms"),
-    "b": ("Latency at 1,000 records/s, p50", "p50_ms"),
-    "e": ("End-to-end latency, p50", "p50_ms"),
-    "f": ("Gap after a leader failure", "longest_ack_gap_ms"),
-    "g": ("Idle memory", "rss_mb"),
-}
+UNCHANGED = (
+    ("a1", "Produce, 1 partition", "msg_per_s"),
+    ("a12", "Produce, 12 partitions", "msg_per_s"),
+    ("d1", "Catch-up read, 1 partition", "msg_per_s"),
+    ("d12", "Catch-up read, 12 partitions", "msg_per_s"),
+    ("c", "Latency with one record in flight, p50", "p50_ms"),
+    ("b", "Latency at 1,000 records/s, p50", "p50_ms"),
+    ("e", "End-to-end latency, p50", "p50_ms"),
+    ("f", "Gap after a leader failure", "longest_ack_gap_ms"),
+    ("g", "Idle CPU", "cpu_pct"),
+    ("g", "Idle memory", "rss_mb"),
+)
 
 
 @dataclass(frozen=True)
@@ -42,10 +43,10 @@ class Target:
     figure: str = "msg_per_s"
 
     def row(self, median: Median) -> str | None:
-        """Returns the table row, unless a figure is missing. A missing peer could have been the best one."""
+        """Returns the table row, unless a figure is missing or a baseline is zero. A missing peer may be the best."""
         found = [median(server, work, self.figure) for server, work in (self.run, *self.baselines)]
         figures = [figure for figure in found if figure is not None]
-        if len(figures) < len(found):
+        if len(figures) < len(found) or not all(value for value, _ in figures[1:]):
             return None
         ours, *theirs = (value for value, _ in figures)
         if self.figure == "msg_per_s":
@@ -56,7 +57,9 @@ class Target:
             relation, is_met = "<", ratio < self.bound
         marker = max(marker for _, marker in figures)
         verdict = "" if is_met else ", missed"
-        return f"| {self.title} | {self.baseline_title} | {ratio:.2f}{marker} | {relation} {self.bound:g}{verdict} |"
+        # A missed bound must not be displayed as the ratio.
+        shown = f"{ratio:.3f}" if not is_met and round(ratio, 2) == self.bound else f"{ratio:.2f}"
+        return f"| {self.title} | {self.baseline_title} | {shown}{marker} | {relation} {self.bound:g}{verdict} |"
 
 
 def _against(title: str, run: Run, baseline_title: str, servers: tuple[str, ...], bound: float) -> Target:
@@ -84,7 +87,7 @@ def _targets() -> list[Target]:
         targets.append(
             Target(f"Work queue latency, {name}", "RabbitMQ", ("flotilla-rust", "i"), [("rabbit", "i")], 1, f"{name}_ms")
         )
-    for work, (title, figure) in UNCHANGED.items():
+    for work, title, figure in UNCHANGED:
         bound = 0.9 if figure == "msg_per_s" else 1.1
         baselines = [("flotilla-previous", work)]
         targets.append(Target(title, "the previous release", ("flotilla", work), baselines, bound, figure))
