@@ -12,7 +12,6 @@ use flotilla_types::trace::Carried;
 use flotilla_types::{ClusterId, FeatureLevel, LogIndex, ShardId, StoreId};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -371,11 +370,12 @@ async fn a_node_that_is_not_who_it_should_be_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_read_makes_senders_wait_and_memory_stays_bounded() {
-    // Accepts, and never reads on after the hello: stands for a paused process.
+    // The peer stops reading after the handshake. It must not block a worker thread: that worker may be the one that
+    // drives the runtime's timers, and the timeout below would never expire.
     let two = end(2);
     two.transport.learn(NodeId(1), "127.0.0.1:1");
-    let paused = Arc::new(Paused::default());
-    two.transport.start(&(Arc::clone(&paused) as Arc<dyn Inbound>));
+    let behind = Arc::new(Behind { has_room: watch::Sender::new(false), calls: Mutex::default() });
+    two.transport.start(&(Arc::clone(&behind) as Arc<dyn Inbound>));
     let (listener, at) = listen("127.0.0.1:0").await;
     let _serving = two.serve(listener);
     let small = Settings { queue_bytes: flotilla_types::bytesize::ByteSize(8 << 20), ..settings() };
@@ -384,18 +384,19 @@ async fn a_peer_that_does_not_read_makes_senders_wait_and_memory_stays_bounded()
     one.start();
     until("up", || one.transport.state(TWO) == PeerState::Up).await;
 
-    paused.holds.store(true, Ordering::Relaxed);
     let mut sent = 0u64;
     let limit = Duration::from_secs(2);
-    while tokio::time::timeout(limit, one.transport.send(TWO, frame(sent, Lane::Data, 1 << 20))).await.is_ok()
-    {
+    let send = |call| one.transport.send(TWO, frame(call, Lane::Data, 1 << 20));
+    while let Ok(result) = tokio::time::timeout(limit, send(sent)).await {
+        result.unwrap();
         sent += 1;
         assert!(sent < 200, "nobody waits");
     }
-    assert!(sent >= 8, "only {sent} frames before the first wait");
-    paused.holds.store(false, Ordering::Relaxed);
+    assert!(sent >= 7, "the queue holds 7 frames, but the sender waited after {sent}");
+    assert!(behind.calls.lock().is_empty());
+    behind.has_room.send_replace(true);
     one.transport.send(TWO, frame(sent, Lane::Data, 10)).await.unwrap();
-    until("all arrived", || *paused.calls.lock() == (0..=sent).collect::<Vec<_>>()).await;
+    until("all arrived", || *behind.calls.lock() == (0..=sent).collect::<Vec<_>>()).await;
 }
 
 /// The disk is behind: entries wait at their sender, and heartbeats and votes arrive.
@@ -436,24 +437,6 @@ impl Inbound for Behind {
         Box::pin(async move {
             let _ = self.has_room.subscribe().wait_for(|has_room| *has_room).await;
         })
-    }
-
-    fn peer_changed(&self, _peer: NodeId, _state: PeerState) {}
-}
-
-/// Stands still in `receive` for as long as it is told to.
-#[derive(Default)]
-struct Paused {
-    holds: AtomicBool,
-    calls: Mutex<Vec<u64>>,
-}
-
-impl Inbound for Paused {
-    fn receive(&self, _from: NodeId, frame: Frame) {
-        while self.holds.load(Ordering::Relaxed) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        self.calls.lock().push(frame.call);
     }
 
     fn peer_changed(&self, _peer: NodeId, _state: PeerState) {}
