@@ -263,17 +263,12 @@ func runSync(d Driver, out map[string]any) {
 	p, err := d.Producer(*topic, *parts, false)
 	die(err)
 	b := payload()
+	prepare(p, b)
 	var h hist
 	ch := make(chan error, 1)
 	n, errs := 0, 0
-	var t0 time.Time
-	for i := 0; ; i++ {
-		if i == 20 {
-			h.v, n, t0 = nil, 0, time.Now()
-		}
-		if i > 20 && time.Since(t0).Seconds() > *secs {
-			break
-		}
+	t0 := time.Now()
+	for i := 0; time.Since(t0).Seconds() < *secs; i++ {
 		s := time.Now()
 		p.Send(i%*parts, b, func(e error) { ch <- e })
 		if e := <-ch; e != nil {

@@ -25,6 +25,8 @@ func runQueue(d Driver, out map[string]any) {
 	}
 	p, err := d.Producer(*topic, *parts, *rate == 0)
 	die(err)
+	base := payload()
+	prepare(p, base) // The workers skip these records, which lack the tag.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var h hist
@@ -47,7 +49,6 @@ func runQueue(d Driver, out map[string]any) {
 		acked.Add(1)
 		free()
 	}))
-	base := payload()
 	send := func(i int, due time.Duration) {
 		b := append([]byte(nil), base...)
 		binary.BigEndian.PutUint64(b, uint64(due))
