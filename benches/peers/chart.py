@@ -40,7 +40,7 @@ SERIES = (
     Series("nats-default", "NATS, default", UNSYNCED),
 )
 DESCRIPTION = "Median records per second with 12 partitions"
-NOISE_NOTE = "† Includes runs that a JIT compiler, another process or the host disturbed, so it may understate the rate."
+NOISE_NOTE = "† Includes runs with JIT compilation, a slow disk or other CPU load, so it may understate the rate."
 
 
 def _text(x: float, y: float, text: str, attributes: str = "") -> str:

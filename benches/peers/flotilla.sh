@@ -40,8 +40,8 @@ start() {
   [ "${1:-}" != previous ] || use_previous
   local t; t=$(now_ms)
   "$CLUSTER" up 3 2>/dev/null || { "$CLUSTER" up; exit 1; }
-  P_ -mode ready -secs 60 >/dev/null || exit 1
-  [ "${1:-}" != kafka ] || "$BIN/probe" -driver kafka -urls "$KAFKA_URLS" -mode ready -secs 60 >/dev/null || exit 1
+  P_ -mode ready -secs "$READY_WAIT" >/dev/null || exit 1
+  [ "${1:-}" != kafka ] || "$BIN/probe" -driver kafka -urls "$KAFKA_URLS" -mode ready -secs "$READY_WAIT" >/dev/null || exit 1
   echo "flotilla ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { "$CLUSTER" down; }

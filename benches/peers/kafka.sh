@@ -58,7 +58,7 @@ start() {
   done
   t=$(now_ms)
   for i in 1 2 3; do node $i; done
-  "$BIN/probe" -driver kafka -urls $URLS -mode ready -secs 120 >/dev/null || exit 1
+  "$BIN/probe" -driver kafka -urls $URLS -mode ready -secs "$READY_WAIT" >/dev/null || exit 1
   echo "kafka $mode ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { for i in 1 2 3; do stop_pidfile "$D/n$i.pid"; done; }

@@ -3,6 +3,7 @@ HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 PEERS_WORK=${PEERS_WORK:-$HOME/.cache/peers}
 BENCH_LOCK=${BENCH_LOCK:-${TMPDIR:-/tmp}/bench.lock}   # taken for each measured run
 RESULTS=${RESULTS:-$PEERS_WORK/results.jsonl}
+READY_WAIT=${READY_WAIT:-240}
 export PEERS_WORK BENCH_LOCK RESULTS
 BIN=$PEERS_WORK/bin
 mkdir -p "$BIN" "$PEERS_WORK/log" "$PEERS_WORK/data"
@@ -33,10 +34,10 @@ build_probe() {
 
 # await_ready WHAT COMMAND...: retries the command until it succeeds, and exits if it still fails after READY_WAIT seconds.
 await_ready() {
-  local what=$1 limit=${READY_WAIT:-240} started=$SECONDS; shift
+  local what=$1 started=$SECONDS; shift
   until "$@" >/dev/null 2>&1; do
-    [ $((SECONDS - started)) -lt "$limit" ] ||
-      { echo "timed out after $limit s (READY_WAIT) while waiting for $what; see $PEERS_WORK/log" >&2; exit 1; }
+    [ $((SECONDS - started)) -lt "$READY_WAIT" ] ||
+      { echo "timed out after $READY_WAIT s (READY_WAIT) while waiting for $what; see $PEERS_WORK/log" >&2; exit 1; }
     sleep 0.2
   done
 }

@@ -38,6 +38,8 @@ OWN_CLIENT = ("flotilla-rust", "flotilla-tls")
 WITH_JIT = ("kafka-fsync", "kafka-default")
 # A server writes the records of a catch-up read for at most this many times --seconds.
 FILL_FACTOR = 5
+# A start script waits for up to four conditions in turn, each for READY_WAIT seconds.
+START_TIMEOUT = 60 + 4 * int(os.environ.get("READY_WAIT", 240))
 # Runs only where it is named.
 ASIDE = ("flotilla-tls", "flotilla-previous")
 
@@ -75,10 +77,11 @@ WORKS = {
     "e": ("End to end at 1,000 records/s, from scheduled send to consumption", TIMES),
     "d1": ("Catch-up read, 1 partition", RATE),
     "d12": ("Catch-up read, 12 partitions", RATE),
+    # Before the work queues, whose traffic only some servers would have in memory.
+    "g": ("Idle with 100 partitions", [("cpu_pct", "CPU % of a core, per node", 2), ("rss_mb", "memory MB, per node", 0)]),
     "h1": ("Work queue, 1 worker, 4,000 records between send and acknowledgement", RATE),
     "h50": ("Work queue, 50 workers, 4,000 records between send and acknowledgement", RATE),
     "i": ("Work queue, 50 workers at 1,000 records/s, from scheduled send to worker acknowledgement", TIMES),
-    "g": ("Idle with 100 partitions", [("cpu_pct", "CPU % of a core, per node", 2), ("rss_mb", "memory MB, per node", 0)]),
     # Last, because a restarted Java server is cold.
     "f": ("Leader killed (SIGKILL) at 200 records/s", [("longest_ack_gap_ms", "longest gap ms", 0), ("p99_ms", "p99 ms", 1)]),
 }
@@ -100,7 +103,7 @@ TABLES = [
       ("e", "p50_ms", "End to end, 1,000 records/s")]),
     ("Work queues", "Throughput is measured with 4,000 records in flight, and latency with 50 workers at 1,000 records/s. A record is complete\n"
      "when the server confirms the worker's acknowledgement. RabbitMQ sends no confirmation, so its records are complete when\n"
-     "the acknowledgement is sent.",
+     "the acknowledgement is sent. Each release of Flotilla runs its own `flotilla bench queue`.",
      [("h1", "msg_per_s", "Records/s, 1 worker"), ("h50", "msg_per_s", "Records/s, 50 workers"), ("i", "p50_ms", "Latency in ms, p50 / p99")]),
     ("Leader failure and idle usage", "The leader is killed with SIGKILL at 200 records/s. Idle usage is per node, with 100 partitions.",
      [("f", "longest_ack_gap_ms", "Longest acknowledgement gap, ms"), ("g", "cpu_pct", "Idle CPU, % of a core"),
@@ -108,8 +111,8 @@ TABLES = [
 ]
 # letter: workers, records per second (0 = as many as they take)
 QUEUES: dict[str, tuple[int, int]] = {"h1": (1, 0), "h50": (50, 0), "i": (50, 1000)}
-# Who has work queues with an acknowledgement of each record. The probe's own driver for Flotilla has none.
-WITH_QUEUES = ("flotilla-rust", "nats-always", "rabbit", "nats-default")
+# Servers with work queues. The probe's driver for Flotilla has none, so each release runs its own `flotilla bench`.
+WITH_QUEUES = ("flotilla-rust", "flotilla-previous", "nats-always", "rabbit", "nats-default")
 # Records that all workers of a queue have at once.
 HELD = 2000
 wanted = [w for w in o.works.split(",") if w] or list(WORKS)
@@ -155,14 +158,24 @@ def measured(label, server, command, idle=0):
     return {**json.loads(open(out).read()), "jit_share": compilers.share()}
 
 
+def window(parts: int) -> int:
+    """Records in flight per partition."""
+    return 4000 if parts == 1 else 1000
+
+
+def probe_load(server: str, mode: str, topic: str, parts: int, secs: float, count: int = 0, kill: str = "",
+               urls: str | None = None, size: int = 1024) -> list[str]:
+    """The command of one run with the probe."""
+    words = ["-mode", mode, "-topic", topic, "-parts", parts, "-secs", secs, "-window", window(parts), "-size", size, "-rate", 200 if kill else 1000]
+    return probe(server, *words, *(["-count", count] if count else []), *(["-kill-at", 4, "-kill-cmd", kill] if kill else []), urls=urls)
+
+
 def load(server, mode, topic, parts=1, secs=None, count=0, kill="", urls=None, size=1024):
-    """The command of one run."""
-    window = 4000 if parts == 1 else 1000
+    """The command of one run with the server's load generator."""
     if server not in OWN_CLIENT:
-        words = ["-mode", mode, "-topic", topic, "-parts", parts, "-secs", secs, "-window", window, "-size", size, "-rate", 200 if kill else 1000]
-        return probe(server, *words, *(["-count", count] if count else []), *(["-kill-at", 4, "-kill-cmd", kill] if kill else []), urls=urls)
+        return probe_load(server, mode, topic, parts, secs, count, kill, urls, size)
     flat, paced = ["--rate", 0, "--window"], ["--duration", f"{secs:g}s"]
-    words = {"tput": ["produce", topic, *paced, "--size", size, *flat, window], "sync": ["produce", topic, *paced, *flat, 1],
+    words = {"tput": ["produce", topic, *paced, "--size", size, *flat, window(parts)], "sync": ["produce", topic, *paced, *flat, 1],
              "rate": ["produce", topic, *paced, "--rate", 1000], "e2e": ["e2e", topic, *paced, "--rate", 1000],
              "consume": ["consume", topic, "--records", count, *paced],
              "failover": ["failover", topic, *paced, "--rate", 200, "--kill-at", "4s", "--kill", kill]}[mode]
@@ -181,7 +194,7 @@ def queue_load(server: str, topic: str, work: str) -> list[str]:
     """The command of one run of a work queue."""
     workers, rate = QUEUES[work]
     held, secs = HELD // workers, L if rate else S
-    if server not in OWN_CLIENT:
+    if SERVERS[server][2] != "flotilla":
         return probe(server, "-mode", "queue", "-topic", topic, "-secs", secs, "-rate", rate, "-window", 4000, "-workers", workers, "-held", held)
     words = ["queue", topic, "--duration", f"{secs:g}s", "--rate", rate, "--workers", workers, "--concurrency", held]
     return bench(server, *words, *([] if rate else ["--window", 4000]))
@@ -190,7 +203,8 @@ def queue_load(server: str, topic: str, work: str) -> list[str]:
 def bench(server: str, *words: object) -> list[str]:
     """A run of `flotilla bench`."""
     tls = ["--cafile", os.path.join(WORK, "data", "certs", "ca.crt")] if server == "flotilla-tls" else []
-    start = [os.path.join(WORK, "bin", "flotilla"), "--no-progress", "--endpoints", script(server, "urls", "MODE"), *tls, "bench"]
+    directory = "data/flotilla-previous" if server == "flotilla-previous" else "bin"
+    start = [os.path.join(WORK, directory, "flotilla"), "--no-progress", "--endpoints", script(server, "urls", "MODE"), *tls, "bench"]
     return [*start, *map(str, words), "-o", "jsonl"]
 
 
@@ -245,8 +259,7 @@ def fill(server: str, topic: str, parts: int) -> int:
     """Creates the topic of a catch-up read, and returns the number of records to read."""
     script(server, "topic", topic, str(parts))
     # `flotilla bench` has another report format, so the probe writes its records.
-    writer = "flotilla" if server in OWN_CLIENT else server
-    report = json.loads(unmeasured(load(writer, "tput", topic, parts, FILL_FACTOR * S, count=o.read_records)))
+    report = json.loads(unmeasured(probe_load(server, "tput", topic, parts, FILL_FACTOR * S, count=o.read_records)))
     if not report["acked"]:
         raise RuntimeError("nothing was acknowledged before the read")
     return min(int(report["acked"]), o.read_records)
@@ -375,7 +388,7 @@ def all_rounds():
             try:
                 script(server, "clean", check=False)
                 os.sync()  # writeback of installed or deleted files would delay the server's fsyncs
-                script(server, "start", "MODE")
+                script(server, "start", "MODE", within=START_TIMEOUT)
                 if round_ == 0:
                     note("version", server=server, version=script(server, "version", "MODE"))
                 if server in WITH_JIT and o.warm_up_seconds:
@@ -440,7 +453,7 @@ def page():
     fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
     busy = f", and {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}) before and after the runs" if fs else ""
     cpus = [f"  {m['cpus']}"] if "cpus" in m else []
-    # Runs files of earlier releases lack these settings.
+    # Result files of earlier releases lack these settings.
     preparation = [] if "read_records" not in m else [
         "  On the other servers, a catch-up read follows one unmeasured read.",
         f"  A read covers {m['read_records']:,} records, or as many as the server writes in {FILL_FACTOR * m['seconds']:g} s.",

@@ -16,6 +16,7 @@ PRODUCERS = {
     "k100": "100 producers, 12 partitions",
     "k1000": "1,000 producers, 12 partitions",
 }
+QUEUE_WORKS = ("h1", "h50", "i")
 # Figures that may be at most 10 % worse than in the previous release.
 UNCHANGED = (
     ("a1", "Produce, 1 partition", "msg_per_s"),
@@ -25,6 +26,10 @@ UNCHANGED = (
     ("c", "Latency with one record in flight, p50", "p50_ms"),
     ("b", "Latency at 1,000 records/s, p50", "p50_ms"),
     ("e", "End-to-end latency, p50", "p50_ms"),
+    ("h1", "Work queue, 1 worker", "msg_per_s"),
+    ("h50", "Work queue, 50 workers", "msg_per_s"),
+    ("i", "Work queue latency, p50", "p50_ms"),
+    ("i", "Work queue latency, p99", "p99_ms"),
     ("f", "Gap after a leader failure", "longest_ack_gap_ms"),
     ("g", "Idle CPU", "cpu_pct"),
     ("g", "Idle memory", "rss_mb"),
@@ -43,18 +48,18 @@ class Target:
     figure: str = "msg_per_s"
 
     def row(self, median: Median) -> str | None:
-        """Returns the table row, unless a figure is missing or a baseline is zero. A missing peer may be the best."""
+        """Returns the table row, unless a figure is missing. A missing peer may be the best."""
         found = [median(server, work, self.figure) for server, work in (self.run, *self.baselines)]
         figures = [figure for figure in found if figure is not None]
-        if len(figures) < len(found) or not all(value for value, _ in figures[1:]):
+        if len(figures) < len(found):
             return None
         ours, *theirs = (value for value, _ in figures)
-        if self.figure == "msg_per_s":
-            ratio = ours / max(theirs)
-            relation, is_met = "≥", ratio >= self.bound
-        else:
-            ratio = ours / min(theirs)
-            relation, is_met = "<", ratio < self.bound
+        is_rate = self.figure == "msg_per_s"
+        relation, baseline = ("≥", max(theirs)) if is_rate else ("<", min(theirs))
+        if not baseline:
+            return f"| {self.title} | {self.baseline_title} | – | {relation} {self.bound:g}, unknown: the baseline is 0 |"
+        ratio = ours / baseline
+        is_met = ratio >= self.bound if is_rate else ratio < self.bound
         marker = max(marker for _, marker in figures)
         verdict = "" if is_met else ", missed"
         # A missed bound must not be displayed as the ratio.
@@ -90,7 +95,8 @@ def _targets() -> list[Target]:
     for work, title, figure in UNCHANGED:
         bound = 0.9 if figure == "msg_per_s" else 1.1
         baselines = [("flotilla-previous", work)]
-        targets.append(Target(title, "the previous release", ("flotilla", work), baselines, bound, figure))
+        server = "flotilla-rust" if work in QUEUE_WORKS else "flotilla"
+        targets.append(Target(title, "the previous release", (server, work), baselines, bound, figure))
     return targets
 
 
