@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
 
 	pb "peerprobe/contract"
 )
@@ -49,6 +51,20 @@ func (d *flotillaDrv) any(ctx context.Context, f func(context.Context, *grpc.Cli
 	return fmt.Errorf("no node responds: %w", last)
 }
 
+// change is like any, but a retry also succeeds with the code applied, because an attempt that failed may have taken effect.
+func (d *flotillaDrv) change(ctx context.Context, applied codes.Code, f func(context.Context, *grpc.ClientConn) error) error {
+	mayHaveApplied := false
+	return d.any(ctx, func(ctx context.Context, cc *grpc.ClientConn) error {
+		err := f(ctx, cc)
+		if status.Code(err) != applied {
+			mayHaveApplied = true
+		} else if mayHaveApplied {
+			return nil
+		}
+		return err
+	})
+}
+
 func pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -59,7 +75,7 @@ func pause(ctx context.Context, d time.Duration) {
 func (d *flotillaDrv) Create(topic string, parts, replicas int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	err := d.any(ctx, func(ctx context.Context, cc *grpc.ClientConn) error {
+	err := d.change(ctx, codes.AlreadyExists, func(ctx context.Context, cc *grpc.ClientConn) error {
 		_, err := pb.NewAdminClient(cc).CreateTopic(ctx, &pb.CreateTopicRequest{Topic: &pb.Topic{
 			Topic: topic, PartitionCount: int32(parts), ReplicationFactor: int32(replicas)}})
 		return err
@@ -96,7 +112,7 @@ func (d *flotillaDrv) led(ctx context.Context, topic string) error {
 func (d *flotillaDrv) Drop(topic string, _ int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	return d.any(ctx, func(ctx context.Context, cc *grpc.ClientConn) error {
+	return d.change(ctx, codes.NotFound, func(ctx context.Context, cc *grpc.ClientConn) error {
 		_, err := pb.NewAdminClient(cc).DeleteTopic(ctx, &pb.DeleteTopicRequest{Topic: topic})
 		return err
 	})
