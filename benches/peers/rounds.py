@@ -469,6 +469,9 @@ def page():
            "  `benches/peers` has the server settings and the load generator.",
            f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
            "  processes or JIT compilers used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]
+    for s in here:
+        if (done := len({r["round"] for r in runs if r["server"] == s})) < m["rounds"]:
+            out.insert(-1, f"- **{SERVERS[s][3]}** has only {done} of the {m['rounds']} rounds.")
     out += ["| Server | Version | Durability at acknowledgement |", "| --- | --- | --- |"]
     out += [f"| {SERVERS[s][3]} | {versions.get(s, '?')} | {SERVERS[s][4]} |" for s in here]
 
@@ -523,7 +526,7 @@ def page():
         out.append(f"| {SERVERS[s][3]} | {' | '.join(cells)} |")
     troubles = [f"- {SERVERS[r['server']][3]}, {r['work']}, round {r['round'] + 1}: {r.get('failed') or r.get('why')}" for r in lines
                 if r["kind"] == "broken" or r["kind"] == "run" and r["failed"]]
-    out += ["", "Failed runs, which are excluded:", "", *troubles] if troubles else []
+    out += ["", "Failed runs, which are excluded:", "", *(t.replace(WORK, "$PEERS_WORK") for t in troubles)] if troubles else []
     # The rest of the page has other figures and stays as it is.
     begin, end = "<!-- comparison: written by scripts/bench -->", "<!-- end of comparison -->"
     before = open(o.page).read() if os.path.exists(o.page) else "# Comparison with other servers\n\n"
