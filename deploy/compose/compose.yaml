@@ -15,6 +15,9 @@ x-node: &node
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
+    args:
+      # The commit that --version reports.
+      FLOTILLA_BUILD_COMMIT: "${FLOTILLA_BUILD_COMMIT:-}"
   restart: on-failure
   # Time to finish requests in flight, transfer leadership and close the store.
   stop_grace_period: 30s

@@ -2,6 +2,10 @@
 #
 #     docker build -f deploy/docker/Dockerfile -t flotilla .
 #
+# The build context has no Git history, so --version reports the commit as unknown unless you add:
+#
+#     --build-arg FLOTILLA_BUILD_COMMIT="$(git rev-parse --short=10 HEAD)"
+#
 # To skip compilation and use binaries built elsewhere (on the same Debian release or an older one), run:
 #
 #     docker build -f deploy/docker/Dockerfile --build-arg BINARIES=given -t flotilla .
@@ -16,7 +20,9 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p flotilla-server -p flotilla-cli \
+ARG FLOTILLA_BUILD_COMMIT
+RUN if [ -z "${FLOTILLA_BUILD_COMMIT:-}" ]; then unset FLOTILLA_BUILD_COMMIT; fi \
+    && cargo build --release --locked -p flotilla-server -p flotilla-cli \
     && mkdir /out \
     && cp target/release/flotilla-server target/release/flotilla /out/
 
