@@ -1,0 +1,89 @@
+# Runs the check for every push and pull request, and publishes a release for a tag v*. See docs/CONTRIBUTING.md.
+name: CI
+
+on:
+  push:
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      # Debian 12 is the tested platform, and Rust 1.95 is the oldest supported compiler.
+      image: rust:1.95-bookworm
+      # Reaps the orphaned processes of tests.
+      options: --init
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/flotilla
+            /usr/local/cargo/registry
+            /usr/local/cargo/bin/cargo-nextest
+          key: check-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/*', '.github/workflows/ci.yml') }}
+          restore-keys: check-${{ runner.arch }}-
+      - name: Prepare the container
+        # Git rejects a repository that belongs to another user.
+        run: |
+          chown -R "$(id -u)" .
+          rustup component add clippy rustfmt
+      - run: .ci/run
+
+  package:
+    if: startsWith(github.ref, 'refs/tags/v')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The image determines the oldest glibc that the programs support. A release uses no cache.
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - name: Prepare the container
+        run: chown -R "$(id -u)" .
+      - run: scripts/release "$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v6
+        with:
+          name: dist
+          path: target/dist
+          if-no-files-found: error
+
+  # The only job that can write to the repository. It runs no code from the repository or its dependencies.
+  publish:
+    needs: [check, package]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist
+      - name: Publish the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum --check --strict SHA256SUMS
+          changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/docs/changelog.md
+          gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "Flotilla ${GITHUB_REF_NAME#v}" \
+            --notes "Read the [changelog]($changelog) before you upgrade."
