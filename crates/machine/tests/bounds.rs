@@ -1,12 +1,9 @@
 //! State has limits, and what an entry writes follows the change, however much state there is.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::{append, batch};
 use flotilla_machine::partitions::Refusal;
 use flotilla_machine::{Append, Applied, Command, Kind, Outcome, Shard, message_ids};
 use flotilla_types::{LogId, LogIndex, Term};
-use harness::{append, batch};
 
 fn apply(shard: &mut Shard, append: Append) -> Applied {
     let last = shard.applied().map_or(0, |last| last.index.get());

@@ -1,8 +1,6 @@
 //! The list of chunks: sealing and its refusals, trims, transactions, lost ranges and the encodings.
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod harness;
-
+use crate::harness::{Checked, append, batch};
 use flotilla_machine::partitions::{Fate, Marker, Partition, Seal, SealRefusal};
 use flotilla_machine::{Append, Command, Kind, Outcome, level, queue};
 use flotilla_types::limits::PARTITION_MAX_CHUNKS;
@@ -10,7 +8,6 @@ use flotilla_types::{
     BatchHeader, Chunk, ChunkId, FeatureLevel, GroupId, Offset, ProducerEpoch, ProducerId, Term,
     TransactionalId,
 };
-use harness::{Checked, append, batch};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -1,8 +1,6 @@
 //! The controller under commands as planners and retries send them: what holds after any of them.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::Checked;
 use flotilla_machine::controller::{
     Command as C, Controller, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove, ShardFate,
 };
@@ -12,7 +10,6 @@ use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TokenHash, TokenId,
     TopicId, TopicName,
 };
-use harness::Checked;
 use proptest::option::of;
 use proptest::prelude::*;
 use std::collections::BTreeMap;

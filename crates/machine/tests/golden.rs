@@ -2,10 +2,8 @@
 //!
 //! Lines are a name and hex digits. With `MACHINE_TESTDATA=write` they are written anew, which is right only
 //! for what no release has written yet.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::{Checked, batch};
 use flotilla_machine::controller::{self, MembershipReport, MoveReason, NodeSpec, NodeState, PlannedMove};
 use flotilla_machine::groups::{
     self, Assignor, Join, OffsetCommit, Overdue, Subscription, TopicInfo, TopicMetadata,
@@ -19,7 +17,6 @@ use flotilla_types::{
     PartitionId, ProducerEpoch, ProducerId, Quota, ReplicaId, ShardId, StoreId, Term, TokenHash, TokenId,
     TopicId, TopicName, TransactionalId,
 };
-use harness::{Checked, batch};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
@@ -68,7 +65,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     let c = Command::Controller;
     vec![
         ("append", Command::Append(full_append())),
-        ("append-plain", Command::Append(harness::append(1, 0))),
+        ("append-plain", Command::Append(crate::harness::append(1, 0))),
         ("trim", Command::Trim { log_start: Offset(77), now: 1_700_000_000_001 }),
         ("checkpoint", Command::Checkpoint { now: -1 }),
         ("audit", Command::Audit { at: LogIndex(4096), chain: u128::MAX - 1 }),

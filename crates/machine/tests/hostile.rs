@@ -1,7 +1,4 @@
 //! Invalid bytes are an error, never a panic and never a guess.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
-
-mod harness;
 
 use flotilla_machine::{Command, Kind, Shard};
 use flotilla_types::{LogId, LogIndex, Term};

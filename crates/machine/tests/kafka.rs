@@ -1,15 +1,12 @@
 //! Kafka's idempotence rules, the timestamp index, listener addresses, and their encodings and feature level.
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod harness;
-
+use crate::harness::cluster::Cluster;
+use crate::harness::{Checked, append, batch};
 use flotilla_machine::controller::Command as C;
 use flotilla_machine::partitions::{Marker, Settings};
 use flotilla_machine::{Append, Command, Kind, Malformed, Outcome, level};
 use flotilla_types::error::Describe;
 use flotilla_types::{BatchHeader, FeatureLevel, NodeId, ProducerEpoch, ProducerId, Reason};
-use harness::cluster::Cluster;
-use harness::{Checked, append, batch};
 
 const LAST_SEQUENCE: u64 = (1 << 31) - 1;
 const OUT_OF_ORDER: Expected = Err(Reason::OutOfOrderSequence);

@@ -2,14 +2,11 @@
 //!
 //! The harness checks at every step besides that change sets write what the state holds, that a loaded
 //! state equals the one it came from and goes on as that one would, and that replicas answer alike.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::{Checked, batch};
 use flotilla_machine::partitions::{Refusal, Settings};
 use flotilla_machine::{Append, Command, Kind, Outcome, Shard};
 use flotilla_types::{LogId, LogIndex, Offset, ProducerEpoch, ProducerId, ProducerStamp, Sequence, Term};
-use harness::{Checked, batch};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 

@@ -1,14 +1,11 @@
 //! Joins, drains and removals in the controller, its voters, and the records of moves.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec, store};
 use flotilla_machine::controller::NodeState::{Active, Approved, Draining, Removed, Removing};
 use flotilla_machine::controller::{
     Command as C, Move, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove,
 };
 use flotilla_types::{Generation, NodeId, ShardId};
-use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec, store};
 
 const CONTROLLER: ShardId = ShardId::CONTROLLER;
 

@@ -1,15 +1,12 @@
 //! Moves, replaced stores and forced recovery in the controller: generations, reports, and when a replica may be deleted.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
-mod harness;
-
+use crate::harness::Checked;
+use crate::harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec};
 use flotilla_machine::controller::{
     CLUSTER_FEATURE, Command as C, DECLARED_LOST, NodeState, Outcome as O, Refusal, placeholder_store,
 };
 use flotilla_machine::{Command, Kind};
 use flotilla_types::{ClusterId, Generation, LogIndex, NodeId, ProducerId, ReplicaId, ShardId};
-use harness::Checked;
-use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec};
 use std::collections::BTreeMap;
 
 #[test]

@@ -1,9 +1,6 @@
 //! Every script in `testdata` gets the answers that are written in it.
 //!
 //! With `MACHINE_TESTDATA=write` the answers are written instead: read the difference before keeping it.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
-
-mod harness;
 
 use std::path::PathBuf;
 
@@ -31,10 +28,10 @@ fn run_all(folder: &str, least: usize, run: impl Fn(&str) -> String) {
 
 #[test]
 fn scripts_get_the_answers_written_in_them() {
-    run_all("", 5, harness::script::run);
+    run_all("", 5, crate::harness::script::run);
 }
 
 #[test]
 fn scripts_of_groups_get_the_answers_written_in_them() {
-    run_all("groups", 10, harness::groups::run);
+    run_all("groups", 10, crate::harness::groups::run);
 }

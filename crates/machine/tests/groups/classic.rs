@@ -1,7 +1,7 @@
 //! Kafka's classic protocol. The harness reloads the state from its rows after every command.
 
+use super::{group, member, topic};
 use crate::harness::Checked;
-use crate::{group, member, topic};
 use bytes::Bytes;
 use flotilla_machine::groups::classic::{
     self, Classic, Commit, Error, Identity, Join, JoinAs, Joined, Profile, Request, Response, State,

@@ -1,7 +1,7 @@
 //! KIP-848 members. The harness reloads the state from its rows after every command.
 
-use crate::classic::{World, assert_hex};
-use crate::{group, member, topic};
+use super::classic::{World, assert_hex};
+use super::{group, member, topic};
 use flotilla_machine::groups::kafka::{Profile, Resubscribe};
 use flotilla_machine::groups::{
     Command, Join, OffsetCommit, Refusal, Subscription, TopicInfo, TopicMetadata,

@@ -1,5 +1,4 @@
 //! A shard that is checked at every step: its change sets must agree with its state.
-#![allow(dead_code, reason = "each test binary uses its part")]
 
 pub mod cluster;
 pub mod groups;

@@ -1,8 +1,8 @@
 //! State has limits, and a command that would break one says which.
 
+use super::transactions::{marker, rejected, stage};
+use super::world::{FIRST, World, group};
 use crate::harness::append;
-use crate::transactions::{marker, rejected, stage};
-use crate::world::{FIRST, World, group};
 use flotilla_machine::queue::{
     Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, PENDING_MAX, Policy, RETURNED_MAX, Refusal,
     Settled, Settlement,

@@ -1,6 +1,6 @@
 //! The commands of feature level 5: pause, seek and the expiry of undelivered records.
 
-use crate::world::{FIRST, World, failed, group};
+use super::world::{FIRST, World, failed, group};
 use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Settled, Settlement};
 use flotilla_machine::{Command as Entry, level};
 use flotilla_types::{FeatureLevel, Offset};

@@ -1,7 +1,7 @@
 //! Formats stay: commands and rows of queue groups have these bytes in every build that knows them.
 
+use super::world::group;
 use crate::harness::{Checked, append};
-use crate::world::group;
 use flotilla_machine::queue::{Backoff, Cause, Command, End, Policy, Settlement};
 use flotilla_machine::{Command as Entry, Kind, Shard};
 use flotilla_types::{LogId, LogIndex, Offset, TopicName};

@@ -4,7 +4,7 @@
 //! A leader here keeps to the rule that the crate demands of leaders, and forgets everything when it crashes. Workers
 //! keep what they were given, and settle it when and as often as chance has it.
 
-use crate::world::{World, failed, group};
+use super::world::{World, failed, group};
 use flotilla_machine::queue::{Command, End, Policy, Settled, Settlement};
 use flotilla_types::random::Seeded;
 use flotilla_types::{LogIndex, Offset, Random};

@@ -1,7 +1,7 @@
 //! The commands of feature level 2: a reset of the log time, and a trim that counts unsettled records.
 
+use super::world::{FIRST, PAUSE, World, failed, group};
 use crate::harness::{Checked, append, batch};
-use crate::world::{FIRST, PAUSE, World, failed, group};
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{self, End, Policy};
 use flotilla_machine::{Append, Command, Kind, Outcome, groups};

@@ -1,6 +1,6 @@
 //! The settings of a group, and the command that skips the records that its filter excludes.
 
-use crate::world::{FIRST, World, failed, group};
+use super::world::{FIRST, World, failed, group};
 use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Setting, Settings, Settlement};
 use flotilla_machine::{Command as Entry, level};
 use flotilla_types::{FeatureLevel, Offset};

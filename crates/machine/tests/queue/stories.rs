@@ -1,6 +1,6 @@
 //! What becomes of single records.
 
-use crate::world::{FIRST, PAUSE, World, failed, group, since};
+use super::world::{FIRST, PAUSE, World, failed, group, since};
 use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Settled, Settlement};
 use flotilla_types::{LogIndex, Offset, Reason, error::Describe};
 

@@ -1,7 +1,7 @@
 //! Pending settlements in a partition. The harness reloads the state from its rows after every entry.
 
-use crate::formats::hex;
-use crate::world::{FIRST, World, failed, group};
+use super::formats::hex;
+use super::world::{FIRST, World, failed, group};
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::queue::{Cause, Command, End, Outcome, Policy, Refusal, Setting, Stage, Staged};
 use flotilla_machine::{Command as Entry, level};

@@ -1,6 +1,6 @@
 //! The coordinator alone: each state with each call, and bad input.
 
-use crate::world::{World, epoch, id, shard};
+use super::world::{World, epoch, id, shard};
 use flotilla_machine::transactions::{Answer, Command as T, Init, Refusal, State};
 use flotilla_types::error::Describe;
 use flotilla_types::{ProducerEpoch, ProducerId, Reason};

@@ -1,6 +1,6 @@
 //! Offsets within transactions.
 
-use crate::world::{DAY, TOPIC, World, commit_of, epoch, group, id};
+use super::world::{DAY, TOPIC, World, commit_of, epoch, group, id};
 use flotilla_machine::groups::{
     Answer, Command as G, Join, OffsetCommit, Refusal, Subscription, TopicInfo, TopicMetadata,
 };

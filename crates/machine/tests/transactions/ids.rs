@@ -1,7 +1,7 @@
 //! Message ids within transactions: undecided ones do not count yet, aborted ones never do.
 
+use super::world::{Identity, World, id};
 use crate::harness::{append, batch};
-use crate::world::{Identity, World, id};
 use flotilla_machine::Append;
 use flotilla_machine::partitions::Refusal;
 use flotilla_types::{BatchHeader, Reason, TransactionalId, error::Describe};

@@ -1,7 +1,7 @@
 //! Kafka producers: their epochs on the coordinator, their sequences in partitions, and the encodings.
 
+use super::world::{DAY, Identity, World, epoch, group, id};
 use crate::harness::{append, batch};
-use crate::world::{DAY, Identity, World, epoch, group, id};
 use flotilla_machine::groups::{self, classic};
 use flotilla_machine::transactions::{Answer, Command as T, Init, Transactions};
 use flotilla_machine::{Append, Command, Kind, Shard, level};

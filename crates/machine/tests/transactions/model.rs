@@ -4,7 +4,7 @@
 //! records are given exactly what was committed, what they were given stays, an identity has one holder, and a
 //! message of one transaction changes nothing of another.
 
-use crate::world::{Identity, World, id, shard};
+use super::world::{Identity, World, id, shard};
 use flotilla_machine::partitions::Fate;
 use flotilla_machine::transactions::{Answer, Command as T, Refusal};
 use flotilla_types::{ProducerEpoch, TransactionalId};
@@ -305,7 +305,7 @@ impl Run {
             }
             Message::Settled { id, partition, epoch } => {
                 let partitions = partition.iter().map(|partition| shard(*partition)).collect();
-                let groups = if partition.is_none() { [crate::world::group()].into() } else { [].into() };
+                let groups = if partition.is_none() { [super::world::group()].into() } else { [].into() };
                 let now = self.world.time;
                 let told = self.world.transact(T::Settled { id, epoch, partitions, groups, now });
                 assert!(matches!(told.answer, Ok(Answer::Settled { .. })));

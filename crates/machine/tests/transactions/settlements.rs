@@ -1,6 +1,6 @@
 //! The coordinator commits only if every request with queue settlements is confirmed.
 
-use crate::world::{Identity, TOPIC, World, group, id, shard};
+use super::world::{Identity, TOPIC, World, group, id, shard};
 use flotilla_machine::transactions::{
     Answer, Command, Participant, Refusal, Registration, SETTLEMENT_REQUESTS_MAX, State,
 };

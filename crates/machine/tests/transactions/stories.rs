@@ -1,7 +1,7 @@
 //! Bugs of other systems, replayed step by step. Each test names its bug.
 
+use super::world::{DAY, Identity, World, epoch, id};
 use crate::harness::{append, batch};
-use crate::world::{DAY, Identity, World, epoch, id};
 use flotilla_machine::partitions::Refusal as PartitionRefusal;
 use flotilla_machine::transactions::{Answer, Cause, Command as T, State};
 use flotilla_machine::{Append, Command};
@@ -252,7 +252,7 @@ fn calls_that_come_late_touch_no_later_transaction() {
     assert_eq!(reason(&world.init(&copier, None, 11).unwrap_err()), FENCED);
     assert_eq!(reason(&world.join(&copier, first, 1).unwrap_err()).0, Reason::InvalidProducerEpoch);
     assert!(!world.time_out(&copier, first.1));
-    let (partitions, groups) = ([crate::world::shard(0)].into(), [].into());
+    let (partitions, groups) = ([super::world::shard(0)].into(), [].into());
     let late = T::Settled { id: copier.clone(), epoch: first.1, partitions, groups, now: world.time };
     assert_eq!(world.transact(late).answer, Ok(Answer::Settled { complete: true }));
     assert_eq!(world.of(&copier), &before);

@@ -1,8 +1,4 @@
 //! Groups under random orders of events, beyond those in the scripts.
-#![allow(clippy::unwrap_used, reason = "a test fails by it")]
-
-#[path = "../harness/mod.rs"]
-mod harness;
 
 mod bounds;
 mod classic;

@@ -1,0 +1,17 @@
+//! The state machines, tested through their public API with scripts, models and golden files.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod bounds;
+mod chunks;
+mod controller;
+mod golden;
+mod groups;
+mod harness;
+mod hostile;
+mod kafka;
+mod model;
+mod node_changes;
+mod queue;
+mod replica_sets;
+mod scripts;
+mod transactions;
