@@ -384,15 +384,17 @@ async fn a_peer_that_does_not_read_makes_senders_wait_and_memory_stays_bounded()
     one.start();
     until("up", || one.transport.state(TWO) == PeerState::Up).await;
 
+    // The queue holds 7 frames, and the socket takes at least one more. Until then, a timeout is a stall of the machine
+    // and not backpressure, so the limit is only there to end a test that fails.
     let mut sent = 0u64;
-    let limit = Duration::from_secs(2);
+    let limit = |sent| Duration::from_secs(if sent < 8 { 120 } else { 2 });
     let send = |call| one.transport.send(TWO, frame(call, Lane::Data, 1 << 20));
-    while let Ok(result) = tokio::time::timeout(limit, send(sent)).await {
+    while let Ok(result) = tokio::time::timeout(limit(sent), send(sent)).await {
         result.unwrap();
         sent += 1;
         assert!(sent < 200, "nobody waits");
     }
-    assert!(sent >= 7, "the queue holds 7 frames, but the sender waited after {sent}");
+    assert!(sent >= 8, "only {sent} frames before the first wait");
     assert!(behind.calls.lock().is_empty());
     behind.has_room.send_replace(true);
     one.transport.send(TWO, frame(sent, Lane::Data, 10)).await.unwrap();
