@@ -25,6 +25,7 @@ use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{Clock, LogIndex, Monotonic, NodeId};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -126,34 +127,32 @@ impl Peers {
     }
 
     /// Sends a request to another node, once.
-    pub async fn send<R: Request>(
-        &self,
+    pub fn send<'a, R: Request>(
+        &'a self,
         node: NodeId,
         request: &R,
         timeout: Duration,
-    ) -> Result<R::Response, PeerError> {
+    ) -> impl Future<Output = Result<R::Response, PeerError>> + use<'a, R> {
         self.metrics.forwarded.inc();
-        self.exchange(node, request, timeout, timeout).await
+        self.exchange(node, request, timeout, timeout)
     }
 
     /// Like `send`, but not counted as forwarded. `time_left` is the time that the handler may take.
-    pub async fn exchange<R: Request>(
-        &self,
+    pub fn exchange<'a, R: Request>(
+        &'a self,
         node: NodeId,
         request: &R,
         timeout: Duration,
         time_left: Duration,
-    ) -> Result<R::Response, PeerError> {
+    ) -> impl Future<Output = Result<R::Response, PeerError>> + use<'a, R> {
+        let sent = self.transmit(node, wire::encode_request(request, time_left), timeout);
+        sent.map(move |response| self.decode::<R>(node, response))
+    }
+
+    async fn transmit(&self, node: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
         let trace = current().map(|call| call.context());
-        let sent = self.forward.call(node, wire::encode_request(request, time_left), trace);
-        let why = match tokio::time::timeout(timeout, sent).await {
-            Ok(Ok(response)) => {
-                let result = wire::decode_response::<R>(&response);
-                if matches!(result, Err(PeerError::Failed(Error::Unsupported(_)))) {
-                    self.rejections.lock().insert((node, R::WIRE.name), self.clock.monotonic());
-                }
-                return result;
-            }
+        let why = match tokio::time::timeout(timeout, self.forward.call(node, request, trace)).await {
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(error @ ForwardError::Unreachable { .. })) => {
                 return Err(PeerError::Unreachable(error.to_string()));
             }
@@ -161,5 +160,20 @@ impl Peers {
             Err(_) => format!("node {node} did not respond in time"),
         };
         Err(PeerError::Failed(Error::OutcomeUnknown(why)))
+    }
+
+    fn decode<R: Request>(
+        &self,
+        node: NodeId,
+        response: Result<Bytes, PeerError>,
+    ) -> Result<R::Response, PeerError> {
+        wire::decode_response::<R>(&response?)
+            .inspect_err(|error| self.record_rejection(node, R::WIRE, error))
+    }
+
+    fn record_rejection(&self, node: NodeId, wire: Wire, error: &PeerError) {
+        if matches!(error, PeerError::Failed(Error::Unsupported(_))) {
+            self.rejections.lock().insert((node, wire.name), self.clock.monotonic());
+        }
     }
 }

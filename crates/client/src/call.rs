@@ -7,6 +7,9 @@ use crate::error::{Class, Error, Result};
 use crate::retry::{Backoff, RETRIES};
 use crate::traces::{Around, Stamp, TracedChannel, ended};
 use flotilla_types::{Action, Reason};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +46,20 @@ impl Repeat {
     }
 }
 
+type AnyResponse = Box<dyn Any + Send>;
+type RpcResult<T> = std::result::Result<tonic::Response<T>, tonic::Status>;
+type AnyResult = std::result::Result<AnyResponse, tonic::Status>;
+/// A call without its types, so that the retry loop is compiled once.
+type AnyCall<'a> = dyn Fn(TracedChannel) -> BoxFuture<'a, AnyResult> + Send + Sync + 'a;
+
+fn erase<T: Send + 'static>(result: RpcResult<T>) -> AnyResult {
+    Ok(Box::new(result?.into_inner()))
+}
+
+fn downcast<T: 'static>(response: AnyResponse) -> T {
+    *response.downcast().expect("a call returns only its own response type")
+}
+
 /// Makes a call at one node after the other. A node that does not accept connections costs nothing; one
 /// that does not answer costs its share of the call timeout.
 pub(crate) async fn anywhere<T, F>(
@@ -51,7 +68,8 @@ pub(crate) async fn anywhere<T, F>(
     call: impl Fn(TracedChannel) -> F + Send + Sync,
 ) -> Result<T>
 where
-    F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
+    T: Send + 'static,
+    F: Future<Output = RpcResult<T>> + Send,
 {
     Ok(anywhere_with_history(client, repeat, call).await?.0)
 }
@@ -64,22 +82,32 @@ pub(crate) async fn anywhere_with_history<T, F>(
     call: impl Fn(TracedChannel) -> F + Send + Sync,
 ) -> Result<(T, bool)>
 where
-    F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
+    T: Send + 'static,
+    F: Future<Output = RpcResult<T>> + Send,
 {
-    let mut around = client.tracing.around(None);
-    let outcome = round(client, repeat, call, &mut around).await;
-    ended(&client.tracing, around, outcome)
+    let call = |channel| call(channel).map(erase).boxed();
+    let (response, may_be_applied) = traced_rounds(client, repeat, &call).await?;
+    Ok((downcast(response), may_be_applied))
 }
 
-async fn round<T, F>(
+fn traced_rounds<'a, 'c: 'a>(
+    client: &'a Inner,
+    repeat: Repeat,
+    call: &'a AnyCall<'c>,
+) -> BoxFuture<'a, Result<(AnyResponse, bool)>> {
+    Box::pin(async move {
+        let mut around = client.tracing.around(None);
+        let outcome = round(client, repeat, call, &mut around).await;
+        ended(&client.tracing, around, outcome)
+    })
+}
+
+async fn round(
     client: &Inner,
     repeat: Repeat,
-    call: impl Fn(TracedChannel) -> F + Send + Sync,
+    call: &AnyCall<'_>,
     around: &mut Option<Box<Around>>,
-) -> Result<(T, bool)>
-where
-    F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
-{
+) -> Result<(AnyResponse, bool)> {
     let clock = &client.options.clock;
     let deadline = clock.monotonic().plus(client.options.call_timeout);
     let mut backoff = Backoff::default();
@@ -91,7 +119,7 @@ where
         for endpoint in &endpoints {
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
-            let attempt = at(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, &call);
+            let attempt = send(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, call);
             let result = reported_if_silent(endpoint, repeat, attempt).await;
             may_be_applied |=
                 repeat == Repeat::IdempotentChange && result.as_ref().is_err_and(Error::is_outcome_unknown);
@@ -185,8 +213,21 @@ pub(crate) async fn at<T, F>(
     call: impl Fn(TracedChannel) -> F + Send + Sync,
 ) -> Result<T>
 where
-    F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
+    T: Send + 'static,
+    F: Future<Output = RpcResult<T>> + Send,
 {
+    let call = |channel| call(channel).map(erase).boxed();
+    send(client, endpoint, lane, timeout, stamp, &call).await.map(downcast)
+}
+
+async fn send(
+    client: &Inner,
+    endpoint: &str,
+    lane: Lane,
+    timeout: Duration,
+    stamp: Option<&Arc<Stamp>>,
+    call: &AnyCall<'_>,
+) -> Result<AnyResponse> {
     if let Some(stamp) = stamp {
         stamp.goes_to(endpoint);
     }
@@ -196,7 +237,7 @@ where
         let connection = connection.map_err(|_| client.pool.timed_out(endpoint, timeout))??;
         let channel = TracedChannel { channel: connection.channel.clone(), stamp: stamp.cloned() };
         let error = match tokio::time::timeout(timeout, call(channel)).await {
-            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            Ok(Ok(response)) => return Ok(response),
             // Nothing was sent: the node had closed the connection, for example an idle one.
             Ok(Err(status)) if Closed::caused(&status) && may_reconnect => {
                 may_reconnect = false;

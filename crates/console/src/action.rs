@@ -1,7 +1,10 @@
 //! Changes to the cluster. Every action is a form that shows the equivalent command, runs with the user's permissions and is
 //! audited. A destructive one also shows a dry run and requires the resource's name.
 
+mod erased;
 mod form;
+
+pub(crate) use erased::Definition;
 
 use crate::audit::ActionEntry;
 use crate::error::Error;
@@ -142,37 +145,41 @@ pub(crate) fn require_warned(request: &Request, warnings: &Markup) -> Result<(),
         .with_remedy("Nothing was changed. Review the new warnings."))
 }
 
-pub(crate) async fn show<A: Action>(request: &Request) -> Result<Response, Error> {
+pub(crate) async fn show(definition: Definition, request: &Request) -> Result<Response, Error> {
     require_writable(request)?;
-    Ok(form::page::<A>(request, None).await?.into())
+    Ok(form::page(definition, request, None).await?.into())
 }
 
-pub(crate) async fn submit<A: Action>(request: &Request) -> Result<Submission, Error> {
-    let result = match A::parse(&request.params) {
+pub(crate) async fn submit(definition: Definition, request: &Request) -> Result<Submission, Error> {
+    let result = match (definition.parse)(&request.params) {
         Ok(action)
             if action.is_destructive()
-                && request.params.text(REVIEWED) != Some(fingerprint(&action).as_str()) =>
+                && request.params.text(REVIEWED) != Some(fingerprint(&*action).as_str()) =>
         {
-            return form::page::<A>(request, None).await.map(Submission::NeedsReview);
+            return form::page(definition, request, None).await.map(Submission::NeedsReview);
         }
-        Ok(action) => run(&action, request).await,
+        Ok(action) => run(definition, &*action, request).await,
         Err(error) => Err(error),
     };
     match result {
         Ok(notice) => Ok(Submission::Completed(notice)),
-        Err(error) => match form::page::<A>(request, Some(&error)).await {
+        Err(error) => match form::page(definition, request, Some(&error)).await {
             Ok(page) => Ok(Submission::Failed(page, error)),
             Err(_) => Err(error),
         },
     }
 }
 
-async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> {
+async fn run(
+    definition: Definition,
+    action: &dyn erased::AnyAction,
+    request: &Request,
+) -> Result<Notice, Error> {
     let (name, typed) = (action.name(), request.params.text(CONFIRM).unwrap_or_default());
-    if A::REQUIRES_NAME && action.is_destructive() && typed.trim() != name.trim() {
+    if definition.requires_name && action.is_destructive() && typed.trim() != name.trim() {
         return Err(Error::invalid(format!("the confirmation is {typed:?}, expected {name:?}")));
     }
-    let entry = ActionEntry::start(&request.context, A::PATH, name);
+    let entry = ActionEntry::start(&request.context, definition.path, name);
     let result = action.run(request).await;
     // A failed action may have been applied in part.
     request.broker.invalidate_group_lags();
@@ -180,7 +187,7 @@ async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> 
     Ok(Notice { outcome: result?, issued: action.issued(), command: action.command() })
 }
 
-fn fingerprint(action: &impl Action) -> String {
+fn fingerprint(action: &dyn erased::AnyAction) -> String {
     hash(&action.reviewed_input())
 }
 

@@ -1,6 +1,6 @@
 //! Routes, and the sections that declare them.
 
-use crate::action::{self, Action, Submission};
+use crate::action::{self, Action, Definition, Submission};
 use crate::assets::Asset;
 use crate::error::Error;
 use crate::request::Request;
@@ -47,12 +47,15 @@ impl Route {
 
     /// The page with the form of an action.
     pub(crate) const fn form<A: Action>() -> Self {
-        Self::get(A::PATH, |request| Box::pin(action::show::<A>(request)))
+        Self::get(A::PATH, |request| Box::pin(action::show(Definition::of::<A>(), request)))
     }
 
     /// The target of that form.
     pub(crate) const fn action<A: Action>() -> Self {
-        Self { path: A::PATH, endpoint: Endpoint::Action(|request| Box::pin(action::submit::<A>(request))) }
+        Self {
+            path: A::PATH,
+            endpoint: Endpoint::Action(|request| Box::pin(action::submit(Definition::of::<A>(), request))),
+        }
     }
 
     /// `GET` or `POST`.

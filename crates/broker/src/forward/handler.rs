@@ -5,6 +5,7 @@ use super::{Component, Message, Request, Wire};
 use bytes::Bytes;
 use flotilla_types::Failure;
 use flotilla_types::error::Describe;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 
 /// A registered request type. Each component lists its own in a constant named `HANDLERS`.
@@ -47,8 +48,9 @@ where
     let request: R = message.decode()?;
     let span_name = request.span_name(component);
     let handled = request.handle(component, message.time_left);
-    let response = async move {
-        handled.await.map(|response| encode_response::<R>(&response)).map_err(|error| error.describe())
-    };
+    let response = handled.map(|result| match result {
+        Ok(response) => Ok(encode_response::<R>(&response)),
+        Err(error) => Err(error.describe()),
+    });
     Ok(Decoded { span_name, response: Box::pin(response) })
 }

@@ -3,6 +3,7 @@
 use super::{Attempt, Leader, PeerError, Peers, RequestError, Retry, Wire, retry};
 use crate::context::Context;
 use flotilla_types::NodeId;
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,7 +45,7 @@ pub(crate) trait LeaderRequest: Request + Clone {
 
     /// Sends one attempt. An override can check the leader first, or wait for a long poll.
     fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
-        Box::pin(attempt.send(self, Duration::ZERO))
+        attempt.send(self, Duration::ZERO)
     }
 
     /// For [`Retry::InDoubt`]: the response, if the error of a retry proves that an earlier attempt succeeded.
@@ -64,7 +65,7 @@ pub(crate) trait Component: Sized + Send + Sync + 'static {
     where
         R: LeaderRequest<Component = Self>,
     {
-        Box::pin(retry::call::<R>(self, None, request))
+        retry::call(self, None, request)
     }
 
     /// Like [`Component::call`], but also bounded by the client's deadline.
@@ -76,7 +77,7 @@ pub(crate) trait Component: Sized + Send + Sync + 'static {
     where
         R: LeaderRequest<Component = Self>,
     {
-        Box::pin(retry::call::<R>(self, Some(context), request))
+        retry::call(self, Some(context), request)
     }
 
     /// Sends a request to one node, once.
@@ -101,7 +102,7 @@ pub(crate) trait Component: Sized + Send + Sync + 'static {
         if node == peers.node {
             return request.handle(self, timeout);
         }
-        Box::pin(async move { peers.send(node, &request, timeout).await.map_err(R::peer_error) })
+        Box::pin(peers.send(node, &request, timeout).map_err(R::peer_error))
     }
 }
 

@@ -2,11 +2,16 @@
 //!
 //! A redirect proves that nothing was applied, so every request is retried after one. After an unknown outcome, the
 //! request's [`Retry`] rule decides: a wrong rule applies a change twice, or reports an applied change as not applied.
+//!
+//! The loop is compiled once per kind of leader, not once per request: it sees a request as an [`AnyRequest`].
 
-use super::{Component, LeaderRequest, RequestError, ResultOf};
+use super::{Component, LeaderRequest, PeerError, RequestError, ResultOf, wire};
 use crate::context::Context;
+use bytes::Bytes;
 use flotilla_types::NodeId;
+use futures::FutureExt;
 use futures::future::BoxFuture;
+use std::any::Any;
 use std::time::Duration;
 
 /// What to do after an attempt with an unknown outcome.
@@ -72,49 +77,113 @@ pub(crate) struct Attempt<'a, R: LeaderRequest> {
     time_left: Duration,
 }
 
-impl<R: LeaderRequest> Attempt<'_, R> {
+impl<'a, R: LeaderRequest> Attempt<'a, R> {
     /// Sends the request. `long_poll` is how long the leader may hold the response, which extends the timeout.
-    pub async fn send(self, request: R, long_poll: Duration) -> ResultOf<R> {
+    pub fn send(self, request: R, long_poll: Duration) -> BoxFuture<'a, ResultOf<R>> {
         let Self { component, node, leader, time_left } = self;
         let peers = component.peers();
         if node == peers.node {
-            return request.handle(component, time_left).await;
+            return request.handle(component, time_left);
         }
         let timeout = leader.attempt_timeout(peers.timeout, time_left) + long_poll;
-        let may_retry = request.retry() != Retry::Never;
-        peers.metrics.forwarded.inc();
-        tokio::select! {
-            result = peers.exchange(node, &request, timeout, time_left) => result.map_err(R::peer_error),
-            error = leader.deposed(component, node), if may_retry => Err(error),
-        }
+        let encoded = wire::encode_request(&request, time_left);
+        let sent = transmit_until_deposed(component, leader, node, encoded, timeout, request.retry());
+        Box::pin(sent.map(move |response| peers.decode::<R>(node, response?).map_err(R::peer_error)))
     }
 }
 
-pub(super) async fn call<R: LeaderRequest>(
-    component: &R::Component,
-    context: Option<&Context>,
+/// The outer error reports that `node` was replaced before it responded.
+async fn transmit_until_deposed<C: Component, L: Leader<C>>(
+    component: &C,
+    leader: &L,
+    node: NodeId,
+    request: Bytes,
+    timeout: Duration,
+    retry: Retry,
+) -> Result<Result<Bytes, PeerError>, C::Error> {
+    let peers = component.peers();
+    peers.metrics.forwarded.inc();
+    tokio::select! {
+        response = peers.transmit(node, request, timeout) => Ok(response),
+        error = leader.deposed(component, node), if retry != Retry::Never => Err(error),
+    }
+}
+
+type AnyResponse = Box<dyn Any + Send>;
+
+/// A [`LeaderRequest`] without its type and that of its response.
+trait AnyRequest<C: Component, L>: Send + Sync {
+    fn attempt_at<'a>(
+        &self,
+        component: &'a C,
+        node: NodeId,
+        leader: &'a L,
+        time_left: Duration,
+    ) -> BoxFuture<'a, Result<AnyResponse, C::Error>>;
+
+    fn recover_from(&self, error: &C::Error) -> Option<AnyResponse>;
+}
+
+impl<R: LeaderRequest> AnyRequest<R::Component, R::Leader> for R {
+    fn attempt_at<'a>(
+        &self,
+        component: &'a R::Component,
+        node: NodeId,
+        leader: &'a R::Leader,
+        time_left: Duration,
+    ) -> BoxFuture<'a, Result<AnyResponse, <R::Component as Component>::Error>> {
+        Box::pin(self.clone().attempt(Attempt { component, node, leader, time_left }).map(erase))
+    }
+
+    fn recover_from(&self, error: &<R::Component as Component>::Error) -> Option<AnyResponse> {
+        Some(Box::new(self.recover(error)?))
+    }
+}
+
+fn erase<T: Send + 'static, E>(result: Result<T, E>) -> Result<AnyResponse, E> {
+    Ok(Box::new(result?))
+}
+
+fn downcast<T: 'static, E>(result: Result<AnyResponse, E>) -> Result<T, E> {
+    Ok(*result?.downcast().expect("a request returns only its own response type"))
+}
+
+pub(super) fn call<'a, R: LeaderRequest>(
+    component: &'a R::Component,
+    context: Option<&'a Context>,
     request: R,
-) -> ResultOf<R> {
+) -> BoxFuture<'a, ResultOf<R>> {
+    let (leader, retry) = (request.leader(), request.retry());
+    Box::pin(
+        run::<R::Component, R::Leader>(component, context, leader, retry, Box::new(request)).map(downcast),
+    )
+}
+
+async fn run<C: Component, L: Leader<C>>(
+    component: &C,
+    context: Option<&Context>,
+    mut leader: L,
+    retry: Retry,
+    request: Box<dyn AnyRequest<C, L>>,
+) -> Result<AnyResponse, C::Error> {
     let peers = component.peers();
     let now = || peers.clock.monotonic();
     let timeout = || context.map_or(peers.timeout, |context| context.remaining(now(), peers.timeout));
-    let (mut leader, retry) = (request.leader(), request.retry());
     leader.resolve(component, timeout()).await?;
     let (started, timeout) = (now(), timeout());
     let time_left = || timeout.saturating_sub(now().since(started));
     let mut last = None;
-    let mut unknown: Option<<R::Component as Component>::Error> = None;
+    let mut unknown: Option<C::Error> = None;
     loop {
         let found = leader.find(component)?;
         let error = if let Some(node) = found {
-            let attempt = Attempt::<R> { component, node, leader: &leader, time_left: time_left() };
-            match request.clone().attempt(attempt).await {
+            match request.attempt_at(component, node, &leader, time_left()).await {
                 Err(error) if leader.is_redirect(&error) => error,
                 Err(error) if error.is_outcome_unknown() && retry != Retry::Never => {
                     unknown.insert(error).clone()
                 }
                 Err(error) if unknown.is_some() && retry == Retry::InDoubt => {
-                    return request.recover(&error).ok_or_else(|| error.with_outcome_unknown());
+                    return request.recover_from(&error).ok_or_else(|| error.with_outcome_unknown());
                 }
                 result => return result,
             }
@@ -125,6 +194,6 @@ pub(super) async fn call<R: LeaderRequest>(
             return Err(leader.final_error(error, unknown));
         }
         last = Some(error);
-        tokio::time::sleep(<R::Leader as Leader<R::Component>>::BACKOFF).await;
+        tokio::time::sleep(L::BACKOFF).await;
     }
 }

@@ -131,20 +131,29 @@ pub(crate) fn unreadable_request(why: &str) -> Failure {
 }
 
 pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, PeerError> {
-    let error = match decode_result::<R::Response>(R::WIRE, bytes) {
-        Ok(Ok(response)) => return Ok(response),
+    decode(response_json(R::WIRE, bytes)?).map_err(|why| PeerError::Failed(undecodable_response(&why)))
+}
+
+/// The JSON of a successful response, without its tags.
+fn response_json(wire: Wire, bytes: &[u8]) -> Result<&str, PeerError> {
+    let error = match split_result(wire, bytes) {
+        Ok(Ok(json)) => return Ok(json),
         Ok(Err(failure)) if failure.reason == Reason::RequestTimedOut && failure.outcome_unknown => {
             let why = failure.message.strip_prefix(OUTCOME_UNKNOWN_PREFIX).unwrap_or(&failure.message);
             Error::OutcomeUnknown(why.to_owned())
         }
         Ok(Err(failure)) if failure.message.starts_with(UNREADABLE_REQUEST) => Error::Unsupported(failure),
         Ok(Err(failure)) => Error::Remote(failure),
-        Err(why) => Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")),
+        Err(why) => undecodable_response(&why),
     };
     Err(PeerError::Failed(error))
 }
 
-fn decode_result<T: DeserializeOwned>(wire: Wire, bytes: &[u8]) -> Result<Result<T, Box<Failure>>, String> {
+fn undecodable_response(why: &str) -> Error {
+    Error::OutcomeUnknown(format!("the response cannot be decoded: {why}"))
+}
+
+fn split_result(wire: Wire, bytes: &[u8]) -> Result<Result<&str, Box<Failure>>, String> {
     let mut json = json_of(bytes)?;
     if let ("Err", failure) = split_tag(json)? {
         return Ok(Err(Box::new(Failure::from(&decode::<FailureDto>(failure)?))));
@@ -156,7 +165,7 @@ fn decode_result<T: DeserializeOwned>(wire: Wire, bytes: &[u8]) -> Result<Result
         }
         json = value;
     }
-    decode(json).map(Ok)
+    Ok(Ok(json))
 }
 
 /// A value with its tag.

@@ -184,7 +184,7 @@ impl Admin {
         Ok(call.await?.versions)
     }
 
-    async fn call_registry<R: Clone + Send + Sync, T, F>(
+    async fn call_registry<R: Clone + Send + Sync, T: Send + 'static, F>(
         &self,
         repeat: Repeat,
         request: R,

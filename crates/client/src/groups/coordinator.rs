@@ -76,7 +76,7 @@ impl Coordinator {
     }
 
     /// One attempt at one node, which hears of the context in `stamp`.
-    pub(crate) async fn once<T, F>(
+    pub(crate) async fn once<T: Send + 'static, F>(
         &self,
         timeout: Duration,
         stamp: Option<&Arc<Stamp>>,

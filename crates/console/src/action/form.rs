@@ -1,6 +1,7 @@
 //! The page with an action's form.
 
-use super::{Action, CONFIRM, REVIEWED, fingerprint};
+use super::erased::{AnyAction, Definition};
+use super::{CONFIRM, REVIEWED, fingerprint};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
@@ -9,10 +10,14 @@ use crate::url::Url;
 use maud::{Markup, html};
 
 /// `error` is the reason why the last submission failed.
-pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) -> Result<Page, Error> {
-    let fields = A::fields(request).await.map_err(Error::for_read)?;
+pub(super) async fn page(
+    definition: Definition,
+    request: &Request,
+    error: Option<&Error>,
+) -> Result<Page, Error> {
+    let fields = (definition.fields)(request).await.map_err(Error::for_read)?;
     // Without fields, the user cannot correct an error in this form.
-    let action = match A::parse(&request.params) {
+    let action = match (definition.parse)(&request.params) {
         Err(error) if fields.is_none() => return Err(error),
         parsed => parsed.ok(),
     };
@@ -30,47 +35,48 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
         @if let Some(error) = error_shown { div role="alert" { (error) } }
         (fields.unwrap_or_default())
         @if let (Some(action), Some(effects)) = (&action, &effects) {
-            div.form data-dry-run { (confirmation(action, effects, typed)) }
+            div.form data-dry-run { (confirmation(definition, &**action, effects, typed)) }
         }
-        (buttons::<A>(&request.params, effects.is_some()))
+        (buttons(definition, &request.params, effects.is_some()))
     };
-    let form = ui::form(&target::<A>(&request.params).to_string(), content);
+    let form = ui::form(&target(definition, &request.params).to_string(), content);
     let panel = match action {
         Some(action) => ui::panel(&action.name(), form).footer(ui::command(&action.command())),
-        None => {
-            ui::panel(A::TARGET.first().and_then(|name| request.params.text(name)).unwrap_or("Details"), form)
-        }
+        None => ui::panel(
+            definition.target.first().and_then(|name| request.params.text(name)).unwrap_or("Details"),
+            form,
+        ),
     };
-    Ok(Page::new(A::TITLE, html! { div.action { (panel) } }))
+    Ok(Page::new(definition.title, html! { div.action { (panel) } }))
 }
 
-fn confirmation<A: Action>(action: &A, effects: &Markup, typed: &str) -> Markup {
-    let tone = if A::REQUIRES_NAME { Tone::Warning } else { Tone::Info };
+fn confirmation(definition: Definition, action: &dyn AnyAction, effects: &Markup, typed: &str) -> Markup {
+    let tone = if definition.requires_name { Tone::Warning } else { Tone::Info };
     let hint = html! { "Type " code { (ui::text(&action.name())) } " to confirm." };
     html! {
         (ui::notice(tone, "Dry run", effects))
         (ui::hidden(REVIEWED, &fingerprint(action)))
-        @if A::REQUIRES_NAME { (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required().autofocus()) }
+        @if definition.requires_name { (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required().autofocus()) }
     }
 }
 
-fn buttons<A: Action>(params: &Params, has_dry_run: bool) -> Markup {
-    let label = if A::IS_DESTRUCTIVE { "Show dry run" } else { A::TITLE };
+fn buttons(definition: Definition, params: &Params, has_dry_run: bool) -> Markup {
+    let label = if definition.is_destructive { "Show dry run" } else { definition.title };
     html! {
         div.inline {
             @if has_dry_run {
-                button.button.danger[A::REQUIRES_NAME].primary[!A::REQUIRES_NAME] type="submit" data-edited-label=(label) {
-                    (A::TITLE)
+                button.button.danger[definition.requires_name].primary[!definition.requires_name] type="submit" data-edited-label=(label) {
+                    (definition.title)
                 }
             } @else {
                 (ui::submit(label))
             }
-            (ui::link_button("Back", &A::back(params).to_string()))
+            (ui::link_button("Back", &(definition.back)(params).to_string()))
         }
     }
 }
 
-fn target<A: Action>(params: &Params) -> Url {
-    let present = A::TARGET.iter().filter_map(|name| Some((name, params.text(name)?)));
-    present.fold(Url::new(A::PATH), |url, (name, value)| url.with(name, value))
+fn target(definition: Definition, params: &Params) -> Url {
+    let present = definition.target.iter().filter_map(|name| Some((name, params.text(name)?)));
+    present.fold(Url::new(definition.path), |url, (name, value)| url.with(name, value))
 }

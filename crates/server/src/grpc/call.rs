@@ -11,6 +11,8 @@ use flotilla_proto::convert::Invalid;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{TRACE_ID, Tracer};
 use flotilla_types::{Clock, Failure, Monotonic, Principal, Reason};
+use futures::FutureExt;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
@@ -88,13 +90,30 @@ impl Calls {
 
     /// Waits for the work, at most until the context's deadline. What was proposed by then may still
     /// happen, so after a missed deadline the outcome of a call that changes something is unknown.
-    pub async fn unary<T, E: Describe>(
+    pub async fn unary<T: Send, E: Describe>(
         &self,
         call: &'static str,
         context: &Context,
         changes: Changes,
-        work: impl Future<Output = Result<T, E>>,
+        work: impl Future<Output = Result<T, E>> + Send,
     ) -> Result<Response<T>, Status> {
+        let mut response = None;
+        let work = work.map(|result| {
+            response = Some(result.map_err(|error| error.describe())?);
+            Ok(())
+        });
+        self.complete(call, context, changes, pin!(work)).await?;
+        Ok(Response::new(response.expect("the work has succeeded")))
+    }
+
+    /// The body of [`Self::unary`], which is compiled once for all calls.
+    async fn complete(
+        &self,
+        call: &'static str,
+        context: &Context,
+        changes: Changes,
+        work: Pin<&mut (dyn Future<Output = Result<(), Failure>> + Send + '_)>,
+    ) -> Result<(), Status> {
         let begun = self.clock.monotonic();
         let left = context.remaining(begun, Duration::from_secs(3600));
         let work = tokio::time::timeout(left, traced(context.trace.clone(), work));
@@ -104,11 +123,11 @@ impl Calls {
         let took = self.clock.monotonic().since(begun);
         self.metrics.call_seconds.get_or_create(&CallLabel { call }).note(took, exemplar);
         let failure = match done {
-            Ok(Ok(answer)) => {
+            Ok(Ok(())) => {
                 self.tell(call, context, begun, None);
-                return Ok(Response::new(answer));
+                return Ok(());
             }
-            Ok(Err(error)) => error.describe(),
+            Ok(Err(failure)) => failure,
             Err(_) => {
                 let failure = Failure::new(
                     Reason::RequestTimedOut,

@@ -81,7 +81,7 @@ impl LeaderRequest for RegisterSchema {
     }
 
     fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
-        Box::pin(attempt.send(self, CHECK_TIMEOUT))
+        attempt.send(self, CHECK_TIMEOUT)
     }
 }
 

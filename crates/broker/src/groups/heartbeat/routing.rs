@@ -26,7 +26,7 @@ impl LeaderRequest for Heartbeat {
 
     fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
         if attempt.node == attempt.component.info.id {
-            return Box::pin(attempt.send(self, Duration::ZERO));
+            return attempt.send(self, Duration::ZERO);
         }
         Box::pin(forward(self, attempt))
     }
