@@ -118,6 +118,7 @@ pub(crate) enum News {
 
 impl Subscriber {
     /// The next one; `None` when there will be none.
+    #[crate::boxed]
     pub async fn next(&mut self) -> Option<News> {
         if let Some(event) = self.waiting.pop_front() {
             return Some(News::Event(event));

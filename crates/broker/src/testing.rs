@@ -131,11 +131,13 @@ pub fn config() -> Config {
 
 impl Node {
     /// A new cluster of one, set up.
+    #[crate::boxed]
     pub async fn start(config: Config) -> Self {
         Self::start_on(config, Self::new_store()).await
     }
 
     /// A new cluster sets its feature level shortly after it starts.
+    #[crate::boxed]
     pub async fn await_level(&self, level: flotilla_types::FeatureLevel) {
         while !self.broker.has_level(level) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -148,11 +150,13 @@ impl Node {
     }
 
     /// The same node again, from what its store has.
+    #[crate::boxed]
     pub async fn start_on(config: Config, store: MemoryStore) -> Self {
         Self::start_traced(config, store, None).await
     }
 
     /// The same, recording spans into `sink`.
+    #[crate::boxed]
     pub async fn start_traced(config: Config, store: MemoryStore, sink: Option<Arc<dyn SpanSink>>) -> Self {
         let clock = Arc::new(TestClock::new());
         let random = Arc::new(Seeded::new(7));
@@ -186,6 +190,7 @@ impl Node {
     }
 
     /// Registers a Kafka address, and waits until the node accepts Kafka batches.
+    #[crate::boxed]
     pub async fn enable_kafka(&self) {
         self.broker.advertise_kafka(Some("127.0.0.1:7701".to_owned()));
         let mut routes = self.broker.watch_routes();
@@ -196,26 +201,32 @@ impl Node {
             .unwrap();
     }
 
+    #[crate::boxed]
     pub async fn topic(&self, name: &str, partition_count: u32, config: TopicSettings) -> TopicName {
         let create = CreateTopic { partition_count, config, ..create(name) };
         self.broker.create_topic(&context(), create).await.unwrap().name
     }
 
+    #[crate::boxed]
+    #[expect(clippy::async_yields_async, reason = "the caller awaits the outcome separately")]
     pub async fn begin(&self, request: produce::Request) -> Pending {
         let permit = self.broker.admit(request.body.len(), request.timeout).await.unwrap();
         self.broker.produce(&context(), request, permit).await
     }
 
+    #[crate::boxed]
     pub async fn produce(&self, request: produce::Request) -> Result<Answer, produce::Error> {
         self.begin(request).await.await
     }
 
+    #[crate::boxed]
     pub async fn fetch(&self, topic: &TopicName, offset: u64, wait: Duration) -> FetchedPartition {
         let request = fetch::Request { max_wait: wait, ..fetch_request(&[(topic, 0, offset)]) };
         self.broker.fetch(&context(), request).await.unwrap().partitions.remove(0)
     }
 
     /// A caller that may read everything, and is so far ahead of its quota for it.
+    #[crate::boxed]
     pub async fn reader_ahead_by(&self, ahead: Duration) -> Context {
         let (name, quota) = ("billing".to_owned(), Quota { fetch_bytes: 1, ..Quota::default() });
         for resource in ["topic:*", "group:*"] {

@@ -20,7 +20,7 @@ use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::{Context, Traced, sample_completed, traced};
 use flotilla_types::{Monotonic, Span, SpanKind};
 use futures::FutureExt;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -59,6 +59,10 @@ struct Connection<'a> {
     is_closing: watch::Sender<bool>,
 }
 
+trait Stream: AsyncRead + AsyncWrite + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
+
 impl Service {
     /// Serves a connection until the client closes it or stays idle. When `shutdown` completes, it stops
     /// reading, responds to the requests that it has read, and closes the stream. The caller logs the error.
@@ -68,10 +72,21 @@ impl Service {
         authenticator: impl Authenticator,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ConnectionError> {
+        self.serve_stream(Box::pin(stream), &authenticator, pin!(shutdown)).await
+    }
+
+    /// The body of [`Self::serve`], which is compiled once for all kinds of streams.
+    #[crate::boxed]
+    async fn serve_stream<'a>(
+        &'a self,
+        stream: Pin<Box<dyn Stream + 'a>>,
+        authenticator: &dyn Authenticator,
+        shutdown: Pin<&mut (dyn Future<Output = ()> + Send)>,
+    ) -> Result<(), ConnectionError> {
         let slots = Semaphore::new(IN_FLIGHT_MAX);
         let connection = Connection {
             service: self,
-            authentication: Authentication::new(&self.broker, &authenticator),
+            authentication: Authentication::new(&self.broker, authenticator),
             session: KafkaSession::default(),
             slots: &slots,
             is_closing: watch::Sender::new(false),

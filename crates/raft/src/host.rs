@@ -68,7 +68,7 @@ impl std::fmt::Debug for Host {
 impl Host {
     /// Starts what all shards share; shards are started one by one. Connect the transport's incoming side to
     /// the host afterwards. All work runs on the runtime of this call, whichever runtime later callers use.
-    #[expect(clippy::unused_async, reason = "it takes the runtime it is awaited on")]
+    #[crate::boxed]
     pub async fn start(
         config: Config,
         node: NodeId,
@@ -114,13 +114,13 @@ impl Host {
     }
 
     /// Starts the first generation of a shard's replica. See [`Host::start_replica`].
-    pub async fn start_shard(
+    pub fn start_shard(
         self: &Arc<Self>,
         shard: ShardId,
         kind: Kind,
         voters: Option<Vec<NodeId>>,
-    ) -> Result<Arc<Shard>, Error> {
-        self.start_replica(shard, kind, Generation::FIRST, voters).await
+    ) -> BoxFuture<'_, Result<Arc<Shard>, Error>> {
+        self.start_replica(shard, kind, Generation::FIRST, voters)
     }
 
     /// Starts a replica from its stored state, or returns the running one. Fails if this node has another generation, or
@@ -128,26 +128,28 @@ impl Host {
     ///
     /// `voters`, in placement order, initialize a replica of the first generation whose log is empty: the first voter
     /// campaigns at once, the others only if the first stays silent. Any other new replica waits for a leader.
-    pub async fn start_replica(
+    pub fn start_replica(
         self: &Arc<Self>,
         shard: ShardId,
         kind: Kind,
         generation: Generation,
         voters: Option<Vec<NodeId>>,
-    ) -> Result<Arc<Shard>, Error> {
-        let host = self.clone();
-        let started = self.runtime.spawn(async move {
-            let _turn = host.turn.lock().await;
-            if host.stopping.load(Ordering::Acquire) {
-                return Err(Error::Stopped { shard });
-            }
-            host.claim(shard, generation)?;
-            match host.shard(shard) {
-                Some(running) => Ok(running),
-                None => host.launch(shard, kind, generation, voters).await,
-            }
-        });
-        started.await.unwrap_or(Err(Error::Stopped { shard }))
+    ) -> BoxFuture<'_, Result<Arc<Shard>, Error>> {
+        Box::pin(async move {
+            let host = self.clone();
+            let started = self.runtime.spawn(async move {
+                let _turn = host.turn.lock().await;
+                if host.stopping.load(Ordering::Acquire) {
+                    return Err(Error::Stopped { shard });
+                }
+                host.claim(shard, generation)?;
+                match host.shard(shard) {
+                    Some(running) => Ok(running),
+                    None => host.launch(shard, kind, generation, voters).await,
+                }
+            });
+            started.await.unwrap_or(Err(Error::Stopped { shard }))
+        })
     }
 
     /// The replica of a shard that this node runs, stores or has removed.
@@ -271,6 +273,7 @@ impl Host {
     }
 
     /// Stops a shard on this node and keeps its rows.
+    #[crate::boxed]
     pub async fn stop_shard(&self, shard: ShardId) {
         let Some(host) = self.me.upgrade() else { return };
         let stopped = self.runtime.spawn(async move {
@@ -293,11 +296,13 @@ impl Host {
     }
 
     /// Stops a shard that was deleted, and removes all its rows.
+    #[crate::boxed]
     pub async fn destroy_shard(&self, shard: ShardId) -> Result<(), Error> {
         self.destroy(shard, None).await
     }
 
     /// Stops a replica that has left its shard, and replaces its rows with a tombstone.
+    #[crate::boxed]
     pub async fn remove_replica(&self, shard: ShardId, generation: Generation) -> Result<(), Error> {
         self.require_generations(shard)?;
         self.destroy(shard, Some(generation)).await
@@ -360,6 +365,7 @@ impl Host {
     }
 
     /// Transfers leadership where possible, within [`Config::handover_timeout_ms`], then stops every shard.
+    #[crate::boxed]
     pub async fn shutdown(&self) {
         let Some(host) = self.me.upgrade() else { return };
         let stopped = self.runtime.spawn(async move {

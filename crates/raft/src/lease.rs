@@ -83,6 +83,7 @@ impl VoteDelay {
 impl Shard {
     /// Proves that this node was the only leader at some instant during the call. Free while the lease is valid;
     /// otherwise takes a [read barrier](Shard::read_barrier), which renews the lease.
+    #[crate::boxed]
     pub async fn confirm_leadership(&self) -> Result<(), ProposeError> {
         if self.has_lease() { Ok(()) } else { self.read_barrier().await.map(|_| ()) }
     }

@@ -115,6 +115,7 @@ impl Shard {
     }
 
     /// Leader only: applies `change` if the membership is still `from`.
+    #[crate::boxed]
     pub async fn change_membership(&self, from: &Membership, change: &MembershipChange) -> Result<(), Error> {
         let ids =
             |replicas: &BTreeSet<ReplicaId>| replicas.iter().copied().map(raft_id).collect::<BTreeSet<_>>();

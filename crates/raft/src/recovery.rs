@@ -16,6 +16,7 @@ use flotilla_machine::controller::Controller;
 use flotilla_machine::{self as machine, Command};
 use flotilla_store::Write;
 use flotilla_types::{IndexRow, LogId, LogIndex, NodeId, ReplicaId, ShardId, StoreId, Term};
+use futures::future::BoxFuture;
 use openraft::EntryPayload;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,35 +146,37 @@ impl Shard {
 impl Host {
     /// Restarts a replica with `change` in `term` or a later one, provided that its log still ends at `last` and it does not
     /// lead a majority. Returns the new end of the log.
-    pub async fn force(
+    pub fn force(
         self: &Arc<Self>,
         shard: ShardId,
         last: Option<LogId>,
         term: Term,
         change: Override,
-    ) -> Result<LogId, Error> {
-        let host = self.clone();
-        let forced = self.runtime.spawn(async move {
-            let _turn = host.turn.lock().await;
-            let replica = host.shard(shard).ok_or(Error::UnknownShard { shard })?;
-            if let Some(refusal) = replica.refusal() {
-                return Err(replica.error(refusal));
-            }
-            let changed =
-                || Error::Refused { shard, why: "the replica has changed since the plan".to_owned() };
-            if replica.last_entry() != last || replica.leads_majority() {
-                return Err(changed());
-            }
-            host.restart_with(&replica, || {
-                // Entries may have arrived before the replica stopped.
-                if replica.last_entry() != last {
+    ) -> BoxFuture<'_, Result<LogId, Error>> {
+        Box::pin(async move {
+            let host = self.clone();
+            let forced = self.runtime.spawn(async move {
+                let _turn = host.turn.lock().await;
+                let replica = host.shard(shard).ok_or(Error::UnknownShard { shard })?;
+                if let Some(refusal) = replica.refusal() {
+                    return Err(replica.error(refusal));
+                }
+                let changed =
+                    || Error::Refused { shard, why: "the replica has changed since the plan".to_owned() };
+                if replica.last_entry() != last || replica.leads_majority() {
                     return Err(changed());
                 }
-                replica.override_writes(term, change).map(|(end, writes)| (end, writes.into()))
-            })
-            .await
-        });
-        forced.await.unwrap_or(Err(Error::Stopped { shard }))
+                host.restart_with(&replica, || {
+                    // Entries may have arrived before the replica stopped.
+                    if replica.last_entry() != last {
+                        return Err(changed());
+                    }
+                    replica.override_writes(term, change).map(|(end, writes)| (end, writes.into()))
+                })
+                .await
+            });
+            forced.await.unwrap_or(Err(Error::Stopped { shard }))
+        })
     }
 
     /// The time since the last liveness frame of a peer. `None` if there was none since this node started.

@@ -138,6 +138,7 @@ impl Shard {
 
     /// Waits until this node, as the leader, has applied everything that was committed on any node before the
     /// call. Takes one round trip to a majority, which concurrent readers share.
+    #[crate::boxed]
     pub async fn read_barrier(&self) -> Result<LogIndex, ProposeError> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal);

@@ -18,6 +18,7 @@ pub(crate) const LAG_MAX_BYTES: u64 = 4 << 20;
 impl Shard {
     /// Leader only: transfers leadership to a voter and waits until that voter leads. A voter that lacks too
     /// much of the log gets a moment to catch up; then the transfer is refused.
+    #[crate::boxed]
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), Error> {
         let shard = self.id();
         let leadership = self.leadership();

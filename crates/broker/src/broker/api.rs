@@ -11,6 +11,7 @@ macro_rules! handled_by {
         $(#[$doc:meta])* $call:ident($($argument:ident: $type:ty),*) -> $response:ty, needs $needs:expr;
     )*) => {$(
         $(#[$doc])*
+        #[crate::boxed]
         pub async fn $call(&self, context: &$crate::context::Context, $($argument: $type),*) -> $response {
             self.core.permit(context, $needs)?;
             self.$component.$call(context, $($argument),*).await
@@ -51,6 +52,7 @@ macro_rules! administered_by {
             $(, about $about:expr)? $(, dry_run $dry_run:expr)?;
     )*) => {$(
         $(#[$doc])*
+        #[crate::boxed]
         pub async fn $call(&self, context: &$crate::context::Context, $($argument: $type),*) -> $response {
             audited!(self, $component, $call(context $(, $argument)*),
                 needs $needs $(, about $about)? $(, dry_run $dry_run)?)
@@ -65,6 +67,7 @@ macro_rules! listed_by {
             $items:ident by $name:ident as $resource:ident;
     )*) => {$(
         $(#[$doc])*
+        #[crate::boxed]
         pub async fn $call(&self, context: &$crate::context::Context, mut list: $list) -> Result<$page, $error> {
             if self.core.sees_all(context) {
                 return self.$component.$call(context, list).await;

@@ -231,6 +231,7 @@ impl Cluster {
     }
 
     /// Kills the node if it runs, and starts it on its store with a build that supports these levels.
+    #[crate::boxed]
     pub async fn restart(&mut self, id: NodeId, build: LevelRange) {
         if self.nodes.contains_key(&id) {
             self.kill(id);
@@ -253,6 +254,7 @@ impl Cluster {
     }
 
     /// Starts a stopped node on another store, and returns the one that it had.
+    #[crate::boxed]
     pub async fn restart_on(
         &mut self,
         id: NodeId,
@@ -273,11 +275,13 @@ impl Cluster {
     }
 
     /// Adds a node with an empty store, and waits until it is ready.
+    #[crate::boxed]
     pub async fn join(&mut self, id: NodeId) {
         self.join_with(Self::join_request(id)).await;
     }
 
     /// The same with this request, which may be a retry.
+    #[crate::boxed]
     pub async fn join_with(&mut self, request: JoinNode) {
         let store = request.store;
         let joined = self.brokers().next().unwrap().join_node(request).await.unwrap();
@@ -316,6 +320,7 @@ impl Cluster {
     }
 
     /// The node that coordinates a group, as it says itself.
+    #[crate::boxed]
     pub async fn coordinator(&self, group: &GroupId) -> NodeId {
         self.until("a coordinator", |cluster| cluster.coordinator_now(group).is_some()).await;
         self.coordinator_now(group).expect("it was there a moment ago")
@@ -328,6 +333,7 @@ impl Cluster {
     }
 
     /// The node that coordinates a transactional id, as it says itself.
+    #[crate::boxed]
     pub async fn transaction_coordinator(&self, id: &TransactionalId) -> NodeId {
         let found = |cluster: &Self| {
             let live = cluster.nodes.iter().filter(|(id, _)| !cluster.net.raft.is_isolated(**id));
@@ -340,6 +346,7 @@ impl Cluster {
     }
 
     /// A running node that does not coordinate the group.
+    #[crate::boxed]
     pub async fn another(&self, group: &GroupId) -> NodeId {
         let coordinator = self.coordinator(group).await;
         *self.nodes.keys().find(|id| **id != coordinator).expect("there are several")

@@ -28,6 +28,7 @@ pub struct Setup {
 
 impl Setup {
     /// Starts a node that does not require authentication and runs blocking work on the calling thread.
+    #[crate::boxed]
     pub async fn start(self) -> Result<(Arc<Host>, Arc<Broker>), flotilla_raft::Error> {
         let Self { config, raft, nodes, store, registration, observer, transport, forward, clock, random } =
             self;

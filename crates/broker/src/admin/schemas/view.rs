@@ -112,6 +112,7 @@ impl RegistryView<'_> {
 
     /// Finds the latest version with an equivalent definition. Serializers also look up references, so read access to
     /// that version is sufficient.
+    #[crate::boxed]
     pub async fn lookup(
         &self,
         mut schema: NewSchema,

@@ -40,6 +40,7 @@ impl Broker {
     }
 
     /// Returns when the caller's token or certificate expires or is revoked. Streams must end then.
+    #[crate::boxed]
     pub async fn token_ended(&self, context: &Context) {
         self.core.token_ended(context).await;
     }

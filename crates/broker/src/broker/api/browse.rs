@@ -15,6 +15,7 @@ const THROTTLE_MAX: Duration = Duration::from_secs(5);
 
 impl Broker {
     /// Reads a page of records, and charges the scanned bytes to the caller's fetch quota on this node.
+    #[crate::boxed]
     pub async fn browse(&self, context: &Context, query: &Query) -> Result<Page, Error> {
         self.core.permit(context, [needs::topic(Operation::Read, &query.topic)])?;
         self.core
@@ -27,6 +28,7 @@ impl Broker {
     }
 
     /// Reads one record, even if it is not committed.
+    #[crate::boxed]
     pub async fn read_record(
         &self,
         context: &Context,

@@ -68,6 +68,7 @@ impl Broker {
     }
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
+    #[crate::boxed]
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
         self.admin.counted(admin::compaction::check_retention(&create.config, |_| true))?;
         self.create_topic_on(context, create, None).await
@@ -75,6 +76,7 @@ impl Broker {
 
     /// Like [`Broker::create_topic`]. `assignment` names the nodes of each new partition, preferred leader first.
     /// As in Kafka, a retention that does not apply to a compacted topic is accepted.
+    #[crate::boxed]
     pub async fn create_topic_on(
         &self,
         context: &Context,
@@ -87,11 +89,13 @@ impl Broker {
     }
 
     /// Changes settings, labels or the number of partitions.
+    #[crate::boxed]
     pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
         self.update_topic_on(context, update, None).await
     }
 
     /// Like [`Broker::update_topic`]. `assignment` names the nodes of each new partition, preferred leader first.
+    #[crate::boxed]
     pub async fn update_topic_on(
         &self,
         context: &Context,
@@ -203,6 +207,7 @@ impl Broker {
     }
 
     /// Collects a report from every node and evaluates the health checks.
+    #[crate::boxed]
     pub async fn health(&self, context: &Context) -> Result<Health, admin::Error> {
         self.permit_cluster(context)?;
         Ok(health::health(&self.admin).await)

@@ -10,6 +10,7 @@ use flotilla_types::{FeatureLevel, Operation, TopicName};
 
 impl Broker {
     /// Starts a compaction pass on each partition. To wait for them, pass the returned token until it is empty.
+    #[crate::boxed]
     pub async fn compact_topic(
         &self,
         context: &Context,

@@ -31,6 +31,7 @@ pub enum AnyGroup {
 /// Both group types.
 impl Broker {
     /// Describes a group of either type.
+    #[crate::boxed]
     pub async fn describe_group(&self, context: &Context, id: GroupId) -> Result<AnyGroup, Error> {
         let not_found = match self.get_group(context, id.clone()).await {
             Err(error) if is_not_found(&error) => error,
@@ -42,6 +43,7 @@ impl Broker {
     }
 
     /// Lists the groups of the given types, ordered by name.
+    #[crate::boxed]
     pub async fn list_groups_by_type(
         &self,
         context: &Context,
@@ -67,6 +69,7 @@ impl Broker {
 
     /// Deletes a group of either type. With `force`, it succeeds even if the group has members, which are fenced, or
     /// records in flight.
+    #[crate::boxed]
     pub async fn delete_group(&self, context: &Context, id: GroupId, force: bool) -> Result<(), Error> {
         let name = id.clone();
         let deleted =
@@ -103,6 +106,7 @@ impl Broker {
 /// Consumer groups.
 impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group and on every topic that the member subscribes to.
+    #[crate::boxed]
     pub async fn heartbeat(&self, context: &Context, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
         self.core.permit(context, [group(Operation::Read, &heartbeat.group)])?;
         if let Some(subscription) = &heartbeat.subscription {
@@ -140,6 +144,7 @@ impl Broker {
     }
 
     /// Reads committed offsets.
+    #[crate::boxed]
     pub async fn fetch_offsets(
         &self,
         context: &Context,
@@ -153,6 +158,7 @@ impl Broker {
     }
 
     /// Deletes a consumer group's offsets of a topic that no member subscribes to. Returns their number.
+    #[crate::boxed]
     pub async fn delete_offsets(&self, context: &Context, delete: DeleteOffsets) -> Result<u32, Error> {
         let id = delete.group.clone();
         let deleted = audited!(self, groups, delete_offsets(context, delete),

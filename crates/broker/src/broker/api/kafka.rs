@@ -71,6 +71,7 @@ impl Broker {
 
     /// Looks up topics, or all that the caller may describe if `requested` is `None`. Catches up with the controller
     /// before it reports a topic as unknown, because the topic may have just been created through another node.
+    #[crate::boxed]
     pub async fn kafka_metadata(
         &self,
         context: &Context,
@@ -133,11 +134,13 @@ impl Broker {
     }
 
     /// Allocates an id, at epoch 0, for a producer without a transactional id. The client increments the epoch itself.
+    #[crate::boxed]
     pub async fn init_kafka_producer(&self, context: &Context) -> Result<ProducerId, admin::Error> {
         self.init_producer(context, None).await.map(|(id, _)| id)
     }
 
     /// Waits without a time limit for the memory of a produce request. [`Permit::split`] divides it among the batches.
+    #[crate::boxed]
     pub async fn admit_frame(&self, bytes: usize) -> Permit {
         let started = self.core.clock.monotonic();
         let mut permit = self.core.admission.reserve(bytes).await;
@@ -147,6 +150,8 @@ impl Broker {
 
     /// Like [`Broker::produce`], for a batch in Kafka's format. Waits for a busy partition until the request's timeout.
     /// Meanwhile, the caller must poll its earlier batches, which hold their permits until then.
+    #[crate::boxed]
+    #[expect(clippy::async_yields_async, reason = "the caller awaits the outcome separately")]
     pub async fn produce_kafka(
         &self,
         context: &Context,

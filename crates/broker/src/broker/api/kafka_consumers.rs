@@ -9,6 +9,7 @@ use flotilla_types::{FeatureLevel, GroupId, Operation, Resource, TopicName};
 
 impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group, and `describe` on the topics that it names.
+    #[crate::boxed]
     pub async fn kafka_heartbeat(
         &self,
         context: &Context,
@@ -23,6 +24,7 @@ impl Broker {
     }
 
     /// Describes a group with server-side assignment. Requires `describe` on it and on its assigned topics.
+    #[crate::boxed]
     pub async fn describe_kafka_consumers(
         &self,
         context: &Context,
@@ -37,6 +39,7 @@ impl Broker {
     }
 
     /// Checks the id and the epoch with which a member fetches offsets.
+    #[crate::boxed]
     pub async fn check_kafka_member(
         &self,
         context: &Context,

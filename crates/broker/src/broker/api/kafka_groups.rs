@@ -42,6 +42,7 @@ impl Broker {
     }
 
     /// Renews a member's session, also if it fails because the group is rebalancing.
+    #[crate::boxed]
     pub async fn classic_heartbeat(
         &self,
         context: &Context,
@@ -53,6 +54,7 @@ impl Broker {
     }
 
     /// Removes members by member id, by instance id, or by both. Returns a result for each, in request order.
+    #[crate::boxed]
     pub async fn leave_classic_group(
         &self,
         context: &Context,
@@ -65,6 +67,7 @@ impl Broker {
 
     /// Commits offsets, and returns a result for each, in request order. Offset -2 stores the partition's start offset,
     /// and any other negative offset deletes the stored one.
+    #[crate::boxed]
     pub async fn commit_kafka_offsets(
         &self,
         context: &Context,
@@ -78,6 +81,7 @@ impl Broker {
     }
 
     /// Reads committed offsets in request order, or all that the caller may describe if `partitions` is `None`.
+    #[crate::boxed]
     pub async fn fetch_kafka_offsets(
         &self,
         context: &Context,
@@ -95,6 +99,7 @@ impl Broker {
     }
 
     /// Deletes offsets of topics that no member subscribes to. Returns a result for each, in request order.
+    #[crate::boxed]
     pub async fn delete_kafka_offsets(
         &self,
         context: &Context,
@@ -122,6 +127,7 @@ impl Broker {
     }
 
     /// Deletes an empty consumer group and its offsets.
+    #[crate::boxed]
     pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
         let result = match self.permit_kafka_group(context, Operation::Delete, id) {
             Ok(()) => self.groups.delete_kafka_group(context, id).await,
@@ -134,6 +140,7 @@ impl Broker {
     }
 
     /// Describes a consumer group of either protocol. Returns `None` if it does not exist.
+    #[crate::boxed]
     pub async fn describe_kafka_group(
         &self,
         context: &Context,
@@ -144,6 +151,7 @@ impl Broker {
     }
 
     /// Lists the consumer groups that this node coordinates and that the caller may describe.
+    #[crate::boxed]
     pub async fn list_kafka_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
         self.core.permit_list(context)?;
         self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)?;

@@ -31,12 +31,14 @@ impl Broker {
     }
 
     /// Like [`Broker::routes`], after catching up with the controller.
+    #[crate::boxed]
     pub async fn current_routes(&self) -> Result<Arc<Routes>, admin::Error> {
         self.admin.freshen().await?;
         Ok(self.core.routes())
     }
 
     /// Waits for a limited time until all reachable nodes have the current metadata, and `topics` have leaders.
+    #[crate::boxed]
     pub async fn await_propagation(&self, topics: &[TopicName]) {
         let propagated = async {
             if let Ok(routes) = self.current_routes().await {
@@ -71,6 +73,7 @@ impl Broker {
 
     /// Applies the change that `edit` computes from the current topic. If the labels change concurrently, `edit` is
     /// called again. Its error is returned as an invalid argument.
+    #[crate::boxed]
     pub async fn edit_topic(
         &self,
         context: &Context,
@@ -112,6 +115,7 @@ impl Broker {
     }
 
     /// Like [`Broker::trim`], for one partition. Returns its log start.
+    #[crate::boxed]
     pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
         let needs = [topic(Operation::Delete, &trim.topic)];
         let result = match self.core.permit(context, needs) {

@@ -19,6 +19,7 @@ use flotilla_types::{
 impl Broker {
     /// Assigns a transactional id to the caller, after aborting its open transaction. With a `claim`, fails unless that
     /// producer still holds the id (KIP-360).
+    #[crate::boxed]
     pub async fn init_kafka_transactional(
         &self,
         context: &Context,
@@ -31,6 +32,7 @@ impl Broker {
     }
 
     /// Adds all of the partitions to the producer's transaction, or none.
+    #[crate::boxed]
     pub async fn add_kafka_partitions(
         &self,
         context: &Context,
@@ -57,6 +59,7 @@ impl Broker {
     }
 
     /// Adds a group to the producer's transaction.
+    #[crate::boxed]
     pub async fn add_kafka_group(
         &self,
         context: &Context,
@@ -73,6 +76,7 @@ impl Broker {
 
     /// Stores offsets that take effect when the transaction commits. Returns a result for each, in request order. Only
     /// the leader of the group's coordinator serves this.
+    #[crate::boxed]
     pub async fn commit_kafka_transaction_offsets(
         &self,
         context: &Context,
@@ -94,6 +98,7 @@ impl Broker {
     }
 
     /// Commits or aborts the producer's transaction. Returns before the markers are written.
+    #[crate::boxed]
     pub async fn end_kafka_transaction(
         &self,
         context: &Context,
@@ -106,6 +111,7 @@ impl Broker {
     }
 
     /// Describes a transaction of either API, without the topics that the caller may not describe.
+    #[crate::boxed]
     pub async fn describe_kafka_transaction(
         &self,
         context: &Context,
@@ -120,6 +126,7 @@ impl Broker {
     }
 
     /// Lists the transactional ids that this node coordinates and that the caller may describe.
+    #[crate::boxed]
     pub async fn list_kafka_transactions(&self, context: &Context) -> Result<Vec<Transaction>, Error> {
         self.core.permit_list(context).map_err(Error::other)?;
         self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)?;
@@ -131,6 +138,7 @@ impl Broker {
     }
 
     /// Lists the producers of a partition that this node leads.
+    #[crate::boxed]
     pub async fn describe_kafka_producers(
         &self,
         context: &Context,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 impl Broker {
     /// Health, nodes and replica moves.
+    #[crate::boxed]
     pub async fn cluster_status(&self, context: &Context) -> Result<Arc<ClusterStatus>, Denied> {
         self.permit_cluster(context)?;
         Ok(self.monitor.cluster_status().await)
@@ -42,6 +43,7 @@ impl Broker {
     }
 
     /// The topics that the caller may describe, with their partitions.
+    #[crate::boxed]
     pub async fn topic_states(&self, context: &Context) -> Result<TopicStates, Denied> {
         self.core.permit_list(context)?;
         let mut states = Arc::unwrap_or_clone(self.monitor.topic_states().await);
@@ -60,6 +62,7 @@ impl Broker {
     }
 
     /// The groups that the caller may describe, by the topics that they read.
+    #[crate::boxed]
     pub async fn topic_readers(&self, context: &Context) -> Result<TopicReaders, Denied> {
         self.core.permit_list(context)?;
         let mut readers = self.monitor.topic_readers().await;
@@ -71,6 +74,7 @@ impl Broker {
     }
 
     /// The open transactions that the caller may describe. Offsets also require `describe` on their topic.
+    #[crate::boxed]
     pub async fn open_transactions(
         &self,
         context: &Context,
@@ -88,6 +92,7 @@ impl Broker {
     }
 
     /// The current offsets of each partition of a topic, or `None` if its leader is unavailable.
+    #[crate::boxed]
     pub async fn offset_ranges(
         &self,
         context: &Context,
@@ -99,6 +104,7 @@ impl Broker {
     }
 
     /// The throughput and produce latency of the last 15 minutes.
+    #[crate::boxed]
     pub async fn cluster_traffic(&self, context: &Context) -> Result<Arc<Traffic>, Denied> {
         self.permit_cluster(context)?;
         Ok(self.monitor.cluster_traffic().await)
@@ -110,6 +116,7 @@ impl Broker {
     }
 
     /// The lag of all groups. Omits the groups and topic names that the caller may not describe.
+    #[crate::boxed]
     pub async fn group_lags(&self, context: &Context) -> Result<GroupLags, Denied> {
         self.core.permit_list(context)?;
         let mut lags = Arc::unwrap_or_clone(self.monitor.group_lags().await);

@@ -56,11 +56,13 @@ impl Broker {
 
     /// Registers a store on behalf of a peer that has lost its data. Retries are safe. Returns `None` if the store is not
     /// empty and cannot return, because its replicas were rebuilt or it is an old copy.
+    #[crate::boxed]
     pub async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, admin::Error> {
         self.admin.register_store(request).await
     }
 
     /// Adds a node to the cluster on its behalf. Retries with the same store are safe.
+    #[crate::boxed]
     pub async fn join_node(&self, request: JoinNode) -> Result<Joined, admin::Error> {
         self.admin.join_node(request).await
     }
@@ -91,6 +93,7 @@ impl Broker {
     }
 
     /// The cluster's health for a quarantined node, which has authorized its own caller. `None` if this node stops.
+    #[crate::boxed]
     pub async fn health_for_peer(&self) -> Option<Health> {
         // On the broker's threads: the calling thread may be needed for consensus.
         let (mut task, admin) = (JoinSet::new(), Arc::clone(&self.admin));

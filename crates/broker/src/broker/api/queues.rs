@@ -17,6 +17,7 @@ use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
 impl Broker {
     /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
     /// and charges the delivered bytes to it.
+    #[crate::boxed]
     pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
         self.core
             .permit(context, [group(Operation::Read, &pull.group), topic(Operation::Read, &pull.topic)])?;
@@ -27,6 +28,7 @@ impl Broker {
 
     /// Waits for the next event of a stream that [`Broker::receive`] opened. Waits first while the caller exceeds its fetch
     /// quota, and charges the delivered bytes to it. If the future is dropped, nothing was delivered.
+    #[crate::boxed]
     pub async fn receive_next(
         &self,
         context: &Context,
@@ -48,6 +50,7 @@ impl Broker {
 
     /// Like [`Broker::describe_group`], for dashboards that poll. For a queue group, it waits only briefly for the
     /// coordinator and the leaders, and does not query the partitions of other topics.
+    #[crate::boxed]
     pub async fn view_group(&self, context: &Context, id: GroupId) -> Result<AnyGroup, groups::Error> {
         self.core.permit(context, [group(Operation::Describe, &id)])?;
         let mut consumer = Box::pin(self.get_group(context, id.clone()));
@@ -68,6 +71,7 @@ impl Broker {
     }
 
     /// The queues that have dead letters. Omits the groups and topics that the caller may not describe.
+    #[crate::boxed]
     pub async fn letter_counts(&self, context: &Context) -> Result<LetterCounts, Denied> {
         self.core.permit_list(context)?;
         let mut counts = self.monitor.letter_counts().await;

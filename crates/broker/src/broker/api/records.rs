@@ -24,6 +24,7 @@ pub struct Fetched {
 impl Broker {
     /// Waits while the caller exceeds its produce or request quota. Call it before reading each batch from a connection.
     /// Returns `false` if the caller's token or certificate is no longer valid.
+    #[crate::boxed]
     pub async fn ready_to_produce(&self, context: &Context) -> bool {
         for used in [Used::Produced, Used::Requests] {
             self.core.await_quota(&context.principal, used).await;
@@ -38,6 +39,7 @@ impl Broker {
 
     /// Checks a batch's size against the node's limit, and waits for memory for at most the request's `timeout`.
     /// Zero selects the node's default.
+    #[crate::boxed]
     pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, produce::Error> {
         self.writer.admit(bytes, timeout).await
     }
@@ -46,6 +48,8 @@ impl Broker {
     /// of one connection. Requires `write` on the topic, and on the transactional id if there is one.
     ///
     /// Charges the batch's bytes and one request to the caller's quota, even if the batch is rejected.
+    #[crate::boxed]
+    #[expect(clippy::async_yields_async, reason = "the caller awaits the outcome separately")]
     pub async fn produce(&self, context: &Context, request: produce::Request, permit: Permit) -> Pending {
         let for_bytes = self.core.charge(&context.principal, Used::Produced, request.body.len() as u64);
         let for_request = self.core.charge(&context.principal, Used::Requests, 1);
@@ -53,6 +57,7 @@ impl Broker {
     }
 
     /// Produces and traces one record, on any node. Charges its bytes to the caller's quota on this node.
+    #[crate::boxed]
     pub async fn send_record(
         &self,
         context: &Context,
@@ -74,6 +79,7 @@ impl Broker {
 
     /// Waits until `min_bytes` are available, a partition has an error, or `max_wait` elapses. Returns no batches while
     /// the caller exceeds its fetch quota, and charges the returned bytes to it, or the scanned bytes if there are more.
+    #[crate::boxed]
     pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
         self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
         let partitions = self.reader.fetch(context, request).await?;
@@ -86,12 +92,14 @@ impl Broker {
     /// Like [`Self::fetch`], but returns Kafka batches, takes any number of partitions, and reports every error per
     /// partition. A control batch follows a gap at the end of a partition's batches. Ignores `sparse` and `filter`.
     /// Charges no quota: pass the partitions that are sent to [`Self::charge_fetch`].
+    #[crate::boxed]
     pub async fn fetch_kafka(&self, context: &Context, request: fetch::Request) -> Vec<FetchedPartition> {
         let denial = |name: &TopicName| self.topic_denial(context, Operation::Read, name);
         self.reader.fetch_kafka(context, request, denial).await
     }
 
     /// Looks up offsets by record timestamp or leader epoch, or at either end. Results and errors are in query order.
+    #[crate::boxed]
     pub async fn list_kafka_offsets(
         &self,
         context: &Context,

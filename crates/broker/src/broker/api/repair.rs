@@ -10,6 +10,7 @@ use flotilla_types::{FeatureLevel, Operation, TopicName};
 
 impl Broker {
     /// Scrubs the replicas of a topic, or all replicas, for about a second. Pass the returned token to continue.
+    #[crate::boxed]
     pub async fn scrub(
         &self,
         context: &Context,

@@ -40,6 +40,7 @@ impl Broker {
     }
 
     /// Changes the settings of an existing subject, or the global settings.
+    #[crate::boxed]
     pub async fn update_subject(
         &self,
         context: &Context,
@@ -49,6 +50,7 @@ impl Broker {
     }
 
     /// Changes settings if the precondition holds.
+    #[crate::boxed]
     pub async fn update_subject_if(
         &self,
         context: &Context,
@@ -60,6 +62,7 @@ impl Broker {
     }
 
     /// Returns a snapshot of the registry that includes every acknowledged change.
+    #[crate::boxed]
     pub async fn view_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
         self.admin.view_registry(context).await
     }

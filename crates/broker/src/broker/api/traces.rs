@@ -15,6 +15,7 @@ impl Broker {
     }
 
     /// The trace of the request that appended a record, if a node retains it.
+    #[crate::boxed]
     pub async fn find_append(
         &self,
         context: &Context,
@@ -25,6 +26,7 @@ impl Broker {
     }
 
     /// The spans of `traces` on all nodes. With `record`, omits the deliveries and settlements of its topic's other records.
+    #[crate::boxed]
     pub async fn trace_spans(
         &self,
         context: &Context,
@@ -36,6 +38,7 @@ impl Broker {
     }
 
     /// Up to 100 traces from all nodes, filtered by the caller's ACLs.
+    #[crate::boxed]
     pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
         self.permit_cluster(context)?;
         let mut recent = self.monitor.recent_traces(list).await;

@@ -16,6 +16,7 @@ use flotilla_types::{GroupId, Operation, Reason};
 
 impl Broker {
     /// Lists the known reasons why a group does not advance.
+    #[crate::boxed]
     pub async fn explain_group(&self, context: &Context, id: GroupId) -> Result<Vec<Finding>, Error> {
         self.core.permit(context, [group(Operation::Describe, &id)])?;
         let not_found = match self.groups.explain_group(context, id.clone()).await {
@@ -38,6 +39,7 @@ impl Broker {
     }
 
     /// Pauses or resumes a group, and returns the updated group.
+    #[crate::boxed]
     pub async fn update_group(&self, context: &Context, update: UpdateGroup) -> Result<AnyGroup, Error> {
         let entry = Entry::new(context, "update_group", [group(Operation::Alter, &update.group)]);
         let result = self.try_update_group(context, update).await;
@@ -49,6 +51,7 @@ impl Broker {
 
     /// Sets or removes a group's filter, and returns the updated group. With `create`, a missing group is created as a
     /// consumer group.
+    #[crate::boxed]
     pub async fn set_group_filter(
         &self,
         context: &Context,
@@ -66,12 +69,14 @@ impl Broker {
     }
 
     /// Moves a consumer group's committed offsets, or a queue group's first unsettled offsets.
+    #[crate::boxed]
     pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
         let redeliver = !seek.to.is_skip();
         self.audited_seek(context, seek, redeliver).await
     }
 
     /// Like [`Broker::seek_group`], but a queue group's settled records stay settled with any target.
+    #[crate::boxed]
     pub async fn skip_queue_records(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
         self.audited_seek(context, seek, false).await
     }
