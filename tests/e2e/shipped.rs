@@ -95,3 +95,25 @@ fn a_node_for_development_keeps_its_data_where_it_is_told_and_else_nowhere() {
     stop(child);
     assert_eq!(entries(temporary.path()), 0, "nothing stays behind");
 }
+
+#[test]
+fn the_version_names_the_commit_and_the_profile() {
+    let stdout = |command: &mut Command| String::from_utf8(command.output().unwrap().stdout).unwrap();
+    let head = stdout(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(flotilla_tests::root()));
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), head.get(..10).unwrap_or("unknown"));
+    let programs = binaries::plain();
+    let is_debug = programs.server.ancestors().nth(3).is_some_and(|profile| profile.ends_with("debug"));
+    let profile = if is_debug { "unoptimized" } else { "optimized" };
+    let levels = flotilla_types::LevelRange::SUPPORTED;
+    for (program, expected) in [
+        (&programs.cli, format!("flotilla {version} (commit {commit}, {profile})\n")),
+        (
+            &programs.server,
+            format!("flotilla-server {version} (commit {commit}, feature {levels}, {profile})\n"),
+        ),
+    ] {
+        for flag in ["--version", "-V"] {
+            assert_eq!(stdout(binaries::command(program).arg(flag)), expected);
+        }
+    }
+}

@@ -83,7 +83,9 @@ pub mod trace;
 pub mod transactions;
 mod warnings;
 
+use clap::error::ErrorKind;
 use exit::Failed;
+use std::io::Write as _;
 use std::process::ExitCode;
 
 /// A panic ends the process, not only the task that it happens in.
@@ -95,15 +97,22 @@ fn end_on_panic() {
     }));
 }
 
-/// Runs the command line and says how the process should end.
-pub fn main() -> ExitCode {
+fn print_version(commit: &str) -> std::io::Result<()> {
+    let profile = if flotilla_types::IS_OPTIMIZED { "optimized" } else { "unoptimized" };
+    writeln!(std::io::stdout(), "flotilla {} (commit {commit}, {profile})", env!("CARGO_PKG_VERSION"))
+}
+
+/// Runs the command line and returns the exit code. `commit` is shown by `--version`.
+pub fn main(commit: &str) -> ExitCode {
     end_on_panic();
     commands::complete();
     let (cli, output) = match help::parse(std::env::args_os()) {
         Ok(parsed) => parsed,
         // `exit` would ignore a failure to write the help or the version.
         Err(help) if !help.use_stderr() => {
-            return help.print().map_or_else(|error| Failed::Io(error).report(false), |()| ExitCode::SUCCESS);
+            let printed =
+                if help.kind() == ErrorKind::DisplayVersion { print_version(commit) } else { help.print() };
+            return printed.map_or_else(|error| Failed::Io(error).report(false), |()| ExitCode::SUCCESS);
         }
         Err(error) => commands::with_printable_arguments(commands::with_number_tip(error)).exit(),
     };

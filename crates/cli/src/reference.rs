@@ -12,8 +12,7 @@ use clap::{Arg, Command, CommandFactory, ValueEnum};
 use std::path::Path;
 
 const PAGE: &str = "docs/reference/cli.md";
-const REGENERATE: &str =
-    "CLI_REFERENCE=write cargo test --config .config/check.toml --release --workspace --lib cli_reference";
+const REGENERATE: &str = "CLI_REFERENCE=write scripts/test cli_reference";
 
 /// The heading of each kind of output, its fields, and the commands that print it. A command stands for its subcommands
 /// too. Options that select the output follow the command.

@@ -6,10 +6,10 @@ use crate::node::{Node, StartError, Startup};
 use crate::reload;
 use crate::shutdown::Signals;
 use crate::telemetry::{Levels, escape};
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use flotilla_broker::store::Identity;
-use flotilla_types::ClusterId;
 use flotilla_types::bytesize::ByteSize;
+use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -43,6 +43,17 @@ pub struct Arguments {
     /// Override a setting, for example --set limits.connections=100 (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     pub settings: Vec<(String, String)>,
+}
+
+impl Arguments {
+    /// Parses the arguments of this process, or exits. `commit` is shown by `--version`.
+    pub fn from_command_line(commit: &str) -> Self {
+        let (version, levels) = (env!("CARGO_PKG_VERSION"), LevelRange::SUPPORTED);
+        let profile = if IS_OPTIMIZED { "optimized" } else { "unoptimized" };
+        let version: &str = format!("{version} (commit {commit}, feature {levels}, {profile})").leak();
+        let matches = Self::command().version(version).get_matches();
+        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
 }
 
 /// Which initial nodes must confirm that the cluster is new.
@@ -90,6 +101,11 @@ pub fn run(arguments: Arguments) -> u8 {
     };
     for warning in config.telemetry.warnings() {
         tracing::warn!("{warning}");
+    }
+    if !IS_OPTIMIZED {
+        tracing::warn!(
+            "this build is not optimized; for production and benchmarks, use cargo build --release"
+        );
     }
     exit::on_panic();
     match client_runtime() {

@@ -1,10 +1,10 @@
 //! The binary: everything is in the library, so that tests can link it.
 
-use clap::Parser as _;
+use flotilla_server::command::{self, Arguments};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
-    flotilla_server::command::run(flotilla_server::command::Arguments::parse()).into()
+    command::run(Arguments::from_command_line(flotilla_commit::commit!())).into()
 }

@@ -84,3 +84,6 @@ pub use time::{Clock, Monotonic, TimestampMs};
 pub use token::{Token, TokenHash, TokenId};
 pub use trace::{Span, SpanKind, SpanSink, TraceContext, Tracer};
 pub use transaction::TransactionalId;
+
+/// Whether this is a release build.
+pub const IS_OPTIMIZED: bool = matches!(env!("BUILD_PROFILE").as_bytes(), b"release");
