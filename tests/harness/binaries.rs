@@ -44,36 +44,42 @@ pub fn faulty() -> &'static Binaries {
     })
 }
 
-/// Builds and keeps a copy of its own, because the next variant takes the same name. With
+/// Builds the programs in this test's profile, and keeps a copy because the next variant has the same name. With
 /// `FLOTILLA_BIN` nothing is built: the programs are taken from that directory's `plain` and `mutants`.
 fn build(variant: &str, features: &[&str]) -> Binaries {
     if let Some(given) = std::env::var_os("FLOTILLA_BIN") {
         return within(&Path::new(&given).join(variant));
     }
-    let release = release();
+    let profile = profile_directory();
+    // As in scripts/prepare. An example selects the features of the tests, whose build a development build shares.
+    let selection: &[&str] = if profile.ends_with("release") {
+        &["--release"]
+    } else {
+        &["--workspace", "--example", "order_totals"]
+    };
     let root = crate::root();
     // A test binary that is run directly may belong to another checkout, whose build cache this build would invalidate.
     let cargo = std::env::var_os("CARGO")
         .expect("run this test with cargo, or set FLOTILLA_BIN to a directory with prebuilt binaries");
     let done = Command::new(cargo)
-        // The selection of `build_programs` in scripts/prepare, which reuses the tests' dependencies.
-        .args(["build", "--release", "--quiet", "--workspace", "--example", "order_totals"])
+        .args(["build", "--quiet"])
+        .args(selection)
         .args(["--bin", "flotilla", "--bin", "flotilla-server"])
         .args(features)
         .arg("--target-dir")
-        .arg(release.parent().expect("release is within the target directory"))
+        .arg(profile.parent().expect("a profile is within the target directory"))
         .current_dir(&root)
         .status()
         .expect("cargo started these tests, so it can be started");
     assert!(done.success(), "the programs under test do not build");
-    let copies = release.join("nodes").join(variant);
+    let copies = profile.join("nodes").join(variant);
     std::fs::create_dir_all(&copies).expect("the target directory can be written");
     let copied = within(&copies);
     for copy in [&copied.server, &copied.cli] {
         let name = copy.file_name().expect("a program has a name");
         // Another test process may be doing the same: each puts a whole file in place.
         let fresh = copies.join(format!("{}.{}", name.display(), std::process::id()));
-        std::fs::copy(release.join(name), &fresh).expect("the programs were built just now");
+        std::fs::copy(profile.join(name), &fresh).expect("the programs were built just now");
         std::fs::rename(&fresh, copy).expect("within one directory");
     }
     copied
@@ -84,9 +90,9 @@ pub(crate) fn within(directory: &Path) -> Binaries {
     Binaries { server: directory.join("flotilla-server"), cli: directory.join("flotilla") }
 }
 
-/// The directory of this test program's profile: `target/release`.
-fn release() -> PathBuf {
+/// The directory of this test program's profile: `target/debug` or `target/release`.
+fn profile_directory() -> PathBuf {
     let here = std::env::current_exe().expect("a running program has a path");
     let deps = here.parent().expect("a program is in a directory");
-    deps.parent().expect("test programs are in release/deps").to_owned()
+    deps.parent().expect("test programs are in the profile's deps").to_owned()
 }

@@ -25,6 +25,9 @@ const FOR_FEATURES: [(&str, &str); 3] = [
     ("crates/store/Cargo.toml", "regex-syntax"),
 ];
 
+/// The package whose dependencies all exist only to enable features.
+const FEATURES_PACKAGE: &str = "tests/features/Cargo.toml";
+
 /// Reports each library of the stack that no crate both declares and uses outside its tests.
 pub fn check_stack(repository: &Repository) -> Vec<String> {
     let manifests = repository.manifests();
@@ -65,7 +68,7 @@ pub fn check_unused(repository: &Repository) -> Vec<String> {
                     "build-dependencies" => uses(build_script, name),
                     _ => sources.iter().any(|source| uses(source, name)),
                 };
-                if !is_used && !FOR_FEATURES.contains(&(path, name)) {
+                if !is_used && path != FEATURES_PACKAGE && !FOR_FEATURES.contains(&(path, name)) {
                     found.push(format!("{path}: {name} in [{section}] is unused"));
                 }
             }
@@ -89,7 +92,7 @@ fn declared<'a>(manifest: &'a toml::Table, section: &str) -> Vec<&'a str> {
     sections.filter_map(toml::Value::as_table).flat_map(|table| table.keys()).map(String::as_str).collect()
 }
 
-/// The Rust files of a package, including modules that it imports with a `path` attribute.
+/// The Rust files of a package, including those that a `path` attribute or a target's `path` names.
 fn package_sources<'a>(repository: &'a Repository, manifest: &str) -> Vec<&'a str> {
     let files: Vec<(&str, &str)> = repository
         .files()
@@ -100,8 +103,9 @@ fn package_sources<'a>(repository: &'a Repository, manifest: &str) -> Vec<&'a st
         let nearest = manifests.find(|file| repository.text(&file.to_string_lossy()).is_some());
         nearest.as_deref() == Some(Path::new(manifest))
     };
-    let imported: Vec<PathBuf> =
-        files.iter().filter(|(path, _)| is_own(path)).flat_map(|(path, text)| imports(path, text)).collect();
+    let own = files.iter().copied().filter(|(path, _)| is_own(path));
+    let importers = own.chain(repository.text(manifest).map(|text| (manifest, text)));
+    let imported: Vec<PathBuf> = importers.flat_map(|(path, text)| imports(path, text)).collect();
     files
         .into_iter()
         .filter(|(path, _)| is_own(path) || imported.iter().any(|module| Path::new(path).starts_with(module)))
@@ -109,7 +113,7 @@ fn package_sources<'a>(repository: &'a Repository, manifest: &str) -> Vec<&'a st
         .collect()
 }
 
-/// The targets of a file's `path` attributes. A `mod.rs` stands for its directory.
+/// The values of `path` in a source file's attributes, or in a manifest. A `mod.rs` stands for its directory.
 fn imports(path: &str, text: &str) -> Vec<PathBuf> {
     let resolve = |relative: &str| {
         let mut target = PathBuf::from(path);
@@ -124,7 +128,7 @@ fn imports(path: &str, text: &str) -> Vec<PathBuf> {
         target
     };
     text.lines()
-        .filter_map(|line| line.strip_prefix("#[path = \"")?.strip_suffix("\"]"))
+        .filter_map(|line| line.trim_start_matches("#[").strip_prefix("path = \"")?.split('"').next())
         .map(resolve)
         .collect()
 }

@@ -5,6 +5,7 @@ use crate::repository::{Repository, dependencies};
 /// What each crate may use. A new edge is a decision, so it is made here.
 const LAYERS: &[(&str, &[&str])] = &[
     ("types", &[]),
+    ("commit", &[]),
     ("filter", &["types"]),
     ("export", &["schema", "types"]),
     ("input", &["types"]),
@@ -21,10 +22,22 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("kafka", &["broker", "types"]),
     (
         "server",
-        &["console", "kafka", "broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"],
+        &[
+            "console",
+            "kafka",
+            "broker",
+            "raft",
+            "filter",
+            "otlp",
+            "proto",
+            "tls",
+            "types",
+            "http-client",
+            "commit",
+        ],
     ),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
-    ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client"]),
+    ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client", "commit"]),
 ];
 
 /// Every crate is in the table and has no edge that is not; every crate of the table is there.

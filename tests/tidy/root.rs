@@ -27,6 +27,7 @@ const HIDDEN: &[&str] = &[
     ".gitignore",
     ".gitattributes",
     ".ci",
+    ".github",
 ];
 
 /// Names each entry of the root that is in neither list.

@@ -1,7 +1,7 @@
 //! The gRPC API in Rust: generated code and its conversions to and from `types`.
 //!
 //! `proto/` at the root of the repository is the source. `generated/` is generated from it by
-//! `cargo run --release -p flotilla-proto --example regenerate` and checked in; a test verifies that it
+//! `cargo run -p flotilla-proto --example regenerate` and checked in; a test verifies that it
 //! is up to date. Building therefore needs no protobuf compiler.
 //!
 //! Start with [`v1`] (the public API), then [`convert`]. [`peer`] is the node-to-node protocol.

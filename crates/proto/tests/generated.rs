@@ -11,7 +11,7 @@ fn generated_code_is_the_contract_s() {
         let read = |dir: &std::path::Path| std::fs::read(dir.join(name)).unwrap();
         assert!(
             read(fresh.path()) == read(&generate::generated()),
-            "{name} is not what proto/ says; run: cargo run --release -p flotilla-proto --example regenerate"
+            "{name} is not what proto/ says; run: cargo run -p flotilla-proto --example regenerate"
         );
     }
 }

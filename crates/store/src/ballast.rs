@@ -23,12 +23,22 @@ fn size(max: u64, total: u64, free: u64) -> Option<u64> {
 /// Creates the file, of at most `max` bytes, if there is none and there is space. A node works without it, so
 /// a failure is only logged.
 pub(crate) fn keep(directory: &Directory, max: u64) {
+    let stat = statvfs(directory.root()).map_err(std::io::Error::from);
+    keep_with_space(
+        directory,
+        max,
+        stat.map(|stat| (stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize)),
+    );
+}
+
+/// `space` is the total and the free bytes of the file system.
+fn keep_with_space(directory: &Directory, max: u64, space: std::io::Result<(u64, u64)>) {
     let path = directory.ballast();
     if max == 0 || path.exists() {
         return;
     }
-    let made = statvfs(directory.root()).map_err(std::io::Error::from).and_then(|stat| {
-        let Some(bytes) = size(max, stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize) else {
+    let made = space.and_then(|(total, free)| {
+        let Some(bytes) = size(max, total, free) else {
             return Ok(None);
         };
         let file = File::options().create_new(true).write(true).mode(0o600).open(&path)?;
@@ -68,14 +78,13 @@ mod tests {
         let directory = Directory::open(&place.path().join("data"), true).unwrap();
         keep(&directory, 0);
         assert!(!directory.ballast().exists(), "0 keeps none");
-        keep(&directory, 1 << 20);
-        let Ok(made) = std::fs::metadata(directory.ballast()) else {
-            // The disk of the machine that runs the test is nearly full.
-            return;
-        };
+        keep_with_space(&directory, 1 << 20, Ok((GIB, 0)));
+        assert!(!directory.ballast().exists(), "a full disk gets none");
+        keep_with_space(&directory, 1 << 20, Ok((GIB, GIB)));
+        let made = std::fs::metadata(directory.ballast()).unwrap();
         use std::os::unix::fs::MetadataExt;
         assert!(made.blocks() * 512 >= made.len(), "{} of {}", made.blocks() * 512, made.len());
-        keep(&directory, 1 << 20);
+        keep_with_space(&directory, 1 << 20, Ok((GIB, GIB)));
         assert_eq!(std::fs::metadata(directory.ballast()).unwrap().ino(), made.ino());
         assert_eq!(directory.foreign_file().unwrap(), None);
     }

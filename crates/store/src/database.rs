@@ -10,6 +10,13 @@ use rocksdb::{
 use std::path::Path;
 use std::sync::Arc;
 
+// RocksDB's syncs are durable on macOS only with these flags, and `cargo install --git` ignores the file that has them.
+#[cfg(target_os = "macos")]
+const _: &str = env!(
+    "CXXFLAGS_aarch64_apple_darwin",
+    "RocksDB needs -DHAVE_FULLFSYNC on macOS: build in a clone, where .cargo/config.toml sets it"
+);
+
 /// How to open a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {

@@ -1,0 +1,3 @@
+//! Never built: Cargo requires a target in every package. See `Cargo.toml`.
+
+fn main() {}
