@@ -21,6 +21,7 @@ QUEUE_WORKS = ("h1", "h50", "i")
 UNCHANGED = (
     ("a1", "Produce, 1 partition", "msg_per_s"),
     ("a12", "Produce, 12 partitions", "msg_per_s"),
+    *((work, title, "msg_per_s") for work, title in PRODUCERS.items()),
     ("d1", "Catch-up read, 1 partition", "msg_per_s"),
     ("d12", "Catch-up read, 12 partitions", "msg_per_s"),
     ("c", "Latency with one record in flight, p50", "p50_ms"),
@@ -75,7 +76,6 @@ def _targets() -> list[Target]:
     targets = []
     for work, title in PRODUCERS.items():
         targets.append(_against(title, ("flotilla", work), "the best peer that syncs", SYNCING_PEERS, 1.5))
-        targets.append(_against(title, ("flotilla", work), "the previous release", ("flotilla-previous",), 3))
     for many, few in (("j1000", "j100"), ("k1000", "k100")):
         targets.append(Target(PRODUCERS[many], "100 producers", ("flotilla", many), [("flotilla", few)], 0.8))
     for letter, server, title, baseline_title, baseline, bound in (

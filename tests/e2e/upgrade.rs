@@ -8,7 +8,7 @@ use flotilla_tests::provided;
 use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
-use flotilla_types::FeatureLevel;
+use flotilla_types::{FeatureLevel, LevelRange};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn logged(cluster: &mut Cluster, id: u32, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the previous release: scripts/soak"]
 async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
-    let Some(old) = provided::previous_release() else { return };
+    let old = provided::previous_release();
     let new = binaries::plain();
     let latest = FeatureLevel::LATEST.get();
     let mut cluster = Cluster::new(3, "");
@@ -68,48 +68,18 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
     let load = Running::start(&cluster, paced).await;
     load.acknowledges(RECORDS, PROGRESS).await;
-    let unknown = flotilla(&cluster, "cluster upgrade", "");
-    assert!(unknown.errors.contains("upgrade one node first"), "{unknown:?}");
-
-    // The first node. An old node leads the controller, because the restarted one has handed its leadership over.
-    replace(&mut cluster, &load, 1, new).await;
-    assert_eq!(upgrade(&cluster, "status")["state"], "WAITING");
-    let refused = flotilla(&cluster, "cluster upgrade finalize", "");
-    assert!(
-        refused.errors.contains("node 2 supports only level 0, node 3 supports only level 0"),
-        "{refused:?}"
-    );
-    assert_eq!(upgrade(&cluster, "hold")["state"], "HELD");
-
-    // All nodes, then a rollback of the one that wrote the hold.
-    replace(&mut cluster, &load, 2, new).await;
-    replace(&mut cluster, &load, 3, new).await;
-    let held = upgrade(&cluster, "status");
-    assert_eq!((&held["state"], &held["level"]), (&"HELD".into(), &0.into()));
-    replace(&mut cluster, &load, 1, &old).await;
-    assert_eq!(upgrade(&cluster, "status")["nodes"][0]["max_level"], 0);
-
-    // The level rises without that node. Its directory still has the old format, so its peers must refuse it.
-    stop(&mut cluster, 1).await;
-    let refused = flotilla(&cluster, "cluster upgrade finalize", "");
-    assert!(refused.errors.contains("node 1 is offline"), "{refused:?}");
-    assert_eq!(upgrade(&cluster, "finalize --without 1")["level"], latest);
-    start(&mut cluster, 1, &old);
-    logged(&mut cluster, 1, &format!("the cluster is at feature level {latest}: upgrade node 1")).await;
-    load.acknowledges(RECORDS, PROGRESS).await;
-    let status = flotilla(&cluster, "cluster upgrade status", "").succeeded();
-    assert!(status.out.contains("node 1 is refused until it is upgraded"), "{status:?}");
-    replace(&mut cluster, &load, 1, new).await;
-    assert_eq!(upgrade(&cluster, "finalize")["state"], "FINALIZED");
-
-    // Now the old build refuses every directory.
-    for id in 1..=3 {
-        stop(&mut cluster, id).await;
-        start(&mut cluster, id, &old);
-        let status = cluster.node(id).wait_exit(PROGRESS).await;
-        assert_eq!(status.and_then(|status| status.code()), Some(1));
-        logged(&mut cluster, id, "this program reads up to 3").await;
-        replace(&mut cluster, &load, id, new).await;
+    let old_level = initial_level(&cluster);
+    if old_level == latest {
+        // No level is raised, so every node can be rolled back at any time.
+        for build in [new, &old, new] {
+            for id in 1..=3 {
+                replace(&mut cluster, &load, id, build).await;
+                let status = upgrade(&cluster, "status");
+                assert_eq!((&status["state"], &status["level"]), (&"FINALIZED".into(), &latest.into()));
+            }
+        }
+    } else {
+        raise_level(&mut cluster, &load, &old, old_level).await;
     }
     let arguments = ["cluster", "health", "--endpoints", &cluster.nodes[0].client()];
     ended(binaries::command(&old.cli).args(arguments), &arguments, "").succeeded();
@@ -120,4 +90,63 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     scan_replicas(&cluster, TOPIC, PARTITIONS, &[1, 2, 3], &history).await;
     judge(&cluster, &history);
     cluster.assert_healthy();
+}
+
+/// The level of a cluster in which all nodes run the old build.
+fn initial_level(cluster: &Cluster) -> u32 {
+    let status = flotilla(cluster, "cluster upgrade status -o json", "");
+    if status.code == Some(0) {
+        return status.json()["level"].as_u64().expect("a level") as u32;
+    }
+    assert!(status.errors.contains("upgrade one node first"), "{status:?}");
+    0
+}
+
+/// Upgrades to a build with a higher feature level.
+async fn raise_level(cluster: &mut Cluster, load: &Running, old: &Binaries, old_level: u32) {
+    let (new, latest) = (binaries::plain(), FeatureLevel::LATEST.get());
+    let old_levels = LevelRange::up_to(FeatureLevel(old_level));
+
+    // The first node. An old node leads the controller, because the restarted one has handed its leadership over.
+    replace(cluster, load, 1, new).await;
+    assert_eq!(upgrade(cluster, "status")["state"], "WAITING");
+    let refused = flotilla(cluster, "cluster upgrade finalize", "");
+    assert!(
+        refused
+            .errors
+            .contains(&format!("node 2 supports only {old_levels}, node 3 supports only {old_levels}")),
+        "{refused:?}"
+    );
+    assert_eq!(upgrade(cluster, "hold")["state"], "HELD");
+
+    // All nodes, then a rollback of the one that wrote the hold.
+    replace(cluster, load, 2, new).await;
+    replace(cluster, load, 3, new).await;
+    let held = upgrade(cluster, "status");
+    assert_eq!((&held["state"], &held["level"]), (&"HELD".into(), &old_level.into()));
+    replace(cluster, load, 1, old).await;
+    assert_eq!(upgrade(cluster, "status")["nodes"][0]["max_level"], old_level);
+
+    // The level rises without that node. Its directory still has the old format, so its peers must refuse it.
+    stop(cluster, 1).await;
+    let refused = flotilla(cluster, "cluster upgrade finalize", "");
+    assert!(refused.errors.contains("node 1 is offline"), "{refused:?}");
+    assert_eq!(upgrade(cluster, "finalize --without 1")["level"], latest);
+    start(cluster, 1, old);
+    logged(cluster, 1, &format!("the cluster is at feature level {latest}: upgrade node 1")).await;
+    load.acknowledges(RECORDS, PROGRESS).await;
+    let status = flotilla(cluster, "cluster upgrade status", "").succeeded();
+    assert!(status.out.contains("node 1 is refused until it is upgraded"), "{status:?}");
+    replace(cluster, load, 1, new).await;
+    assert_eq!(upgrade(cluster, "finalize")["state"], "FINALIZED");
+
+    // Now the old build refuses every directory.
+    for id in 1..=3 {
+        stop(cluster, id).await;
+        start(cluster, id, old);
+        let status = cluster.node(id).wait_exit(PROGRESS).await;
+        assert_eq!(status.and_then(|status| status.code()), Some(1));
+        logged(cluster, id, &format!("this program reads up to {}", old_level + 3)).await;
+        replace(cluster, load, id, new).await;
+    }
 }
