@@ -21,9 +21,7 @@ async fn wait_for(name: &str, client: &Going, value: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_leave_a_leader_that_has_lost_its_majority() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let network = Network::new(3).expect("capabilities were probed");
     let place =
         |id| Place { address: Some(network.address(id)), within: network.enter(id), ..Place::default() };

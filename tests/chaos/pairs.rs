@@ -200,9 +200,7 @@ const SECONDS: u64 = 45;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pairs_of_workloads_and_faults_show_no_anomaly() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let seed = settings::number("FLOTILLA_TEST_SEED").unwrap_or_else(machine_time);
     let seconds = settings::number("FLOTILLA_TEST_SECONDS").unwrap_or(SECONDS);
     let only = settings::text("FLOTILLA_TEST_PAIR");

@@ -95,9 +95,7 @@ const SINGLE: u32 = 12;
 const TOGETHER: u32 = 6;
 
 async fn nothing_acknowledged_is_lost(format: Format) {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let mut powered = Powered::start(format).await;
     let load = Load { value_bytes: 1000, ..Load::to(TOPIC, PARTITIONS) };
     let running = Running::start(&powered.cluster, load).await;
@@ -141,9 +139,7 @@ async fn acknowledged_records_survive_power_cuts_on_xfs() {
 /// The same cut, the same checks, and a build that does not sync: the loss must be found.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_that_does_not_sync_is_found_out() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let without_sync =
         |node: &mut Node| node.use_build(binaries::faulty(), &[("FLOTILLA_MUTANT", "no_fsync")]);
     let mut powered = Powered::start_with(Format::Ext4, without_sync).await;

@@ -28,9 +28,7 @@ async fn finish(mut arena: Arena, running: Running, nodes: &[u32]) {
 /// JetStream lost acknowledged records and split for good by this (Jepsen, 2025).
 #[tokio::test(flavor = "multi_thread")]
 async fn script_pause_two_cut_one_pause_the_others() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let mut arena = Arena::start(5, Format::Ext4, "", TOPIC, PARTITIONS).await;
     let running = Running::start(&arena.cluster, load()).await;
     for round in 0..3u32 {
@@ -64,9 +62,7 @@ async fn script_pause_two_cut_one_pause_the_others() {
 /// while it believes that it leads, with clients that reach it and peers that do not.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_leader_wakes_behind_a_partition() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let mut arena = Arena::start(3, Format::Ext4, "", TOPIC, PARTITIONS).await;
     let running = Running::start(&arena.cluster, load()).await;
     for _ in 0..3 {
@@ -91,9 +87,7 @@ async fn script_leader_wakes_behind_a_partition() {
 /// believed, it would vote for a leader that lacks what was acknowledged. Once the leader is back, the node heals.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_an_empty_disk_under_an_old_name_does_not_vote() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     let mut arena = Arena::start(3, Format::Ext4, "", TOPIC, PARTITIONS).await;
     let running = Running::start(&arena.cluster, load()).await;
     running.acknowledges(500, PROGRESS).await;

@@ -5,7 +5,6 @@ use flotilla_proto::v1;
 use flotilla_tests::command::{Ended, Going, run_at};
 use flotilla_tests::compose::{ENDPOINTS, NODES, Topology};
 use flotilla_tests::node::http_get;
-use flotilla_tests::provided;
 use flotilla_tests::wire::{Wire, batch, request};
 use flotilla_types::time::{Clock, SystemClock};
 use serde_json::Value;
@@ -49,8 +48,9 @@ fn measured<T>(what: &str, work: impl FnOnce() -> T) -> T {
 }
 
 #[test]
+#[ignore = "needs Docker: scripts/soak once shipped"]
 fn compose_runs_three_nodes_that_keep_what_they_are_given() {
-    let Some(topology) = measured("the images are built within", Topology::build) else { return };
+    let topology = measured("the images are built within", Topology::build);
     the_image_is_small_and_not_for_root(&topology);
     topology.engine.inside(|| {
         topology.up(&[("INIT", "1")]);
@@ -58,8 +58,8 @@ fn compose_runs_three_nodes_that_keep_what_they_are_given() {
         containers_may_do_nothing_but_be_nodes(&topology);
         records_go_in_and_come_out();
         a_group_is_shared_anew_when_a_member_leaves(&topology);
-        a_record_is_followed_through_the_nodes(&topology);
-        prometheus_sees_every_node(&topology);
+        a_record_is_followed_through_the_nodes();
+        prometheus_sees_every_node();
         a_node_stops_as_asked_and_comes_back(&topology);
         records_outlive_containers_but_not_volumes(&topology);
     });
@@ -177,7 +177,7 @@ fn client(node: u32) -> String {
 }
 
 /// By a client that was generated from the contract, as any language has one.
-fn a_record_is_followed_through_the_nodes(topology: &Topology) {
+fn a_record_is_followed_through_the_nodes() {
     let offset = waited(async {
         let leader = Wire::to(&client(1)).leader(TOPIC, 0).await;
         let mut wire = Wire::to(&client(leader));
@@ -190,9 +190,6 @@ fn a_record_is_followed_through_the_nodes(topology: &Topology) {
         assert_eq!(&read[0].1[..], b"followed");
         offset
     });
-    if !topology.has("jaeger") {
-        return provided::not_run("nobody followed the record in Jaeger");
-    }
     let services: BTreeSet<String> = NODES.iter().map(|node| format!("flotilla-{node}")).collect();
     let trace = until("the record's trace is in Jaeger, from all nodes", || {
         let answer = http_get("127.0.0.1:16686", &format!("/api/traces/{TRACE}"));
@@ -218,10 +215,7 @@ fn a_record_is_followed_through_the_nodes(topology: &Topology) {
     assert_eq!(offsets, BTreeSet::from([offset.to_string()]), "{trace}");
 }
 
-fn prometheus_sees_every_node(topology: &Topology) {
-    if !topology.has("prometheus") {
-        return provided::not_run("Prometheus did not scrape the nodes");
-    }
+fn prometheus_sees_every_node() {
     let asked = |path: &str| -> Result<Value, String> {
         let (_, body) = http_get("127.0.0.1:9090", path).ok_or("Prometheus does not answer")?;
         serde_json::from_str(&body).map_err(|error| format!("{error}: {body}"))

@@ -11,22 +11,20 @@ const SHORT: [Fault; 5] = [KillNode, KillNode, KillNode, PauseNode, KillConsumer
 const ROUND: [Fault; 7] =
     [KillNode, PauseConsumers, PauseNode, KillConsumers, StopNode, StopConsumers, KillCluster];
 
-/// Defines the tests of a package. They are skipped if the driver is `None`.
+/// Defines the tests of a package.
 macro_rules! package {
     ($(#[$attribute:meta])* $name:ident, $driver:expr) => {
         mod $name {
             #[tokio::test(flavor = "multi_thread")]
             $(#[$attribute])*
             async fn short() {
-                let Some(driver) = $driver else { return };
-                super::run(&driver, &super::SHORT).await;
+                super::run(&$driver, &super::SHORT).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
             #[ignore = "long: scripts/soak"]
             async fn long() {
-                let Some(driver) = $driver else { return };
-                super::run(&driver, &super::ROUND.repeat(3)).await;
+                super::run(&$driver, &super::ROUND.repeat(3)).await;
             }
         }
     };
@@ -40,27 +38,25 @@ package!(
     super::custom_driver()
 );
 
-fn python_driver() -> Option<Driver> {
-    let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python()?);
-    Some(python.arg("tests/interop/driver.py"))
+fn python_driver() -> Driver {
+    let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python());
+    python.arg("tests/interop/driver.py")
 }
 
-fn typescript_driver() -> Option<Driver> {
+fn typescript_driver() -> Driver {
     const DRIVER: &str = "proto/clients/typescript/dist/tests/driver.js";
     if !flotilla_tests::root().join(DRIVER).is_file() {
-        provided::absent(
+        provided::missing(
             "the TypeScript driver",
             "run `npm ci && npm run build` in proto/clients/typescript",
         );
-        return None;
     }
-    Some(Driver::new("node").arg(DRIVER))
+    Driver::new("node").arg(DRIVER)
 }
 
-fn custom_driver() -> Option<Driver> {
+fn custom_driver() -> Driver {
     let command = settings::text("FLOTILLA_TEST_DRIVER");
-    if command.is_none() {
-        provided::not_run("FLOTILLA_TEST_DRIVER is not set");
-    }
-    command.as_deref().map(Driver::shell)
+    Driver::shell(
+        &command.unwrap_or_else(|| provided::missing("the driver", "FLOTILLA_TEST_DRIVER is not set")),
+    )
 }

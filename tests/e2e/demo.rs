@@ -5,7 +5,7 @@ use flotilla_tests::provided;
 use std::path::Path;
 
 #[test]
-#[ignore = "needs Jaeger"]
+#[ignore = "needs Jaeger: scripts/soak once jaeger"]
 fn the_demo_sends_its_traces_to_an_available_jaeger() {
     let jaeger = provided::jaeger();
     let story = run_demo(Some(&jaeger));
@@ -32,7 +32,7 @@ fn the_demo_runs_every_scene_without_jaeger() {
 fn run_demo(jaeger: Option<&Path>) -> String {
     let root = flotilla_tests::root();
     let here = std::env::current_exe().expect("a running program has a path");
-    let target = here.ancestors().nth(3).expect("test programs are in target/release/deps");
+    let target = here.ancestors().nth(3).expect("test programs are in target/PROFILE/deps");
     let directory = tempfile::tempdir().expect("temporary directory");
     let file = directory.path().join("lines");
     // No final newline, an empty line, tabs and invalid UTF-8.

@@ -153,7 +153,17 @@ impl Drop for Session {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_print_what_the_page_shows() {
-    let jaeger = Jaeger::start().await;
+    follow_the_page(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
+async fn the_commands_that_use_jaeger_print_what_the_page_shows() {
+    follow_the_page(Some(Jaeger::start().await)).await;
+}
+
+/// Without a Jaeger, this omits the steps that need one.
+async fn follow_the_page(jaeger: Option<Jaeger>) {
     // As in the other tests, a loopback address of its own keeps the default ports free.
     let host = format!("{}.1", own_network());
     let path = flotilla_tests::root().join("docs/getting-started.md");
@@ -162,13 +172,10 @@ async fn the_commands_print_what_the_page_shows() {
         page =
             page.replace("http://127.0.0.1:4317", &jaeger.endpoint).replace("127.0.0.1:16686", &jaeger.page);
     }
-    if let Some(python) = provided::python() {
-        let package = flotilla_tests::root().join("proto/clients/python/src");
-        let command = format!("\nPYTHONPATH='{}' '{}' -B ", package.display(), python.display());
-        page = page.replace("\npython ", &command);
-    }
+    let package = flotilla_tests::root().join("proto/clients/python/src");
+    let python = format!("\nPYTHONPATH='{}' '{}' -B ", package.display(), provided::python().display());
+    page = page.replace("\npython ", &python);
     let mut steps = parse(&page.replace("127.0.0.1:", &format!("{host}:")));
-    steps.retain(|step| !step.commands.starts_with("python "));
     steps.retain(|step| jaeger.is_some() || !step.needs_jaeger);
     assert!(steps.iter().any(|step| step.expected.is_some()), "the page shows no output");
 

@@ -48,7 +48,7 @@ fn span_id(told: &Value, name: &str) -> [u8; 8] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_from_python_joins_the_trace_of_its_program() {
-    let Some(python) = provided::python() else { return };
+    let python = provided::python();
     let collector = Collector::start().await;
     let mut cluster = cluster(&settings(&collector, ""), v1::TopicConfig::default(), 1).await;
     let id = 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c_u128;
@@ -95,7 +95,7 @@ async fn a_record_from_python_joins_the_trace_of_its_program() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contexts_that_are_none_are_ignored_and_counted() {
-    let Some(python) = provided::python() else { return };
+    let python = provided::python();
     let collector = Collector::start().await;
     // What is slow or fails would be a trace too, and is not asked for here.
     let settings = settings(&collector, "slow = \"0s\"");
@@ -135,7 +135,7 @@ const PARTITIONS: i32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_with_default_settings_reads_whatever_a_topic_takes() {
-    let Some(python) = provided::python() else { return };
+    let python = provided::python();
     let (mut cluster, node) = defaults().await;
     let told = run(&python, "defaults.py", &[&node, TOPIC, &PARTITIONS.to_string()]);
     assert_eq!(told["records"], 4 * PARTITIONS);
@@ -143,8 +143,9 @@ async fn a_client_with_default_settings_reads_whatever_a_topic_takes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Go: scripts/soak once shipped"]
 async fn a_client_in_go_with_default_settings_reads_it_too() {
-    let Some(client) = provided::go_client() else { return };
+    let client = provided::go_client();
     let (mut cluster, node) = defaults().await;
     let told =
         told(Command::new(client).args([node.as_str(), TOPIC, &PARTITIONS.to_string()]), "the client in Go");

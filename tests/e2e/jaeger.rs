@@ -47,8 +47,9 @@ fn assert_first(trace: &Trace, seen: &Seen) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn a_record_is_one_trace_with_every_hop_and_all_of_its_time() {
-    let Some(jaeger) = Jaeger::start().await else { return };
+    let jaeger = Jaeger::start().await;
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 1).await;
     let leader = cluster.leader(TOPIC, 0).await;
     let (client, exporter) = traced(&cluster, &jaeger).await;
@@ -131,8 +132,9 @@ async fn a_record_is_one_trace_with_every_hop_and_all_of_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn a_transaction_is_one_trace_from_begin_to_the_last_marker() {
-    let Some(jaeger) = Jaeger::start().await else { return };
+    let jaeger = Jaeger::start().await;
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 3).await;
     let (client, exporter) = traced(&cluster, &jaeger).await;
     let mut producer = client.transactional_producer("copier").start().await.expect("a coordinator answers");
@@ -167,8 +169,9 @@ async fn a_transaction_is_one_trace_from_begin_to_the_last_marker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn a_rebalance_is_one_trace_in_jaeger() {
-    let Some(jaeger) = Jaeger::start().await else { return };
+    let jaeger = Jaeger::start().await;
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 4).await;
     rebalance(&mut cluster).await;
     let is_told = |trace: &Trace| trace.named("rebalance").len() == 1;
@@ -179,8 +182,9 @@ async fn a_rebalance_is_one_trace_in_jaeger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn a_send_that_fails_over_to_a_new_leader_is_one_trace() {
-    let Some(jaeger) = Jaeger::start().await else { return };
+    let jaeger = Jaeger::start().await;
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 1).await;
     let old = cluster.leader(TOPIC, 0).await;
     let (client, exporter) = traced(&cluster, &jaeger).await;

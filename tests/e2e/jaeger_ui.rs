@@ -36,11 +36,10 @@ fn rows(dom: &str) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a browser: scripts/soak once jaeger"]
 async fn a_browser_shows_every_span_of_a_record() {
-    let Some(browser) = Browser::find() else { return };
-    let Some(jaeger) = Jaeger::start().await else { return };
+    let browser = Browser::find();
+    let jaeger = Jaeger::start().await;
     if !jaeger.has_ui() {
-        provided::absent("Jaeger's UI", "scripts/soak once jaeger provides it");
-        return;
+        provided::missing("Jaeger's UI", "scripts/soak once jaeger provides it");
     }
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 1).await;
     cluster.leader(TOPIC, 0).await;

@@ -1,7 +1,6 @@
 //! Real processes and real sockets: a file per feature word, and a file per thing that goes wrong.
 //!
-//! Tests run one at a time, because they measure and share the machine. Figures are printed with
-//! `figure:` before them.
+//! Two tests run at a time, except in `scripts/soak`, where they measure. Figures are printed with `figure:` before them.
 
 mod access;
 mod admin;

@@ -29,9 +29,9 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None` if there is no Chromium, which has then been reported.
-    pub fn find() -> Option<Self> {
-        provided::chromium().map(|program| Self { program })
+    /// Panics if there is no Chromium.
+    pub fn find() -> Self {
+        Self { program: provided::chromium() }
     }
 
     /// Loads `path` from `address`, a loopback `ip:port`, in a window of this height. Returns the DOM after the page's

@@ -265,9 +265,16 @@ impl Drop for Cluster {
 /// The first three parts of addresses that no other test on this machine uses: loopback has 16 million.
 pub fn own_network() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
-    let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let process = std::process::id();
-    // 64 clusters and others of a process, 1,000 neighbouring processes.
-    let number = (process % 1000) * 64 + count % 64;
-    format!("127.{}.{}", 1 + number / 256, number % 256)
+    // Successive processes start at different networks, so that late connections of a test do not reach the next one.
+    let first = (std::process::id() % 1000) * 64 + COUNT.fetch_add(1, Ordering::Relaxed);
+    let networks =
+        (first..first + 1000).map(|number| format!("127.{}.{}", 1 + number / 256 % 250, number % 256));
+    for network in networks {
+        // The socket reserves the network until this process exits.
+        if let Ok(reservation) = std::net::UdpSocket::bind(format!("{network}.1:7400")) {
+            std::mem::forget(reservation);
+            return network;
+        }
+    }
+    panic!("cannot bind a socket in any of 1,000 loopback networks");
 }

@@ -53,23 +53,21 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Builds the images. `None` where that cannot be, which has been said then.
-    pub fn build() -> Option<Self> {
-        let engine = Engine::start()?;
+    /// Builds the images.
+    pub fn build() -> Self {
+        let engine = Engine::start();
         let copy = engine.path().join("flotilla");
         copy_repository(&copy);
         let mut files = vec![copy.join("deploy/compose/compose.yaml")];
         files.extend(fewer_files(engine.path()));
         let mut topology = Self { engine, files, services: NODES.to_vec() };
         topology.compose(&["build", "--build-arg", "BINARIES=given", "node-1"]).succeeded();
-        if let Some(program) = provided::jaeger() {
-            topology.add(&JAEGER, &program);
-        }
+        topology.add(&JAEGER, &provided::jaeger());
         match Path::new("/usr/bin/prometheus") {
             program if program.is_file() => topology.add(&PROMETHEUS, program),
-            program => provided::absent("Prometheus", &format!("there is no {}", program.display())),
+            program => provided::missing("Prometheus", &format!("there is no {}", program.display())),
         }
-        Some(topology)
+        topology
     }
 
     fn add(&mut self, beside: &Beside, program: &Path) {
@@ -83,11 +81,6 @@ impl Topology {
         std::fs::write(&file, build).expect("within a new directory");
         self.engine.docker(&["compose", "-f", text(&file), "build"]).succeeded();
         self.services.push(beside.service);
-    }
-
-    /// Whether this service runs here too.
-    pub fn has(&self, service: &str) -> bool {
-        self.services.contains(&service)
     }
 
     /// `docker compose` with these arguments.

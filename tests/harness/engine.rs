@@ -24,17 +24,13 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Starts one that has the base image. `None` where that cannot be, which has been said then.
-    pub fn start() -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            provided::not_run("an engine of the test's own needs root");
-            return None;
-        }
-        let (compose, base) = (provided::compose_plugin()?, provided::base_image()?);
+    /// Starts one that has the base image.
+    pub fn start() -> Self {
+        assert!(rustix::process::geteuid().is_root(), "the test's own Docker daemon needs root");
+        let (compose, base) = (provided::compose_plugin(), provided::base_image());
         for (program, flag) in [("dockerd", "--version"), ("docker", "--version"), ("unshare", "--version")] {
             if let Err(error) = crate::disk::run(Command::new(program).arg(flag)) {
-                provided::absent(program, &error);
-                return None;
+                provided::missing(program, &error);
             }
         }
         let directory =
@@ -48,7 +44,7 @@ impl Engine {
         engine.wait_ready();
         let base = base.to_str().expect("a path of the test's own is text").to_owned();
         engine.docker(&["import", &base, BASE]).succeeded();
-        Some(engine)
+        engine
     }
 
     fn wait_ready(&mut self) {

@@ -29,9 +29,9 @@ pub struct Jaeger {
 }
 
 impl Jaeger {
-    /// Starts one and waits until it takes spans and answers. `None` where there is no Jaeger, which has been said then.
-    pub async fn start() -> Option<Self> {
-        let program = provided::jaeger()?;
+    /// Starts one and waits until it takes spans and queries.
+    pub async fn start() -> Self {
+        let program = provided::jaeger();
         let host = format!("{}.1", own_network());
         let log = tempfile::Builder::new().prefix("flotilla-jaeger-").tempdir().expect("temporary directory");
         let out = std::fs::File::create(log.path().join("log")).expect("within a new directory");
@@ -52,7 +52,7 @@ impl Jaeger {
         let child = child::start(&mut command);
         let mut jaeger = Self { endpoint, page, child, log };
         jaeger.wait_ready(&format!("{host}:4317")).await;
-        Some(jaeger)
+        jaeger
     }
 
     async fn wait_ready(&mut self, otlp: &str) {

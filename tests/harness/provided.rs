@@ -1,22 +1,20 @@
-//! Programs that tests need and cargo does not build: `scripts/prepare` makes them once and keeps them.
+//! External tools that tests need. The scripts install them into a cache, and a variable can name another location.
+//!
+//! A missing tool is a panic, so that a test never passes without having run. A test whose tool `scripts/check` does not
+//! install is `#[ignore]`d, and runs in `scripts/soak`.
 
 use crate::binaries::{self, Binaries};
 use crate::settings;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Set to 1 where nothing may be left out: a program that is missing is a failure then. `scripts/soak` sets it.
-pub const REQUIRED: &str = "FLOTILLA_TEST_REQUIRED";
-
-/// A real Jaeger: `FLOTILLA_TEST_JAEGER`, else a released Jaeger 2 on the `PATH`, else the build of `deploy/jaeger`. With
-/// `none` the test runs without one.
-pub fn jaeger() -> Option<PathBuf> {
+/// A real Jaeger: `FLOTILLA_TEST_JAEGER`, else a released Jaeger 2 on the `PATH`, else the build of `deploy/jaeger`.
+pub fn jaeger() -> PathBuf {
     const VARIABLE: &str = "FLOTILLA_TEST_JAEGER";
     let installed = settings::text(VARIABLE).is_none().then(|| on_path("jaeger")).flatten();
     installed
         .filter(|path| is_released_jaeger(path))
-        .or_else(|| program("a Jaeger", VARIABLE, "jaeger/jaeger"))
+        .unwrap_or_else(|| file("Jaeger", VARIABLE, "jaeger/jaeger"))
 }
 
 /// Whether this is a release of Jaeger 2, which embeds its UI.
@@ -30,17 +28,14 @@ pub fn jaeger_ui_files() -> Option<PathBuf> {
     Some(cache().join("jaeger-ui")).filter(|directory| directory.join("index.html").is_file())
 }
 
-/// Chromium: `FLOTILLA_TEST_CHROMIUM`, else the one on the `PATH`. With `none` the test is skipped.
-pub fn chromium() -> Option<PathBuf> {
+/// Chromium: `FLOTILLA_TEST_CHROMIUM`, else the one on the `PATH`.
+pub fn chromium() -> PathBuf {
     const VARIABLE: &str = "FLOTILLA_TEST_CHROMIUM";
     if settings::text(VARIABLE).is_some() {
-        return program("Chromium", VARIABLE, "");
+        return file("Chromium", VARIABLE, "");
     }
     let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(on_path);
-    if found.is_none() {
-        absent("Chromium", &format!("it is not on the PATH, and {VARIABLE} is not set"));
-    }
-    found
+    found.unwrap_or_else(|| missing("Chromium", &format!("it is not on the PATH, and {VARIABLE} is not set")))
 }
 
 fn on_path(name: &str) -> Option<PathBuf> {
@@ -48,91 +43,63 @@ fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
-/// A Python with the packages of `tests/interop`: what `FLOTILLA_TEST_PYTHON` names, else the one that was made once. With
-/// `none` it goes on without.
-pub fn python() -> Option<PathBuf> {
-    program("a Python with the packages of tests/interop", "FLOTILLA_TEST_PYTHON", "python/bin/python")
+/// Python with the packages of `tests/interop`.
+pub fn python() -> PathBuf {
+    file("Python with the packages of tests/interop", "FLOTILLA_TEST_PYTHON", "python/bin/python")
 }
 
-/// The client of `tests/interop/go`: what `FLOTILLA_TEST_GO_CLIENT` names, else the one that was built from the present
-/// contract. With `none` it goes on without.
-pub fn go_client() -> Option<PathBuf> {
-    program("the client of tests/interop/go", "FLOTILLA_TEST_GO_CLIENT", "go-client/client")
+/// The client of `tests/interop/go`.
+pub fn go_client() -> PathBuf {
+    file("the client of tests/interop/go", "FLOTILLA_TEST_GO_CLIENT", "go-client/client")
 }
 
-/// Docker Compose, as a plugin of Docker's command line: what `FLOTILLA_TEST_COMPOSE` names, else the one that was built
-/// once. With `none` it goes on without.
-pub fn compose_plugin() -> Option<PathBuf> {
-    program("Docker Compose", "FLOTILLA_TEST_COMPOSE", "compose/docker-compose")
+/// Docker Compose, as a plugin of the Docker CLI.
+pub fn compose_plugin() -> PathBuf {
+    file("Docker Compose", "FLOTILLA_TEST_COMPOSE", "compose/docker-compose")
 }
 
-/// The root of a Debian in an archive, which images begin with: what `FLOTILLA_TEST_BASE_IMAGE` names, else the one that was
-/// made once. With `none` it goes on without.
-pub fn base_image() -> Option<PathBuf> {
-    program("a base image", "FLOTILLA_TEST_BASE_IMAGE", "base-image/bookworm.tar")
+/// An archive of a Debian root file system, which replaces the base image.
+pub fn base_image() -> PathBuf {
+    file("the base image", "FLOTILLA_TEST_BASE_IMAGE", "base-image/bookworm.tar")
 }
 
-/// What reads objects of Kubernetes as its API does: what `FLOTILLA_TEST_KUBERNETES_VALIDATE` names, else the one that was
-/// made once. With `none` it goes on without.
-pub fn kubernetes_validate() -> Option<PathBuf> {
-    let kept = "kubernetes-validate/bin/kubernetes-validate";
-    program("kubernetes-validate", "FLOTILLA_TEST_KUBERNETES_VALIDATE", kept)
+/// The validator of Kubernetes objects.
+pub fn kubernetes_validate() -> PathBuf {
+    file(
+        "kubernetes-validate",
+        "FLOTILLA_TEST_KUBERNETES_VALIDATE",
+        "kubernetes-validate/bin/kubernetes-validate",
+    )
 }
 
 /// The programs of the previous release: in the directory that `FLOTILLA_TEST_PREVIOUS` names, else those that
-/// `scripts/soak` has built. With `none` the test is skipped.
-pub fn previous_release() -> Option<Binaries> {
+/// `scripts/soak` has built.
+pub fn previous_release() -> Binaries {
     const VARIABLE: &str = "FLOTILLA_TEST_PREVIOUS";
-    let named = settings::text(VARIABLE);
-    if named.as_deref() == Some("none") {
-        not_run(&format!("without the previous release: {VARIABLE}=none"));
-        return None;
-    }
-    let directory = named.map_or_else(|| cache().join("previous"), PathBuf::from);
+    let directory = settings::text(VARIABLE).map_or_else(|| cache().join("previous"), PathBuf::from);
     let programs = binaries::within(&directory);
-    if programs.server.is_file() && programs.cli.is_file() {
-        return Some(programs);
+    if !programs.server.is_file() || !programs.cli.is_file() {
+        let why = format!("{} lacks flotilla or flotilla-server; set {VARIABLE}", directory.display());
+        missing("the previous release", &why);
     }
-    let why = format!(
-        "{} lacks flotilla or flotilla-server; {VARIABLE} may name another directory",
-        directory.display()
-    );
-    absent("the previous release", &why);
-    None
+    programs
 }
 
-/// Where a program is. `None`, having said so, if it is nowhere or is not wanted.
-fn program(what: &str, variable: &str, kept: &str) -> Option<PathBuf> {
-    let named = settings::text(variable);
-    let is_unwanted = named.as_deref() == Some("none");
-    let path = named.map_or_else(|| cache().join(kept), PathBuf::from);
-    if is_unwanted {
-        not_run(&format!("without {what}: {variable}=none"));
-    } else if path.is_file() {
-        return Some(path);
-    } else {
-        absent(what, &format!("{} is no program, which {variable} may name", path.display()));
+/// The file that `variable` names, else `cached` within the cache.
+fn file(what: &str, variable: &str, cached: &str) -> PathBuf {
+    let path = settings::text(variable).map_or_else(|| cache().join(cached), PathBuf::from);
+    if !path.is_file() {
+        missing(what, &format!("{} is not a file; set {variable}", path.display()));
     }
-    None
+    path
 }
 
-/// Says that something cannot be done here; panics where nothing may be left out.
-pub fn absent(what: &str, why: &str) {
-    let is_required = settings::text(REQUIRED).is_some_and(|value| value == "1");
-    assert!(
-        !is_required,
-        "{what} is missing, and {REQUIRED}=1: {why}. docs/internals/testing.md says how to get one"
-    );
-    not_run(&format!("{what} is missing: {why}"));
+/// Fails the test because a tool is missing.
+pub fn missing(what: &str, why: &str) -> ! {
+    panic!("{what} is missing: {why}. See \"External test dependencies\" in docs/internals/testing.md")
 }
 
-/// Reports that a test does less than it could. Not captured, because the captured output of a test that passes is not
-/// shown.
-pub fn not_run(why: &str) {
-    writeln!(std::io::stderr(), "NOT RUN: {why}").ok();
-}
-
-/// As `scripts/prepare` has it.
+/// The same directory as in `scripts/prepare`.
 fn cache() -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache");
     settings::text("XDG_CACHE_HOME").map_or_else(home, PathBuf::from).join("flotilla")

@@ -6,6 +6,8 @@
 use crate::repository::Repository;
 
 const PAGE: &str = "docs/internals/architecture.md";
+/// Its paths are written in the same way.
+const RECIPES: &str = "docs/CONTRIBUTING.md";
 
 /// Paths from the root are recognised by their first part, like those in a crate by its name.
 const ROOTS: &[&str] = &["crates", "proto", "tests", "benches", "deploy", "scripts", "docs"];
@@ -15,11 +17,13 @@ pub fn check(repository: &Repository) -> Vec<String> {
     let Some(page) = repository.text(PAGE) else { return vec![format!("{PAGE} is missing")] };
     let crates: Vec<&str> = repository.manifests().into_iter().map(|(name, _)| name).collect();
     let mut found = Vec::new();
-    for path in paths(page) {
+    let recipes = repository.text(RECIPES).unwrap_or_default();
+    let named = paths(page).map(|path| (PAGE, path)).chain(paths(recipes).map(|path| (RECIPES, path)));
+    for (source, path) in named {
         let places = places(path, &crates);
         let is_there = |place: &String| repository.has(place) || repository.has(&format!("{place}.rs"));
         if !places.is_empty() && !places.iter().any(is_there) {
-            found.push(format!("{PAGE} names {path}, which does not exist"));
+            found.push(format!("{source} names {path}, which does not exist"));
         }
     }
     for name in crates {

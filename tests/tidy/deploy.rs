@@ -97,24 +97,16 @@ fn copies(repository: &Repository) -> Vec<String> {
     found
 }
 
-/// What a program says of a file; `None`, said plainly, where the program is not installed.
-fn judged(program: &str, arguments: &[&str]) -> Option<Output> {
+/// Runs a program in the repository's root.
+fn judged(program: &str, arguments: &[&str]) -> Output {
     let run = Command::new(program).args(arguments).current_dir(repository::root()).output();
-    match run {
-        Ok(output) => Some(output),
-        Err(error) => {
-            println!("NOT CHECKED: {program} {}: {error}", arguments.join(" "));
-            None
-        }
-    }
+    run.unwrap_or_else(|error| provided::missing(program, &error.to_string()))
 }
 
 fn accepted(program: &str, arguments: &[&str]) {
-    if let Some(output) = judged(program, arguments) {
-        let (told, wrong) =
-            (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert!(output.status.success(), "{program} {}: {told}{wrong}", arguments.join(" "));
-    }
+    let output = judged(program, arguments);
+    let (told, wrong) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{program} {}: {told}{wrong}", arguments.join(" "));
 }
 
 #[test]
@@ -127,9 +119,8 @@ fn prometheus_takes_the_rules_and_refuses_broken_ones() {
     std::fs::write(&broken, rules.replacen("histogram_quantile(", "histogram_quantil(", 1))
         .expect("writable");
     let path = broken.to_str().expect("a path of ours is text");
-    if let Some(output) = judged("promtool", &["check", "rules", path]) {
-        assert!(!output.status.success(), "promtool takes everything");
-    }
+    let output = judged("promtool", &["check", "rules", path]);
+    assert!(!output.status.success(), "promtool takes everything");
 }
 
 #[test]
@@ -144,9 +135,8 @@ fn alerts_fire_when_they_are_to_and_only_then() {
         let rules = read(RULES);
         assert!(rules.contains(from), "{RULES} has no {from:?} any more");
         std::fs::write(directory.path().join("alerts.yml"), rules.replace(from, to)).expect("writable");
-        if let Some(output) = judged("promtool", &["test", "rules", tests.to_str().expect("text")]) {
-            assert!(!output.status.success(), "no test notices that {from:?} became {to:?}");
-        }
+        let output = judged("promtool", &["test", "rules", tests.to_str().expect("text")]);
+        assert!(!output.status.success(), "no test notices that {from:?} became {to:?}");
     }
 }
 
@@ -158,12 +148,11 @@ fn systemd_takes_the_unit() {
     let unit = text.expect("the unit is there").replace("/usr/bin/flotilla-server", "/bin/true");
     let path = directory.path().join("flotilla.service");
     std::fs::write(&path, unit).expect("writable");
-    if let Some(output) = judged("systemd-analyze", &["verify", path.to_str().expect("text")]) {
-        let told = String::from_utf8_lossy(&output.stderr);
-        // It tells of every unit that it looks at; only what it says of this one counts.
-        let ours: Vec<&str> = told.lines().filter(|line| line.contains("flotilla.service")).collect();
-        assert!(ours.is_empty(), "{ours:#?}");
-    }
+    let output = judged("systemd-analyze", &["verify", path.to_str().expect("text")]);
+    let told = String::from_utf8_lossy(&output.stderr);
+    // It tells of every unit that it looks at; only what it says of this one counts.
+    let ours: Vec<&str> = told.lines().filter(|line| line.contains("flotilla.service")).collect();
+    assert!(ours.is_empty(), "{ours:#?}");
 }
 
 #[test]
@@ -178,14 +167,14 @@ fn the_unit_gives_a_node_little_beyond_its_sockets_and_files() {
     std::fs::write(&path, unit.replace("SystemCallFilter=", "#").replace("CapabilityBoundingSet=", "#"))
         .expect("writable");
     let path = path.to_str().expect("text");
-    if let Some(output) = judged("systemd-analyze", &[arguments[0], arguments[1], arguments[2], path]) {
-        assert!(!output.status.success(), "systemd-analyze takes everything");
-    }
+    let output = judged("systemd-analyze", &[arguments[0], arguments[1], arguments[2], path]);
+    assert!(!output.status.success(), "systemd-analyze takes everything");
 }
 
 #[test]
+#[ignore = "needs Docker Compose: scripts/soak once shipped"]
 fn compose_takes_its_file() {
-    let Some(compose) = provided::compose_plugin() else { return };
+    let compose = provided::compose_plugin();
     let compose = compose.to_str().expect("text");
     accepted(compose, &["-f", COMPOSE, "config", "--quiet"]);
     let directory = tempfile::tempdir().expect("temporary directory");
@@ -193,7 +182,7 @@ fn compose_takes_its_file() {
     let text = std::fs::read_to_string(repository::root().join(COMPOSE)).expect("the file is there");
     std::fs::write(&broken, text.replacen("stop_grace_period", "stop_graze_period", 1)).expect("writable");
     let path = broken.to_str().expect("text");
-    let output = judged(compose, &["-f", path, "config", "--quiet"]).expect("it ran just now");
+    let output = judged(compose, &["-f", path, "config", "--quiet"]);
     assert!(!output.status.success(), "Compose takes everything");
 }
 
@@ -202,7 +191,7 @@ const KUBERNETES_VERSIONS: &[&[&str]] = &[&["--kubernetes-version", "1.27"], &[]
 
 #[test]
 fn kubernetes_takes_its_objects() {
-    let Some(program) = provided::kubernetes_validate() else { return };
+    let program = provided::kubernetes_validate();
     let program = program.to_str().expect("text");
     let directory = tempfile::tempdir().expect("temporary directory");
     let broken = directory.path().join("flotilla.yaml");
@@ -212,8 +201,7 @@ fn kubernetes_takes_its_objects() {
     let broken = broken.to_str().expect("text");
     for version in KUBERNETES_VERSIONS {
         accepted(program, &[&["--strict"], *version, &[KUBERNETES]].concat());
-        let output =
-            judged(program, &[&["--strict"], *version, &[broken]].concat()).expect("it ran just now");
+        let output = judged(program, &[&["--strict"], *version, &[broken]].concat());
         assert!(!output.status.success(), "kubernetes-validate takes everything: {version:?}");
     }
 }

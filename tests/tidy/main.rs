@@ -23,7 +23,9 @@ mod owners;
 mod protocols;
 mod repository;
 mod root;
+mod summary;
 mod tokens;
+mod toolchain;
 mod topic_settings;
 mod words;
 

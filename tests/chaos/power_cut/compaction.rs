@@ -29,9 +29,7 @@ const TOMBSTONE_RETENTION: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_values_survive_power_cuts_and_moves() {
-    if !capabilities::all_faults() {
-        return;
-    }
+    capabilities::require_all_faults();
     for format in [Format::Ext4, Format::Xfs] {
         run_on(format).await;
     }
