@@ -34,7 +34,6 @@ jobs:
           path: |
             ~/.cache/flotilla
             /usr/local/cargo/registry
-            /usr/local/cargo/bin/cargo-nextest
           key: check-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/*', '.github/workflows/ci.yml') }}
           restore-keys: check-${{ runner.arch }}-
       - name: Prepare the container
