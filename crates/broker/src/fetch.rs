@@ -396,6 +396,11 @@ impl Reader {
             };
             let mut page = self.read_visible(reading, to_read, request.isolation).await?;
             let unfiltered_end = page.end;
+            if page.sealed_end > range.from {
+                // A pass may have started since `now`, and used later records.
+                answer.see(&reading.progress.borrow());
+                answer.compacted = true;
+            }
             if let Some(scan) = scan {
                 let (filtered, scanned_bytes) = self.filter_page(page, range, scan).await?;
                 page = filtered;
@@ -549,6 +554,7 @@ fn empty(asked: &FetchPartition) -> FetchedPartition {
         next_offset: asked.offset,
         diverging_offset: None,
         sparse: false,
+        compacted: false,
         scanned_bytes: 0,
         error: None,
     }

@@ -43,8 +43,10 @@ impl FeatureLevel {
     pub const KAFKA_ASSIGNMENT: Self = Self(13);
     /// Topics can be compacted by key, and partitions store old records in chunks.
     pub const COMPACTION: Self = Self(14);
+    /// The additions of release 0.2.0.
+    pub const V0_2: Self = Self(15);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::COMPACTION;
+    pub const LATEST: Self = Self::V0_2;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

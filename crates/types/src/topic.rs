@@ -175,7 +175,7 @@ macro_rules! topic_settings {
                 resolved: Duration = Option::unwrap_or_default,
                 default: Some(Value::Duration(Duration::from_secs(24 * 3600))),
                 min: Value::Duration(Duration::from_millis(1)),
-                max: Some(Value::Duration(COMPACTION_TIME_MAX)),
+                max: Some(Value::Duration(TIME_MAX)),
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1ms to 36500 days, or 0 for the default",
@@ -190,13 +190,28 @@ macro_rules! topic_settings {
                 resolved: Duration = Option::unwrap_or_default,
                 default: None,
                 min: Value::Duration(Duration::from_millis(1)),
-                max: Some(Value::Duration(COMPACTION_TIME_MAX)),
+                max: Some(Value::Duration(TIME_MAX)),
                 parse_checks_bounds: true,
                 must_fit_message: false,
                 expected: "expected 1ms to 36500 days, or 0 for none",
                 level: FeatureLevel::COMPACTION,
                 help: "Minimum age of a record before it is compacted",
                 summary: "minimum age of a record before it is compacted; empty if there is none",
+            }
+            /// How long queue groups may keep unsettled records beyond the retention time. The default is no limit.
+            max_retention_delay {
+                value: Duration(Duration),
+                /// How long queue groups may keep unsettled records beyond the retention time; `None` means no limit.
+                resolved: Option<Duration> = |delay| delay,
+                default: None,
+                min: Value::Duration(Duration::from_secs(1)),
+                max: Some(Value::Duration(TIME_MAX)),
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected 1s to 36500 days, or 0 for no limit",
+                level: FeatureLevel::V0_2,
+                help: "Delete records this long after their retention time, even if a queue group has not settled them",
+                summary: "how long queue groups may delay retention; empty if unlimited",
             }
         }
     };
@@ -277,8 +292,8 @@ topic_settings!(declare);
 /// The default retention, the same as Kafka's.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The largest tombstone retention and compaction lag.
-const COMPACTION_TIME_MAX: Duration = Duration::from_secs(36_500 * 24 * 3600);
+/// The upper bound of durations that have no other.
+const TIME_MAX: Duration = Duration::from_secs(36_500 * 24 * 3600);
 
 /// A setting that is out of range.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

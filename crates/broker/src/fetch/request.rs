@@ -77,6 +77,8 @@ pub struct FetchedPartition {
     /// Whether records below `next_offset` may have been filtered out or removed from storage. Set only if the request is
     /// sparse.
     pub sparse: bool,
+    /// Whether compaction may have removed records below `next_offset`. Their replacements are below `last_stable`.
+    pub compacted: bool,
     /// The stored size of the batches that a filter has examined.
     pub scanned_bytes: usize,
     /// Why there is nothing.

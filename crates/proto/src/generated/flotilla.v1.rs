@@ -326,6 +326,10 @@ pub struct TopicConfig {
     /// The minimum age of a record before it is compacted. Requires feature level 14.
     #[prost(message, optional, tag = "12")]
     pub min_compaction_lag: ::core::option::Option<::prost_types::Duration>,
+    /// Records are deleted this long after their retention time, even if a queue group has not settled
+    /// them. 0 means no limit. Requires feature level 15.
+    #[prost(message, optional, tag = "13")]
+    pub max_retention_delay: ::core::option::Option<::prost_types::Duration>,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -5921,6 +5925,11 @@ pub struct FetchedPartition {
     /// Unset if error is set, and by older nodes.
     #[prost(int64, optional, tag = "11")]
     pub leader_epoch: ::core::option::Option<i64>,
+    /// True if compaction may have removed records between fetch_offset and next_offset. The records
+    /// that replace them are below last_stable_offset of this response, so a reader that needs every
+    /// key must continue at least to that offset.
+    #[prost(bool, tag = "12")]
+    pub compacted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {

@@ -60,6 +60,7 @@ pub(super) fn fetched_to_wire(fetched: FetchedPartition) -> v1::FetchedPartition
         next_offset: fetched.next_offset.get() as i64,
         diverging_offset: fetched.diverging_offset.map(|offset| offset.get() as i64),
         sparse: fetched.sparse,
+        compacted: fetched.compacted,
         leader_epoch: fetched.error.is_none().then_some(fetched.leader_epoch.get() as i64),
     }
 }
