@@ -185,6 +185,45 @@ const CASES: &[Case] = &[
         )],
         invalid: &[("-1s", "expected 1ms to 36500d")],
     },
+    Case {
+        flag: "max-retention-delay",
+        valid: ("60s", "\"1m\""),
+        stored: "020f0000000000000000000000000000013c00000000000000000000000000",
+        default: "null",
+        resets: &["0"],
+        bounds: ["1s", "36500d"],
+        outside: &[
+            (
+                Value::Duration(Duration::from_millis(999)),
+                "999ms, expected 1s to 36500 days, or 0 for no limit",
+            ),
+            (
+                Value::Duration(Duration::from_secs(36_501 * 86_400)),
+                "36501d, expected 1s to 36500 days, or 0 for no limit",
+            ),
+        ],
+        invalid: &[("-1s", "expected 1s to 36500d")],
+    },
+    Case {
+        flag: "schema-framing",
+        valid: ("batch", "\"batch\""),
+        stored: "020f000000000000000000000000000000010100",
+        default: "null",
+        resets: &["any"],
+        bounds: ["prefix", "batch"],
+        outside: &[],
+        invalid: &[("header", "expected prefix, batch or any")],
+    },
+    Case {
+        flag: "schema-message",
+        valid: ("B", "\"B\""),
+        stored: "020f00000000000000000000000000000000010100000042",
+        default: "null",
+        resets: &[],
+        bounds: ["A", "z.B"],
+        outside: &[],
+        invalid: &[("z/B", "is not a message name"), ("", "expected 1 to 249")],
+    },
 ];
 
 fn cases() -> Vec<(&'static Setting, &'static Case)> {
@@ -238,7 +277,8 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
     let config = |line: &str| topic(&format!("{line} -o json")).json()["config"].clone();
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("the case contains JSON");
 
-    flotilla(&cluster, "schema register s /dev/stdin --format json-schema", "{}").succeeded();
+    let definition = "syntax = 'proto3'; package z; message A {} message B {}";
+    flotilla(&cluster, "schema register s /dev/stdin --format protobuf", definition).succeeded();
     let flags: Vec<String> = CASES.iter().map(|case| format!("--{} {}", case.flag, case.valid.0)).collect();
     let all = config(&format!("create t {}", flags.join(" ")));
     let csv = topic("describe t -o csv").succeeded().out;
@@ -257,8 +297,10 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
         reset[name] = json(case.default);
         let mut restore = format!("update t --{flag} {}", case.valid.0);
         if name == "schema_subject" {
-            reset["schema_check"] = json("null");
-            restore += " --schema-check id";
+            for dependent in ["schema_check", "schema_framing", "schema_message"] {
+                reset[dependent] = json("null");
+            }
+            restore += " --schema-check id --schema-framing batch --schema-message B";
         }
         let mut resets = vec![format!("--unset {name}"), format!("--unset {flag}")];
         resets.extend(case.resets.iter().map(|text| format!("--{flag} {text}")));
@@ -267,7 +309,8 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
             assert_eq!(config(&restore), all, "{name}");
         }
 
-        let create = if name == "schema_check" { "create u --schema-subject s" } else { "create u" };
+        let needs_subject = name.starts_with("schema_") && name != "schema_subject";
+        let create = if needs_subject { "create u --schema-subject s" } else { "create u" };
         for command in [create, "update t"] {
             let with = |text: &str| topic(&format!("{command} --dry-run --{flag} {text}"));
             for text in case.bounds {

@@ -51,7 +51,8 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::SizeLimit | Kind::CountLimit => "int64",
         Kind::Size => "int32",
         Kind::Ratio => "double",
-        Kind::Subject => "string",
+        Kind::Subject | Kind::Message => "string",
+        Kind::SchemaFraming => "flotilla.v1.TopicConfig.SchemaFraming",
         Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",
         Kind::Cleanup => "flotilla.v1.TopicConfig.Cleanup",
     }
@@ -71,7 +72,8 @@ fn table() -> String {
     for setting in SETTINGS {
         let unset = match setting.kind {
             Kind::SizeLimit | Kind::CountLimit => "`unlimited`",
-            Kind::Subject => "none",
+            Kind::Subject | Kind::Message => "none",
+            Kind::SchemaFraming => "`any`",
             Kind::SchemaCheck => "`body`",
             _ => "`0`",
         };

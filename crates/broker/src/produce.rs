@@ -244,7 +244,7 @@ impl Writer {
         let compressed = request.header.compression != Compression::None
             || (request.header.is_kafka() && is_compressed(&request.body));
         let expensive = compressed && request.body.len() >= self.config.check_inline_bytes.get();
-        if !expensive && !validator.as_ref().is_some_and(Validator::checks_bodies) {
+        if !expensive && !validator.as_ref().is_some_and(Validator::compiles_schemas) {
             let checked = check::check(&request, rules, validator)?;
             return Ok((request, checked));
         }

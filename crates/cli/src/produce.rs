@@ -336,7 +336,7 @@ impl Sending {
         let info = self.records.take_value_info();
         let schema_id = match &self.encoder {
             Some(encoder) => encoder
-                .encode(record.value.as_mut(), info)
+                .encode(&mut record, info)
                 .map_err(|cause| Failed::Input(self.records.invalid(&cause).to_string()))?,
             None => info.schema_id,
         };

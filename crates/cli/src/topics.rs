@@ -9,6 +9,7 @@ use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
 use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
+use crate::schema::default_message;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
@@ -292,6 +293,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
     };
     warnings::of_topic_counts(&made.topic, arguments.partitions, arguments.replication_factor);
     warnings::of_topic(&admin, &made, arguments.dry_run).await;
+    default_message::check_topic(&admin, &made.settings).await;
     printer.one(topic_row(&made))
 }
 
@@ -336,6 +338,9 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
         warnings::of_implied_retention(&updated.settings);
     }
     warnings::of_topic(&admin, &updated, dry_run).await;
+    if settings.schema_subject.is_some() {
+        default_message::check_topic(&admin, &updated.settings).await;
+    }
     match arguments.replication_factor {
         Some(factor) if dry_run => report_factor_change(&admin.topic(topic).await?, factor),
         Some(_) if !arguments.no_wait => {

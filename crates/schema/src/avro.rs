@@ -4,7 +4,9 @@ mod parse;
 
 mod bundle;
 mod compare;
+mod logical;
 mod read;
+mod time;
 mod write;
 
 pub(crate) use bundle::bundle;
@@ -13,7 +15,8 @@ pub(crate) use parse::parse;
 pub(crate) use read::{decode, validate};
 pub(crate) use write::encode;
 
-use serde_json::Value;
+use crate::exact::Json;
+use logical::Logical;
 
 /// An index into [`Schema::types`].
 type TypeId = usize;
@@ -30,8 +33,10 @@ struct Type {
     name: String,
     /// Full names.
     aliases: Vec<String>,
-    /// The logical type with its parameters, such as `decimal(9, 2)`.
-    logical: Option<String>,
+    /// The declared logical type with its parameters, such as `decimal(9, 2)`. It may be an application's own.
+    annotation: Option<String>,
+    /// The annotation, if it is valid and the specification defines it.
+    logical: Option<Logical>,
 }
 
 #[derive(Default)]
@@ -60,7 +65,7 @@ struct Field {
     name: String,
     aliases: Vec<String>,
     type_id: TypeId,
-    default: Option<Value>,
+    default: Option<Json>,
 }
 
 impl Schema {

@@ -16,11 +16,19 @@ pub(crate) enum Target<'a> {
     Avro(&'a avro::Schema),
 }
 
-impl Codec<'_> {
+/// How [`Codec::decode_with`] writes Avro's dates, times and timestamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Times {
+    /// As their underlying integers, like Avro's JSON encoding.
+    Integers,
+    /// In the notation of RFC 3339, unless the year does not have four digits.
+    Text,
+}
+
+impl<'a> Codec<'a> {
     /// Checks a value without building it in memory, and reports the first mismatch.
     ///
-    /// Protobuf values may contain unknown fields and enum numbers. Avro logical types are checked as their underlying
-    /// types.
+    /// Protobuf values may contain unknown fields and enum numbers. Avro values must be valid for their logical types.
     pub fn validate(&self, value: &[u8]) -> Result<(), ValueError> {
         match self.0 {
             Target::Json(schema) => schema.validate(value),
@@ -42,18 +50,41 @@ impl Codec<'_> {
         Ok(value)
     }
 
-    /// Validates a value and converts it to JSON.
+    /// Converts a value to JSON. It must be valid, except that it may exceed the limits of an Avro logical type.
     ///
     /// Protobuf uses its canonical JSON mapping, which omits unknown fields. Avro uses its JSON encoding, except that a
-    /// union with only one branch besides `null` is written without the name of the branch.
+    /// union with only one branch besides `null` is written without the name of the branch, and that
+    /// decimals, UUIDs and durations are not written as their bytes.
     pub fn decode(&self, value: &[u8]) -> Result<String, ValueError> {
-        self.validate(value)?;
+        self.decode_with(value, Times::Integers)
+    }
+
+    /// Like [`Self::decode`], with a choice of notation.
+    pub fn decode_with(&self, value: &[u8], times: Times) -> Result<String, ValueError> {
         let json = match self.0 {
-            Target::Json(_) => value.to_vec(),
-            Target::Protobuf(message) => protobuf::decode(message.descriptor(), value)?,
-            Target::Avro(schema) => avro::decode(schema, value)?,
+            Target::Json(schema) => schema.validate(value).map(|()| value.to_vec())?,
+            Target::Protobuf(message) => {
+                message.validate(value)?;
+                protobuf::decode(message.descriptor(), value)?
+            }
+            Target::Avro(schema) => avro::decode(schema, value, times)?,
         };
         String::from_utf8(json).map_err(ValueError::new)
+    }
+
+    /// The full name of the Protobuf message, or `None` for the other formats.
+    pub fn message_name(&self) -> Option<&'a str> {
+        self.message().map(|message| message.descriptor().full_name())
+    }
+
+    /// The argument of [`Schema::codec`](crate::Schema::codec) that selects this codec.
+    pub fn indexes(&self) -> Vec<u32> {
+        self.message().map(|message| message.indexes()).unwrap_or_default()
+    }
+
+    /// Another top-level message of the Protobuf file that declares every field of the value, if this message does not.
+    pub fn better_message(&self, value: &[u8]) -> Option<Self> {
+        self.message()?.better_match(value).map(|message| Self(Target::Protobuf(message)))
     }
 
     /// The [`wire`] prefix for these values, including the message indexes for Protobuf.
@@ -61,6 +92,13 @@ impl Codec<'_> {
         match self.0 {
             Target::Protobuf(message) => wire::prefix(schema_id, Some(&message.indexes())),
             Target::Json(_) | Target::Avro(_) => wire::prefix(schema_id, None),
+        }
+    }
+
+    fn message(&self) -> Option<protobuf::Message<'a>> {
+        match self.0 {
+            Target::Protobuf(message) => Some(message),
+            Target::Json(_) | Target::Avro(_) => None,
         }
     }
 }

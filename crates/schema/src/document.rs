@@ -1,6 +1,6 @@
 //! JSON documents that can report the line and column of each of their values.
 
-use crate::error::{ParseError, ValueError, too_deep};
+use crate::error::{ParseError, too_deep};
 use crate::limits::DEPTH_MAX;
 use crate::source::Source;
 use serde_json::Value;
@@ -45,12 +45,6 @@ impl<'a> Document<'a> {
             path_to(&self.root, value).and_then(|target| find_value(self.source.text, |path| path == target));
         self.source.error_at(offset.unwrap_or(0), message)
     }
-}
-
-/// Parses the JSON form of a record value.
-pub(crate) fn parse_value(json: &[u8]) -> Result<Value, ValueError> {
-    let text = str::from_utf8(json).map_err(|error| ValueError::new(format!("invalid JSON: {error}")))?;
-    Ok(Document::parse(Source { name: None, text }).map_err(ValueError::new)?.root)
 }
 
 /// The offset of the first bracket that is nested too deeply.

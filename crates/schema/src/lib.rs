@@ -41,12 +41,14 @@ mod json;
 mod protobuf;
 
 mod cursor;
+mod decimal;
 mod document;
+mod exact;
 #[cfg(test)]
 mod tests;
 
 pub use bundle::Bundle;
-pub use codec::Codec;
+pub use codec::{Codec, Times};
 pub use compatibility::{BreakingChange, Compatibility, Direction, Strictness};
 pub use error::{ParseError, Position, ValueError};
 pub use json::ignored_keywords;

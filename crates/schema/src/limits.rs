@@ -14,3 +14,5 @@ pub const NAME_MAX_BYTES: usize = 1024;
 pub const CHANGES_MAX: usize = 100;
 /// Size of a value after conversion to JSON.
 pub const JSON_MAX_BYTES: usize = 64 << 20;
+/// Digits of a decimal. The time to convert one grows with their square.
+pub const DECIMAL_DIGITS_MAX: usize = 1000;

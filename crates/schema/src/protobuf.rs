@@ -9,6 +9,7 @@ mod print_options;
 mod bundle;
 mod compare;
 mod convert;
+mod numbers;
 mod validate;
 
 pub(crate) use bundle::bundle;
@@ -24,6 +25,8 @@ use validate::Layouts;
 
 /// The field number of `FileDescriptorProto.name`.
 const FILE_NAME_TAG: u32 = 1;
+/// The messages that [`Message::better_match`] tries, each with a pass over the value.
+const ALTERNATIVES_MAX: usize = 16;
 
 pub(crate) struct Schema {
     pub file: FileDescriptor,
@@ -56,9 +59,13 @@ impl Schema {
         let id = find(name.trim_start_matches('.'))
             .or_else(|| find(&format!("{}.{name}", self.file.package_name())));
         id.map(|id| Message { layouts: &self.layouts, id }).ok_or_else(|| {
-            let names: Vec<_> = self.file.messages().map(|message| message.name().to_owned()).collect();
+            let names = self.message_names();
             ValueError::new(format!("the schema has no message {name:?}; its messages are {names:?}"))
         })
+    }
+
+    pub fn message_names(&self) -> Vec<String> {
+        self.file.messages().map(|message| message.name().to_owned()).collect()
     }
 
     pub fn descriptor(&self, file_name: &str) -> String {
@@ -71,13 +78,22 @@ impl Schema {
     }
 }
 
-impl Message<'_> {
-    pub fn descriptor(&self) -> &MessageDescriptor {
+impl<'a> Message<'a> {
+    pub fn descriptor(&self) -> &'a MessageDescriptor {
         &self.layouts.messages[self.id].descriptor
     }
 
     pub fn validate(&self, value: &[u8]) -> Result<(), ValueError> {
         self.layouts.validate(self.id, value)
+    }
+
+    pub fn better_match(&self, value: &[u8]) -> Option<Self> {
+        let layouts = self.layouts;
+        if layouts.top_level.len() < 2 || layouts.declares_all(self.id, value) {
+            return None;
+        }
+        let mut others = layouts.top_level.iter().copied().filter(|&id| id != self.id).take(ALTERNATIVES_MAX);
+        others.find(|&id| layouts.declares_all(id, value)).map(|id| Self { layouts, id })
     }
 
     /// A descriptor's path alternates between field numbers and indexes.

@@ -163,6 +163,19 @@ impl Schema {
         }
     }
 
+    /// The codec for the named Protobuf message, or without a name, for the first one or a schema of another format.
+    pub fn codec_for(&self, message: Option<&str>) -> Result<Codec<'_>, ValueError> {
+        message.map_or_else(|| self.codec(&[]), |name| self.message_codec(name))
+    }
+
+    /// The names of the top-level messages of a Protobuf file. Empty for the other formats.
+    pub fn message_names(&self) -> Vec<String> {
+        match &self.0.model {
+            Model::Protobuf(schema) => schema.message_names(),
+            Model::Json(_) | Model::Avro(_) => Vec::new(),
+        }
+    }
+
     /// Reads the rest of the prefix from the bytes that [`wire::split_id`] returned. Returns the codec and the value.
     pub fn split_codec<'v>(&self, bytes: &'v [u8]) -> Result<(Codec<'_>, &'v [u8]), ValueError> {
         let (indexes, value) = match self.format() {

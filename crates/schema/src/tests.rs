@@ -4,6 +4,7 @@ mod bounds;
 mod bundled;
 mod changes;
 mod generators;
+mod logical;
 mod normalized;
 mod property;
 mod refused;

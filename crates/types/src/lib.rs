@@ -77,7 +77,9 @@ pub use principal::Principal;
 pub use quota::Quota;
 pub use random::Random;
 pub use rate::Rate;
-pub use schema::{SchemaCheck, SchemaId, SchemaReason, SchemaVersion, SubjectName};
+pub use schema::{
+    MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaReason, SchemaVersion, SubjectName,
+};
 pub use share::Share;
 pub use stored::StoredBatch;
 pub use time::{Clock, Monotonic, TimestampMs};

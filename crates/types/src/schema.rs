@@ -125,6 +125,63 @@ impl SchemaCheck {
     }
 }
 
+/// Where the records of a topic must have their schema id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+pub enum SchemaFraming {
+    /// In Confluent's prefix of the value.
+    Prefix = 0,
+    /// Outside the value: in the batch, or in the header [`VALUE_SCHEMA_ID`].
+    Batch = 1,
+}
+
+impl SchemaFraming {
+    /// Every framing, in the order of their stored numbers.
+    pub const ALL: [Self; 2] = [Self::Prefix, Self::Batch];
+
+    /// `prefix` or `batch`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Prefix => "prefix",
+            Self::Batch => "batch",
+        }
+    }
+}
+
+/// The record header in which Confluent's deserializers look for the prefix before they look in the value.
+pub const VALUE_SCHEMA_ID: &str = "__value_schema_id";
+
+/// The name of a Protobuf message, with or without its package.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageName(Arc<str>);
+
+impl MessageName {
+    /// Validates the name and wraps it.
+    pub fn new(name: &str) -> Result<Self, String> {
+        if name.is_empty() || name.len() > NAME_MAX_LEN {
+            return Err(format!("name has {} bytes, expected 1 to {NAME_MAX_LEN}", name.len()));
+        }
+        let is_identifier = |part: &str| {
+            part.starts_with(|c: char| !c.is_ascii_digit())
+                && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        };
+        if !name.split('.').all(is_identifier) {
+            return Err(format!("{name:?} is not a message name, expected one such as Order or shop.Order"));
+        }
+        Ok(Self(name.into()))
+    }
+
+    /// The name.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for MessageName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// A more specific form of [`Reason::InvalidArgument`]. The gRPC API has its own numbers for these, but [`Reason`] is
 /// exhaustive and cannot be extended, so a [`Failure`] carries them as metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -154,7 +154,8 @@ impl StoredBatch {
         }
         let mut plain = Vec::new();
         let base_timestamp = self.decode(&mut plain)?;
-        let body = kafka::from_native(&plain, base_timestamp, self.last_offset_delta)?.into_boxed_slice();
+        let body = kafka::from_native(&plain, base_timestamp, self.last_offset_delta, self.header.schema_id)?
+            .into_boxed_slice();
         let header = self.header.with_kafka_format().with_checksum(&body);
         Ok(vec![Self { header, body: body.into(), ..*self }])
     }

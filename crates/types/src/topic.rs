@@ -10,7 +10,7 @@ pub use cleanup::Cleanup;
 pub use inline_name::InlineName;
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
 
-use crate::{FeatureLevel, SchemaCheck, SubjectName, limits};
+use crate::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName, limits};
 use std::time::Duration;
 
 /// The table of topic settings. Passes its entries to the macro `$generate`.
@@ -129,7 +129,7 @@ macro_rules! topic_settings {
                 /// Whether the topic has a subject.
                 resolved: bool = |subject| subject.is_some(),
                 default: None,
-                min: Value::Subject(InlineName::MIN),
+                min: Value::Subject(InlineName::SUBJECT_MIN),
                 max: None,
                 parse_checks_bounds: false,
                 must_fit_message: false,
@@ -212,6 +212,36 @@ macro_rules! topic_settings {
                 level: FeatureLevel::V0_2,
                 help: "Delete records this long after their retention time, even if a queue group has not settled them",
                 summary: "how long queue groups may delay retention; empty if unlimited",
+            }
+            /// Where records must have their schema id if the topic has a subject. By default, every place is accepted.
+            schema_framing {
+                value: SchemaFraming(SchemaFraming),
+                /// Where records must have their schema id; `None` if every place is accepted.
+                resolved: Option<SchemaFraming> = |framing| framing,
+                default: None,
+                min: Value::SchemaFraming(SchemaFraming::Prefix),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected prefix or batch",
+                level: FeatureLevel::V0_2,
+                help: "Require the schema id in Confluent's prefix of each value, or in its batch",
+                summary: "where records must have their schema id, prefix or batch; empty if both are accepted",
+            }
+            /// The Protobuf message that record values must use. By default, each record selects its own.
+            schema_message {
+                value: Message(MessageName),
+                /// Whether the topic requires a message.
+                resolved: bool = |message| message.is_some(),
+                default: None,
+                min: Value::Message(InlineName::MESSAGE_MIN),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected the name of a message",
+                level: FeatureLevel::V0_2,
+                help: "Require record values to use this Protobuf message of the subject",
+                summary: "Protobuf message that record values must use; empty if each record selects its own",
             }
         }
     };

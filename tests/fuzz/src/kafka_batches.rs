@@ -19,7 +19,7 @@ pub fn run(data: &[u8]) {
             Parts::read(&piece.body[range]).expect("a converted record is valid");
             count += 1;
         }
-        let back = kafka::from_native(&piece.body, piece.header.base_timestamp, None);
+        let back = kafka::from_native(&piece.body, piece.header.base_timestamp, None, None);
         let records = kafka::to_records(&back.expect("a valid body converts"));
         assert_eq!(records.as_deref(), Ok(&piece.body[..]));
     }

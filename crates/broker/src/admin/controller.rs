@@ -198,6 +198,8 @@ impl Admin {
             return Err(Error::Exists(wanted.name.to_string()));
         }
         look(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
+        let schemas = look(&controller, |intent| intent.schemas().clone())?;
+        self.check_message(schemas, &wanted.config).await?;
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
         let replication = match wanted.replication_factor {
@@ -260,6 +262,12 @@ impl Admin {
             compaction::check_update(update, &current.config, &config)?;
         }
         look(&controller, |intent| intent.schemas().check_topic(&config))?.map_err(refused)?;
+        if config.schema_subject != current.config.schema_subject
+            || config.schema_message != current.config.schema_message
+        {
+            let schemas = look(&controller, |intent| intent.schemas().clone())?;
+            self.check_message(schemas, &config).await?;
+        }
         validate::labels(&labels)?;
         let before = current.partitions.len() as u32;
         let after = count.unwrap_or(before);

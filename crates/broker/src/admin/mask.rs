@@ -5,6 +5,8 @@ use flotilla_types::topic::{SETTINGS, TopicSettings};
 use std::collections::BTreeMap;
 
 const WHOLE: [&str; 4] = ["config", "labels", "partition_count", "replication_factor"];
+/// The settings that are removed together with the subject.
+const NEED_SUBJECT: [&str; 3] = ["schema_check", "schema_framing", "schema_message"];
 
 /// Refuses names of fields that do not exist or cannot be changed.
 pub(crate) fn check(fields: &[String]) -> Result<(), Error> {
@@ -35,8 +37,12 @@ pub(crate) fn merge(
             kept.remove(label);
         }
     }
-    if config.schema_subject.is_some() && merged.schema_subject.is_none() && !named("config.schema_check") {
-        merged.schema_check = None;
+    if config.schema_subject.is_some() && merged.schema_subject.is_none() {
+        for setting in SETTINGS.iter().filter(|setting| NEED_SUBJECT.contains(&setting.name)) {
+            if !named(setting.path) {
+                merged.set(setting, None);
+            }
+        }
     }
     let mut labels = if named("labels") { update.labels.clone() } else { kept };
     compaction::adopt_kafka_labels(&mut merged, &mut labels);
@@ -45,7 +51,7 @@ pub(crate) fn merge(
 
 impl UpdateTopic {
     /// Whether the mask contains exactly this path.
-    pub(super) fn lists(&self, path: &str) -> bool {
+    pub(crate) fn lists(&self, path: &str) -> bool {
         self.fields.iter().any(|field| field == path)
     }
 

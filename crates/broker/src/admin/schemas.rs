@@ -23,6 +23,8 @@ use crate::forward::RequestError;
 use crate::metrics::Metrics;
 use crate::routes::Routes;
 use crate::schema_cache::SchemaCache;
+use flotilla_machine::controller::schemas::Schemas;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Failure, FeatureLevel, Reason};
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
@@ -54,6 +56,27 @@ impl Admin {
         self.freshen().await?;
         self.require_level(FeatureLevel::SCHEMAS).map_err(Error::remote)?;
         Ok(self.routes())
+    }
+
+    /// Refuses topic settings that require a message which the latest version of their subject lacks.
+    pub(super) async fn check_message(
+        &self,
+        schemas: Arc<Schemas>,
+        config: &TopicSettings,
+    ) -> Result<(), Error> {
+        let (Some(subject), Some(name)) = (config.schema_subject.clone(), config.schema_message.clone())
+        else {
+            return Ok(());
+        };
+        let Some((version, id)) = schemas.live(&subject).next_back() else { return Ok(()) };
+        self.run_check(move |cache| {
+            let schema = cache.get(&schemas, id).map_err(Error::Refused)?;
+            schema.message_codec(name.as_str()).map(drop).map_err(|_| {
+                let expected = format!("expected a Protobuf message that {subject}@{version} declares");
+                Error::invalid("config.schema_message", name.as_str(), expected)
+            })
+        })
+        .await
     }
 
     /// Parses or compares schemas on the pool.

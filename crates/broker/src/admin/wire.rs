@@ -39,9 +39,13 @@ pub(super) mod config {
                 Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
                 Some(Value::Size(bytes)) => Json::from(bytes),
                 Some(Value::Ratio(ratio)) => Json::from(ratio),
-                Some(text @ (Value::Subject(_) | Value::SchemaCheck(_) | Value::Cleanup(_))) => {
-                    Json::from(text.to_string())
-                }
+                Some(
+                    text @ (Value::Subject(_)
+                    | Value::SchemaCheck(_)
+                    | Value::Cleanup(_)
+                    | Value::SchemaFraming(_)
+                    | Value::Message(_)),
+                ) => Json::from(text.to_string()),
             };
             fields.push((key(setting), json));
             if setting.kind == Kind::Retention {
@@ -65,7 +69,7 @@ pub(super) mod config {
             Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
-            Kind::Subject | Kind::SchemaCheck | Kind::Cleanup => {
+            Kind::Subject | Kind::SchemaCheck | Kind::Cleanup | Kind::SchemaFraming | Kind::Message => {
                 return setting.parse(&String::deserialize(json)?).map_err(serde::de::Error::custom);
             }
         }))
@@ -80,7 +84,9 @@ pub(super) mod config {
             | Kind::CountLimit
             | Kind::Subject
             | Kind::SchemaCheck
-            | Kind::Cleanup => setting.name.to_owned(),
+            | Kind::Cleanup
+            | Kind::SchemaFraming
+            | Kind::Message => setting.name.to_owned(),
         }
     }
 

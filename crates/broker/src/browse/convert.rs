@@ -8,8 +8,10 @@ use crate::routes::Routes;
 use crate::schema_cache::SchemaCache;
 use bytes::Bytes;
 use flotilla_machine::controller::schemas::Schemas;
-use flotilla_schema::{Format, Schema, value};
-use flotilla_types::{SchemaId, SchemaVersion, SubjectName, TopicName};
+use flotilla_schema::value::{self, Framed, Place};
+use flotilla_schema::{Format, Schema, Times};
+use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::{MessageName, SchemaFraming, SchemaId, SchemaVersion, SubjectName, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +23,11 @@ pub struct Converter {
     readable: BTreeMap<i32, SchemaName>,
     /// The id of the latest version of the topic's subject.
     latest: Option<i32>,
+    framing: Option<SchemaFraming>,
+    message: Option<MessageName>,
 }
+
+type Reading<'r> = (Decoded, Option<value::Encoded<'r>>);
 
 /// A registered version, displayed as `SUBJECT@VERSION`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,8 +58,10 @@ pub struct Decoded {
 pub struct Encoded {
     /// The bytes to produce.
     pub value: Bytes,
-    /// `None` if the id is in the value's prefix.
+    /// `None` if the id is in the value's prefix or in `header`.
     pub batch_schema_id: Option<i32>,
+    /// The content of the header [`VALUE_SCHEMA_ID`], which the record must not have otherwise.
+    pub header: Option<Vec<u8>>,
     /// The schema.
     pub schema: SchemaName,
 }
@@ -84,7 +92,8 @@ impl Converter {
         topic: &TopicName,
         may_read: impl Fn(&SchemaName) -> bool,
     ) -> Self {
-        let own = routes.topics.get(topic).and_then(|topic| topic.config.schema_subject.as_ref());
+        let config = routes.topics.get(topic).map(|topic| &topic.config);
+        let own = config.and_then(|config| config.schema_subject.as_ref());
         let mut readable = BTreeMap::new();
         for (subject, version, stored) in routes.schemas.versions() {
             let name = SchemaName { id: stored.id.get() as i32, subject: subject.clone(), version };
@@ -93,49 +102,82 @@ impl Converter {
             }
         }
         let latest = own.and_then(|own| routes.schemas.live(own).next_back()).map(|(_, id)| id.get() as i32);
-        Self { schemas: Arc::clone(&routes.schemas), cache, readable, latest }
+        let framing = config.and_then(|config| config.schema_framing);
+        let message = config.and_then(|config| config.schema_message.clone());
+        Self { schemas: Arc::clone(&routes.schemas), cache, readable, latest, framing, message }
     }
 
     pub(super) fn readable_ids(&self) -> BTreeSet<i32> {
         self.readable.keys().copied().collect()
     }
 
-    /// Converts a value as `flotilla consume --decode` does. `None` if it is null or has no schema.
+    /// Converts a value as `flotilla consume --decode --iso-times` does. `None` if it is null or has no schema.
     pub fn decode(&self, record: &Record) -> Option<Result<Decoded, String>> {
-        let bytes = record.value.as_deref()?;
-        let decode_with = |id| value::Encoded::split(bytes, id).map(|encoded| self.decode_by_id(encoded));
-        let latest = self.latest.filter(|_| record.schema_id.is_none());
-        value::or_latest(decode_with(record.schema_id), || decode_with(Some(latest?)))
+        self.read(record, Times::Text).map(|result| result.map(|(decoded, _)| decoded))
     }
 
-    /// Converts JSON with the schema and the prefix of `original` if that can be decoded, and otherwise with the latest
-    /// version of the topic's subject. `None` if there is neither.
+    /// Converts a value as `flotilla consume --decode` does.
+    pub fn decode_for_export(&self, record: &Record) -> Option<Result<Decoded, String>> {
+        self.read(record, Times::Integers).map(|result| result.map(|(decoded, _)| decoded))
+    }
+
+    /// Converts JSON with the schema and the framing of `original` if that can be decoded, and otherwise with the latest
+    /// version of the topic's subject. The topic's own framing takes precedence. `None` if there is no schema.
     pub fn encode(&self, json: &[u8], original: Option<&Record>) -> Option<Result<Encoded, String>> {
-        let template = match original.and_then(|record| self.decode(record)?.ok()) {
-            Some(decoded) if decoded.is_prefixed => value::Encoded::split(original?.value.as_deref()?, None),
-            Some(decoded) => value::Encoded::split(&[], Some(decoded.schema.id)),
-            None => value::Encoded::split(&[], self.latest),
-        };
-        Some(self.encode_like(template?, json))
+        let like = original.and_then(|record| self.read(record, Times::Integers)?.ok()?.1);
+        let id = like.map(|like| like.id).or(self.latest)?;
+        Some(self.encode_like(id, like, json))
     }
 
-    fn decode_by_id(&self, encoded: value::Encoded<'_>) -> Result<Decoded, String> {
+    /// Also returns the id that the value was decoded by, unless that is the latest version for lack of one.
+    fn read<'r>(&self, record: &'r Record, times: Times) -> Option<Result<Reading<'r>, String>> {
+        let bytes = record.value.as_deref()?;
+        let header = record.headers.iter().rfind(|header| header.key == VALUE_SCHEMA_ID);
+        let by_id =
+            value::Encoded::candidates(bytes, record.schema_id, header.map(|header| &header.value[..]))
+                .map(|encoded| self.decode_by_id(encoded, times).map(|decoded| (decoded, Some(encoded))));
+        let latest = self.latest.filter(|_| record.schema_id.is_none()).into_iter();
+        let as_latest =
+            latest.map(|id| self.decode_without_id(id, bytes, times).map(|decoded| (decoded, None)));
+        value::first_success(by_id.chain(as_latest))
+    }
+
+    fn decode_by_id(&self, encoded: value::Encoded<'_>, times: Times) -> Result<Decoded, String> {
         let (name, schema) = self.compile(encoded.id)?;
-        let json = encoded.decode(&schema)?;
-        Ok(Decoded { json, schema: name, format: schema.format(), is_prefixed: encoded.is_prefixed })
+        let json = encoded.decode(&schema, times)?;
+        Ok(Decoded {
+            json,
+            schema: name,
+            format: schema.format(),
+            is_prefixed: encoded.place == Place::Prefix,
+        })
     }
 
-    fn encode_like(&self, template: value::Encoded<'_>, json: &[u8]) -> Result<Encoded, String> {
-        let (name, schema) = self.compile(template.id)?;
-        let (codec, _) = template.codec(&schema).map_err(|error| format!("{name}: {error}"))?;
+    fn decode_without_id(&self, latest: i32, bytes: &[u8], times: Times) -> Result<Decoded, String> {
+        let (name, schema) = self.compile(latest)?;
+        let json = schema
+            .codec_for(self.message.as_ref().map(MessageName::as_str))
+            .and_then(|codec| codec.decode_with(bytes, times))
+            .map_err(|error| format!("schema id {latest}: {error}"))?;
+        Ok(Decoded { json, schema: name, format: schema.format(), is_prefixed: false })
+    }
+
+    fn encode_like(&self, id: i32, like: Option<value::Encoded<'_>>, json: &[u8]) -> Result<Encoded, String> {
+        let (name, schema) = self.compile(id)?;
+        let codec = match like {
+            Some(like) => like.codec(&schema).map(|(codec, _)| codec),
+            None => schema.codec_for(self.message.as_ref().map(MessageName::as_str)),
+        };
+        let codec = codec.map_err(|error| format!("{name}: {error}"))?;
         let body =
             codec.encode(json).map_err(|error| format!("the value does not match schema {name}: {error}"))?;
-        let (value, batch_schema_id) = if template.is_prefixed {
-            ([codec.prefix(name.id), body].concat(), None)
-        } else {
-            (body, Some(name.id))
+        let wanted = match self.framing {
+            Some(SchemaFraming::Prefix) => Some(Place::Prefix),
+            Some(SchemaFraming::Batch) => Some(Place::Batch),
+            None => like.map(|like| like.place),
         };
-        Ok(Encoded { value: value.into(), batch_schema_id, schema: name })
+        let Framed { value, batch_id, header } = Place::select(wanted, &codec).frame(&codec, id, body);
+        Ok(Encoded { value: value.into(), batch_schema_id: batch_id, header, schema: name })
     }
 
     fn compile(&self, id: i32) -> Result<(SchemaName, Schema), String> {

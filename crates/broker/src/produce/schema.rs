@@ -1,12 +1,19 @@
 //! Checks the values of a batch against the subject that its topic requires.
 
+mod problem;
+
 use super::RecordError;
 use crate::routes::Routes;
 use crate::schema_cache::SchemaCache;
 use flotilla_machine::controller::schemas::Schemas;
-use flotilla_schema::{Schema, ValueError, wire};
+use flotilla_schema::Schema;
+use flotilla_schema::value::{Encoded, Place};
 use flotilla_types::record::{self, WalkError};
-use flotilla_types::{Failure, Reason, SchemaCheck, SchemaId, SchemaReason, SubjectName, TopicName, limits};
+use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::{
+    Failure, MessageName, Reason, SchemaCheck, SchemaFraming, SchemaId, SubjectName, TopicName, limits,
+};
+use problem::{Problem, WrongMessage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -27,19 +34,21 @@ pub struct InvalidRecords {
 pub(crate) struct Validator {
     subject: SubjectName,
     check: SchemaCheck,
+    framing: Option<SchemaFraming>,
+    message: Option<MessageName>,
     schemas: Arc<Schemas>,
     cache: Arc<SchemaCache>,
     latest: Option<i32>,
-    /// The ids in the batch so far. Schemas are compiled only for [`SchemaCheck::Body`].
-    resolved: BTreeMap<i32, Result<Option<Schema>, Problem>>,
+    /// The ids in the batch so far.
+    resolved: BTreeMap<i32, Result<Option<Compiled>, Problem>>,
+    /// Whether a way to read the current record led to an id that the subject lacks.
+    met_unknown_id: bool,
 }
 
-#[derive(Clone)]
-enum Problem {
-    NoId,
-    UnknownId(i32),
-    Uncompilable(String),
-    Mismatch(i32, ValueError),
+struct Compiled {
+    schema: Schema,
+    /// The indexes of the message that the topic requires.
+    message: Option<Vec<u32>>,
 }
 
 impl Validator {
@@ -52,15 +61,19 @@ impl Validator {
         Some(Self {
             subject,
             check: topic.resolved.schema_check,
+            framing: topic.resolved.schema_framing,
+            message: topic.config.schema_message.clone(),
             schemas,
             cache,
             latest,
             resolved: BTreeMap::new(),
+            met_unknown_id: false,
         })
     }
 
-    pub fn checks_bodies(&self) -> bool {
-        self.check == SchemaCheck::Body
+    /// Whether validation needs compiled schemas, and therefore blocks.
+    pub fn compiles_schemas(&self) -> bool {
+        self.check == SchemaCheck::Body || self.message.is_some()
     }
 
     /// Checks each record of an uncompressed body, except tombstones.
@@ -71,9 +84,16 @@ impl Validator {
     ) -> Result<Option<Box<InvalidRecords>>, WalkError> {
         let (mut records, mut has_unknown_id, mut detail_bytes) = (Vec::new(), false, 0);
         for (index, place) in (0..).zip(record::places(body)?) {
-            let Some(value) = record::find_value(&body[place])? else { continue };
-            let Err(problem) = self.check_value(value, batch_id) else { continue };
-            has_unknown_id |= matches!(problem, Problem::UnknownId(_));
+            let bytes = &body[place];
+            let Some(value) = record::find_value(bytes)? else { continue };
+            let header = match batch_id {
+                Some(_) => None,
+                // Headers are not validated on append.
+                None => record::find_header(bytes, VALUE_SCHEMA_ID).unwrap_or_default(),
+            };
+            self.met_unknown_id = false;
+            let Err(problem) = self.check_record(value, batch_id, header) else { continue };
+            has_unknown_id |= self.met_unknown_id;
             let failure = if detail_bytes < DETAILS_MAX_BYTES {
                 problem.failure(&self.subject)
             } else {
@@ -97,69 +117,90 @@ impl Validator {
         Ok(Some(Box::new(InvalidRecords { failure, records, has_unknown_id })))
     }
 
-    fn check_value(&mut self, value: &[u8], batch_id: Option<i32>) -> Result<(), Problem> {
-        if let Some(id) = batch_id {
-            return self.check_plain(id, value);
-        }
-        let latest = self.latest.filter(|_| self.checks_bodies());
-        let Some((id, rest)) = wire::split_id(value) else {
-            return self.check_plain(latest.ok_or(Problem::NoId)?, value);
+    fn check_record(
+        &mut self,
+        value: &[u8],
+        batch_id: Option<i32>,
+        header: Option<&[u8]>,
+    ) -> Result<(), Problem> {
+        let in_header = header.and_then(|header| Encoded::in_header(value, header));
+        let encoded = match (self.framing, batch_id) {
+            (Some(SchemaFraming::Prefix), None) if header.is_none() => {
+                Encoded::in_prefix(value).ok_or(Problem::NoPrefix)?
+            }
+            (Some(SchemaFraming::Prefix), None) => return Err(Problem::NotOnlyPrefix(Place::Header)),
+            (Some(SchemaFraming::Prefix), Some(_)) => return Err(Problem::NotOnlyPrefix(Place::Batch)),
+            (_, Some(id)) => Encoded::in_batch(value, id),
+            (Some(SchemaFraming::Batch), None) => in_header.ok_or(Problem::NoBatchId)?,
+            (None, None) => return self.check_any_framing(value, in_header),
         };
-        let result = self.check_prefixed(id, rest);
-        // An Avro value without a prefix can start with a zero byte too.
-        if result.is_err() && latest.is_some_and(|latest| self.check_plain(latest, value).is_ok()) {
-            return Ok(());
+        self.check_encoded(encoded)
+    }
+
+    /// Accepts the value if one way to read it succeeds: a header may have been forwarded from another record, and an
+    /// Avro value without a prefix can start with a zero byte too.
+    fn check_any_framing(&mut self, value: &[u8], in_header: Option<Encoded<'_>>) -> Result<(), Problem> {
+        let mut first = None;
+        for encoded in [in_header, Encoded::in_prefix(value)].into_iter().flatten() {
+            let Err(problem) = self.check_encoded(encoded) else { return Ok(()) };
+            first.get_or_insert(problem);
         }
-        result
+        let latest = self.latest.filter(|_| self.check == SchemaCheck::Body).ok_or(Problem::NoId);
+        latest.and_then(|id| self.check_without_id(id, value)).map_err(|problem| first.unwrap_or(problem))
     }
 
-    fn check_plain(&mut self, id: i32, value: &[u8]) -> Result<(), Problem> {
-        let Some(schema) = self.resolve(id)? else { return Ok(()) };
-        schema
-            .codec(&[])
-            .and_then(|codec| codec.validate(value))
-            .map_err(|error| Problem::Mismatch(id, error))
+    fn check_without_id(&mut self, latest: i32, value: &[u8]) -> Result<(), Problem> {
+        let Some(compiled) = self.resolve(latest)? else { return Ok(()) };
+        let codec = compiled.schema.codec(compiled.message.as_deref().unwrap_or_default());
+        codec.and_then(|codec| codec.validate(value)).map_err(|error| Problem::Mismatch(latest, None, error))
     }
 
-    fn check_prefixed(&mut self, id: i32, rest: &[u8]) -> Result<(), Problem> {
-        let Some(schema) = self.resolve(id)? else { return Ok(()) };
-        let result = schema.split_codec(rest).and_then(|(codec, value)| codec.validate(value));
-        result.map_err(|error| Problem::Mismatch(id, error))
+    fn check_encoded(&mut self, encoded: Encoded<'_>) -> Result<(), Problem> {
+        let (Encoded { id, place, .. }, checks_body) = (encoded, self.check == SchemaCheck::Body);
+        let framing = self.framing;
+        let Some(compiled) = self.resolve(id)? else { return Ok(()) };
+        let mismatch = |error| Problem::Mismatch(id, Some(place), error);
+        let (codec, value) = encoded.codec(&compiled.schema).map_err(mismatch)?;
+        let intended = match &compiled.message {
+            Some(indexes) => Some(compiled.schema.codec(indexes).map_err(mismatch)?),
+            // A batch cannot name a message, so its producer may have meant another one than the first.
+            None if place == Place::Batch => codec.better_message(value),
+            None => None,
+        };
+        if let Some(intended) = intended.filter(|intended| intended.message_name() != codec.message_name()) {
+            return Err(Problem::WrongMessage(Box::new(WrongMessage {
+                id,
+                place,
+                framing,
+                selected: codec.message_name().unwrap_or_default().to_owned(),
+                intended: intended.message_name().unwrap_or_default().to_owned(),
+                is_required: compiled.message.is_some(),
+                prefix: intended.prefix(id),
+            })));
+        }
+        if checks_body { codec.validate(value).map_err(mismatch) } else { Ok(()) }
     }
 
-    fn resolve(&mut self, given: i32) -> Result<Option<&Schema>, Problem> {
-        let (id, checks_bodies) = (SchemaId(given as u32), self.checks_bodies());
+    /// `None` if the id is valid and the topic does not need its schema.
+    fn resolve(&mut self, given: i32) -> Result<Option<&Compiled>, Problem> {
+        let (id, compiles_schemas) = (SchemaId(given as u32), self.compiles_schemas());
         let resolved = self.resolved.entry(given).or_insert_with(|| {
             let exists = self.schemas.definitions().contains_key(&id);
             if !exists || !self.schemas.live(&self.subject).rev().any(|(_, live)| live == id) {
                 return Err(Problem::UnknownId(given));
             }
-            checks_bodies
-                .then(|| self.cache.get(&self.schemas, id))
-                .transpose()
-                .map_err(Problem::Uncompilable)
+            if !compiles_schemas {
+                return Ok(None);
+            }
+            let schema = self.cache.get(&self.schemas, id).map_err(Problem::Uncompilable)?;
+            let message = self.message.as_ref().map(|name| {
+                let indexes = schema.message_codec(name.as_str()).map(|codec| codec.indexes());
+                indexes.map_err(|_| Problem::NoMessage(given, name.clone()))
+            });
+            let message = message.transpose()?;
+            Ok(Some(Compiled { schema, message }))
         });
+        self.met_unknown_id |= matches!(resolved, Err(Problem::UnknownId(_)));
         resolved.as_ref().map(Option::as_ref).map_err(Problem::clone)
-    }
-}
-
-impl Problem {
-    fn failure(self, subject: &SubjectName) -> Failure {
-        let failure = match self {
-            Self::NoId => SchemaReason::Unknown.failure(format!(
-                "value has no schema id, but the topic requires one of subject {subject}; send an id, or set the \
-                 topic's schema_check to body"
-            )),
-            Self::UnknownId(id) => {
-                let message = format!("schema {id} is not a version of subject {subject}, or was deleted");
-                SchemaReason::Unknown.failure(message).with("schema_id", id)
-            }
-            Self::Uncompilable(why) => SchemaReason::Unknown.failure(why),
-            Self::Mismatch(id, error) => {
-                let message = format!("value does not match schema {id} of subject {subject}: {error}");
-                Failure::new(Reason::InvalidRecord, message).with("schema_id", id).with("path", error.path())
-            }
-        };
-        failure.with("subject", subject)
     }
 }

@@ -290,8 +290,7 @@ async fn decoded_row(admin: &Admin, decoder: &Decoder, details: &DeadLetterDetai
     row["schema_id"] = json!(details.schema_id);
     if let Some(record) = copy(&details.letter, details.times, details.schema_id) {
         decoder.prepare(admin, &record).await?;
-        row["decoded"] =
-            decoder.decode(&record).and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+        row["decoded"] = decoder.decode_to_value(&record).unwrap_or_default();
     }
     Ok(row)
 }

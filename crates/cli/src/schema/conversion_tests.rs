@@ -7,8 +7,10 @@ use crate::record_writer::{Destination, Writer};
 use bytes::{Bytes, BytesMut};
 use clap::Parser;
 use flotilla_client::traces::Received;
-use flotilla_client::{ConsumedRecord, RecordTimes};
+use flotilla_client::{ConsumedRecord, Header, RecordTimes};
 use flotilla_schema::{Format, Schema};
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{MessageName, SchemaFraming};
 
 type Definition = (Format, &'static str);
 /// The value and the schema id of its batch.
@@ -34,29 +36,42 @@ fn stored(value: &[u8], schema_id: Option<i32>) -> Stored {
     (Some(Bytes::copy_from_slice(value)), schema_id)
 }
 
-fn produce((format, text): Definition, flags: &str, input: &str) -> Result<Stored, String> {
-    let line = Line::parse_from(format!("produce {flags}").split_whitespace());
-    let encoder = Encoder {
-        schema: Schema::parse(format, text, &[]).unwrap(),
-        schema_id: 7,
-        name: "a@1".to_owned(),
-        options: line.options,
-        is_raw: line.raw,
-    };
-    let mut records = Records::new(InputFormat::parse(&line.format).unwrap(), line.raw);
-    records.expect_json_values();
-    let mut value = records.next(&mut BytesMut::from(input), true).unwrap().unwrap().record.value;
-    let schema_id = encoder.encode(value.as_mut(), records.take_value_info())?;
-    Ok((value, schema_id))
+fn produce(schema: Definition, flags: &str, input: &str) -> Result<Stored, String> {
+    produce_to(&TopicSettings::default(), schema, flags, input).map(|(stored, _)| stored)
 }
 
-fn consume((format, text): Definition, layout: &str, (value, schema_id): Stored) -> String {
-    let decoder = Decoder::new(DecodeOptions { raw: false, decode: true });
+fn produce_to(
+    topic: &TopicSettings,
+    (format, text): Definition,
+    flags: &str,
+    input: &str,
+) -> Result<(Stored, Vec<Header>), String> {
+    let line = Line::parse_from(format!("produce {flags}").split_whitespace());
+    let schema = Schema::parse(format, text, &[]).unwrap();
+    let encoder = Encoder::new(schema, 7, "a@1".to_owned(), &line.options, topic, line.raw)
+        .map_err(|failed| format!("{failed:?}"))?;
+    let mut records = Records::new(InputFormat::parse(&line.format).unwrap(), line.raw);
+    records.expect_json_values();
+    let mut record = records.next(&mut BytesMut::from(input), true).unwrap().unwrap().record;
+    let schema_id = encoder.encode(&mut record, records.take_value_info())?;
+    Ok(((record.value, schema_id), record.headers))
+}
+
+fn decoder((format, text): Definition, iso_times: bool) -> Decoder {
+    let decoder = Decoder::new(DecodeOptions { raw: false, decode: true, iso_times });
     decoder.insert(7, Some(Schema::parse(format, text, &[]).unwrap()));
+    decoder
+}
+
+fn consumed((value, schema_id): Stored) -> ConsumedRecord {
     let received = Received::new(RecordTimes::default(), schema_id);
-    let record = ConsumedRecord { value, received, ..crate::json::tests::record() };
+    ConsumedRecord { value, received, ..crate::json::tests::record() }
+}
+
+fn consume(schema: Definition, layout: &str, stored: Stored) -> String {
     let mut out = Vec::new();
-    Writer::parse(layout, Destination::Pipe).unwrap().with_decoder(decoder).write(&record, &mut out);
+    let writer = Writer::parse(layout, Destination::Pipe).unwrap().with_decoder(decoder(schema, false));
+    writer.write(&consumed(stored), &mut out);
     String::from_utf8(out).unwrap()
 }
 
@@ -113,4 +128,54 @@ fn options_and_fields_select_the_value_and_its_id() {
     ] {
         assert_eq!(produce(AVRO, flags, input).unwrap(), expected, "{flags} {input}");
     }
+}
+
+#[test]
+fn produce_follows_the_framing_and_the_message_of_the_topic() {
+    use SchemaFraming::{Batch, Prefix};
+    let topic = |schema_framing, message: &str| TopicSettings {
+        schema_framing,
+        schema_message: MessageName::new(message).ok(),
+        ..TopicSettings::default()
+    };
+    let second = stored(b"\0\0\0\0\x07\x02\x02\x10\x01", None);
+    let header =
+        Header { key: "__value_schema_id".to_owned(), value: Bytes::from_static(b"\0\0\0\0\x07\x02\x02") };
+    // The header of the input describes an earlier value.
+    let input = r#"{"value":{"id":1},"headers":{"__value_schema_id":"old"}}"#;
+    for (topic, flags, expected, headers) in [
+        (topic(Some(Prefix), ""), "", stored(b"\0\0\0\0\x07\0\x08\x01", None), vec![]),
+        (topic(Some(Batch), "A"), "", stored(b"\x08\x01", Some(7)), vec![]),
+        (topic(None, "B"), "", second.clone(), vec![]),
+        (topic(None, ""), "--message B", second, vec![]),
+        (topic(Some(Batch), "B"), "", stored(b"\x10\x01", None), vec![header]),
+    ] {
+        let produced = produce_to(&topic, PROTOBUF, &format!("-f json {flags}"), input).unwrap();
+        assert_eq!(produced, (expected, headers), "{topic:?}");
+        let record = ConsumedRecord { headers: produced.1, ..consumed(produced.0) };
+        assert_eq!(decoder(PROTOBUF, false).decode(&record).unwrap(), r#"{"id":1}"#);
+    }
+    let conflict = produce_to(&topic(Some(Batch), ""), AVRO, "--confluent-prefix", "{}").unwrap_err();
+    assert!(conflict.contains("schema_framing is batch; omit the option"), "{conflict}");
+}
+
+/// fastavro 1.14.0 wrote the bytes.
+#[test]
+fn logical_types_keep_their_values_in_every_output() {
+    const PAYMENT: Definition = (
+        Format::Avro,
+        r#"{"type":"record","name":"P","fields":[
+            {"name":"x","type":{"type":"bytes","logicalType":"decimal","precision":20,"scale":2}},
+            {"name":"on","type":{"type":"int","logicalType":"date"}}]}"#,
+    );
+    let record = stored(b"\x12\x00\xab\x54\xa9\x8c\xeb\x1f\x0a\xd2\x8c\xb5\x02", Some(7));
+    let json = r#"{"x":123456789012345678.90,"on":19782}"#;
+    let input = r#"{"value":{"x":123456789012345678.9,"on":"2024-02-29"}}"#;
+    assert_eq!(produce(PAYMENT, "-f json", input).unwrap(), record);
+    assert_eq!(consume(PAYMENT, "%v", record.clone()), json);
+    let line = consume(PAYMENT, "json", record.clone());
+    assert!(line.contains(json), "{line}");
+    assert_eq!(produce(PAYMENT, "-f json --schema a", &line).unwrap(), record);
+    let row = decoder(PAYMENT, true).decode_to_value(&consumed(record)).unwrap();
+    assert_eq!(row, serde_json::json!({ "x": "123456789012345678.90", "on": "2024-02-29" }));
 }

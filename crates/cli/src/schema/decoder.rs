@@ -1,12 +1,15 @@
 //! Converts consumed values to JSON, each with the schema that it was written with.
 
-use super::registry;
+use super::{default_message, registry};
 use crate::exit::{Failed, is_not_found};
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::{Admin, ConsumedRecord};
-use flotilla_schema::Schema;
-use flotilla_schema::value::{self, Encoded};
+use flotilla_schema::value::{self, Encoded, Place};
+use flotilla_schema::{Format, Schema, Times};
+use flotilla_types::MessageName;
+use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::topic::TopicSettings;
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,6 +26,9 @@ pub struct DecodeOptions {
     /// version of their topic's subject
     #[arg(long, conflicts_with = "raw")]
     pub(super) decode: bool,
+    /// Print Avro dates, times and timestamps as ISO 8601 text instead of integers
+    #[arg(long, conflicts_with = "raw")]
+    pub(super) iso_times: bool,
 }
 
 #[derive(Debug, Default)]
@@ -33,14 +39,25 @@ pub(crate) struct Decoder {
 
 #[derive(Debug, Default)]
 struct Cache {
-    /// Whether each topic has a schema subject.
-    topics: HashMap<String, bool>,
+    topics: HashMap<String, Topic>,
     /// With `--decode`, the schema of the values without an id in each topic.
     latest: HashMap<String, Option<Schema>>,
     /// `None` for an id that is not registered or not readable.
     schemas: HashMap<i32, Option<Schema>>,
     unknown_ids: usize,
     failures: u64,
+}
+
+#[derive(Debug)]
+struct Topic {
+    has_subject: bool,
+    message: Option<MessageName>,
+}
+
+impl From<TopicSettings> for Topic {
+    fn from(settings: TopicSettings) -> Self {
+        Self { has_subject: settings.schema_subject.is_some(), message: settings.schema_message }
+    }
 }
 
 impl Decoder {
@@ -52,21 +69,38 @@ impl Decoder {
     pub(crate) async fn prepare(&self, admin: &Admin, record: &ConsumedRecord) -> Result<(), Failed> {
         let topic = record.topic.as_str();
         if self.options.decode && !self.cache().latest.contains_key(topic) {
-            let latest = match registry::topic_subject(admin, topic).await? {
+            let settings = admin.describe_topic(topic).await?.settings;
+            let latest = match &settings.schema_subject {
                 Some(subject) => {
                     Some(registry::compile(admin, &admin.schema(subject.as_str(), None).await?).await?)
                 }
                 None => None,
             };
-            self.cache().latest.insert(topic.to_owned(), latest);
+            let mut cache = self.cache();
+            cache.latest.insert(topic.to_owned(), latest);
+            cache.topics.insert(topic.to_owned(), settings.into());
         }
-        let Some(Encoded { id, is_prefixed, .. }) = self.split(record) else { return Ok(()) };
-        if !self.has_schema(admin, record).await? {
-            return Ok(());
+        for Encoded { id, place, .. } in self.candidates(record) {
+            if !self.has_schema(admin, record).await? {
+                break;
+            }
+            self.fetch(admin, record, id, place).await?;
         }
+        Ok(())
+    }
+
+    async fn fetch(
+        &self,
+        admin: &Admin,
+        record: &ConsumedRecord,
+        id: i32,
+        place: Place,
+    ) -> Result<(), Failed> {
         {
             let cache = self.cache();
-            if cache.schemas.contains_key(&id) || (is_prefixed && cache.unknown_ids >= UNKNOWN_IDS_MAX) {
+            if cache.schemas.contains_key(&id)
+                || (place != Place::Batch && cache.unknown_ids >= UNKNOWN_IDS_MAX)
+            {
                 return Ok(());
             }
         }
@@ -79,7 +113,13 @@ impl Decoder {
             "{} has schema id {id}; use --raw to read values without their schemas",
             location(record)
         );
-        self.insert(id, schema.map_err(|failed| failed.hinted(hint))?);
+        let schema = schema.map_err(|failed| failed.hinted(hint))?;
+        if let Some(schema) = schema.as_ref().filter(|_| place == Place::Batch)
+            && self.message(record).is_none()
+        {
+            default_message::warn_if_ambiguous(schema, &format!("schema id {id}"), "Confluent's prefix");
+        }
+        self.insert(id, schema);
         Ok(())
     }
 
@@ -89,33 +129,48 @@ impl Decoder {
         if let Some(known) = self.cached_topic(topic) {
             return Ok(known);
         }
-        let subject = match record.schema_id() {
-            Some(_) => registry::topic_subject(admin, topic).await?,
-            None => registry::probe_subject(admin, topic).await,
+        let settings = match record.schema_id() {
+            Some(_) => admin.describe_topic(topic).await?.settings,
+            None => registry::probe_settings(admin, topic).await,
         };
-        self.cache().topics.insert(topic.to_owned(), subject.is_some());
-        Ok(subject.is_some())
+        let has_subject = settings.schema_subject.is_some();
+        self.cache().topics.insert(topic.to_owned(), settings.into());
+        Ok(has_subject)
     }
 
     /// The value as JSON. `None` if it has no schema, or, with a warning, if it cannot be converted.
     pub(crate) fn decode(&self, record: &ConsumedRecord) -> Option<String> {
-        let encoded = self.split(record).filter(|_| self.cached_topic(record.topic.as_str()) == Some(true));
-        let by_id = encoded.map(|encoded| self.decode_by_id(&encoded));
-        let decoded = value::or_latest(by_id, || self.decode_as_latest(record))?;
-        decoded.inspect_err(|cause| self.report(record, cause)).ok()
+        self.convert(record).map(|(json, _)| json)
     }
 
-    fn decode_by_id(&self, encoded: &Encoded<'_>) -> Result<String, String> {
+    /// Like [`Self::decode`], for output that is not built from text.
+    pub(crate) fn decode_to_value(&self, record: &ConsumedRecord) -> Option<serde_json::Value> {
+        self.convert(record).and_then(|(json, format)| value::parse_decoded(&json, format))
+    }
+
+    fn convert(&self, record: &ConsumedRecord) -> Option<(String, Format)> {
+        let by_id = self
+            .candidates(record)
+            .into_iter()
+            .filter(|_| self.cached_topic(record.topic.as_str()) == Some(true))
+            .map(|encoded| self.decode_by_id(&encoded));
+        let as_latest = std::iter::once_with(|| self.decode_as_latest(record)).flatten();
+        value::first_success(by_id.chain(as_latest))?.inspect_err(|cause| self.report(record, cause)).ok()
+    }
+
+    fn decode_by_id(&self, encoded: &Encoded<'_>) -> Result<(String, Format), String> {
         let schema = self.cache().schemas.get(&encoded.id).cloned().flatten();
-        encoded.decode(&schema.ok_or_else(|| value::unknown_id(encoded.id))?)
+        let schema = schema.ok_or_else(|| value::unknown_id(encoded.id))?;
+        Ok((encoded.decode(&schema, self.times())?, schema.format()))
     }
 
-    fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<String, String>> {
+    fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<(String, Format), String>> {
         let value =
             record.value.as_deref().filter(|_| self.options.decode && record.schema_id().is_none())?;
         let schema = self.cache().latest.get(record.topic.as_str()).cloned().flatten()?;
-        let decoded = schema.codec(&[]).and_then(|codec| codec.decode(value));
-        Some(decoded.map_err(|error| format!("latest version: {error}")))
+        let codec = schema.codec_for(self.message(record).as_ref().map(MessageName::as_str));
+        let decoded = codec.and_then(|codec| codec.decode_with(value, self.times()));
+        Some(decoded.map(|json| (json, schema.format())).map_err(|error| format!("latest version: {error}")))
     }
 
     /// Warns that a value is not converted.
@@ -134,13 +189,29 @@ impl Decoder {
         cache.schemas.insert(id, schema);
     }
 
-    fn split<'a>(&self, record: &'a ConsumedRecord) -> Option<Encoded<'a>> {
-        let value = record.value.as_deref().filter(|_| !self.options.raw)?;
-        Encoded::split(value, record.schema_id())
+    fn candidates<'a>(&self, record: &'a ConsumedRecord) -> Vec<Encoded<'a>> {
+        let Some(value) = record.value.as_deref().filter(|_| !self.options.raw) else {
+            return Vec::new();
+        };
+        let header = record.headers.iter().rfind(|header| header.key == VALUE_SCHEMA_ID);
+        let header = header.map(|header| &header.value[..]);
+        Encoded::candidates(value, record.schema_id(), header).collect()
+    }
+
+    fn message(&self, record: &ConsumedRecord) -> Option<MessageName> {
+        self.cache().topics.get(record.topic.as_str())?.message.clone()
+    }
+
+    fn times(&self) -> Times {
+        if self.options.iso_times { Times::Text } else { Times::Integers }
     }
 
     fn cached_topic(&self, topic: &str) -> Option<bool> {
-        if self.options.decode { Some(true) } else { self.cache().topics.get(topic).copied() }
+        if self.options.decode {
+            Some(true)
+        } else {
+            self.cache().topics.get(topic).map(|topic| topic.has_subject)
+        }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {

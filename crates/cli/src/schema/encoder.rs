@@ -1,12 +1,16 @@
 //! Converts the values of `flotilla produce` from JSON to a schema.
 
+use super::default_message;
 use super::registry::{self, VersionName};
 use crate::exit::Failed;
 use crate::json::ValueInfo;
-use bytes::Bytes;
 use clap::Args;
-use flotilla_client::Admin;
-use flotilla_schema::{Codec, Schema, ValueError, wire};
+use flotilla_client::{Admin, Header, Record};
+use flotilla_schema::value::{Framed, Place};
+use flotilla_schema::{Schema, ValueError, wire};
+use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{MessageName, SchemaFraming};
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct EncodeOptions {
@@ -14,26 +18,30 @@ pub struct EncodeOptions {
     /// its id [default: the latest version of the topic's subject]
     #[arg(long, value_name = "SCHEMA", help_heading = "Schema options")]
     schema: Option<VersionName>,
-    /// Put the schema id before each value, for consumers that use Confluent's deserializers
+    /// Put the schema id before each value, as Confluent's serializers do [default: the topic's schema_framing]
     #[arg(long, help_heading = "Schema options")]
     confluent_prefix: bool,
-    /// Protobuf message of the values. Requires --confluent-prefix, which stores it [default: the first message]
-    #[arg(long, value_name = "NAME", requires = "confluent_prefix", help_heading = "Schema options")]
+    /// Protobuf message of the values [default: the topic's schema_message, or the first message]
+    #[arg(long, value_name = "NAME", help_heading = "Schema options")]
     message: Option<String>,
 }
 
 pub(crate) struct Encoder {
-    pub(super) schema: Schema,
-    pub(super) schema_id: i32,
+    schema: Schema,
+    schema_id: i32,
     /// `SUBJECT@VERSION`.
-    pub(super) name: String,
-    pub(super) options: EncodeOptions,
-    pub(super) is_raw: bool,
+    name: String,
+    /// The Protobuf message.
+    indexes: Vec<u32>,
+    place: Place,
+    /// Whether an option asks to encode also the values that already have a schema.
+    is_explicit: bool,
+    is_raw: bool,
 }
 
 impl EncodeOptions {
     fn is_explicit(&self) -> bool {
-        self.schema.is_some() || self.confluent_prefix
+        self.schema.is_some() || self.confluent_prefix || self.message.is_some()
     }
 }
 
@@ -48,59 +56,82 @@ impl Encoder {
         if is_raw && !options.is_explicit() {
             return Ok(None);
         }
-        let subject = match &options.schema {
-            Some(name) => Some(name.subject.clone()),
-            None if options.confluent_prefix => {
-                Some(registry::topic_subject(admin, topic).await?.ok_or_else(|| {
-                    Failed::Usage(format!(
-                        "--confluent-prefix: topic {topic} has no schema subject; specify --schema"
-                    ))
-                })?)
+        let settings = if options.is_explicit() && options.schema.is_none() {
+            admin.describe_topic(topic).await?.settings
+        } else {
+            registry::probe_settings(admin, topic).await
+        };
+        let name = match (&options.schema, &settings.schema_subject) {
+            (Some(name), _) => name.clone(),
+            (None, Some(subject)) => VersionName { subject: subject.clone(), version: None },
+            (None, None) if options.is_explicit() => {
+                let flag = if options.confluent_prefix { "--confluent-prefix" } else { "--message" };
+                return Err(Failed::Usage(format!(
+                    "{flag}: topic {topic} has no schema subject; specify --schema"
+                )));
             }
-            None => registry::probe_subject(admin, topic).await,
+            (None, None) => return Ok(None),
         };
-        let Some(subject) = subject else { return Ok(None) };
-        let name = VersionName { subject, version: options.schema.as_ref().and_then(|name| name.version) };
         let version = name.fetch(admin).await?;
-        let encoder = Self {
-            schema: registry::compile(admin, &version).await?,
-            schema_id: version.schema_id,
-            name: registry::name_of(&version),
-            options: options.clone(),
-            is_raw,
-        };
-        encoder.codec().map_err(|error| Failed::Usage(format!("{}: {}", encoder.name, error.message())))?;
+        let (schema, name) = (registry::compile(admin, &version).await?, registry::name_of(&version));
+        let encoder = Self::new(schema, version.schema_id, name, options, &settings, is_raw)?;
+        if options.message.is_none() && settings.schema_message.is_none() {
+            default_message::warn_if_ambiguous(&encoder.schema, &encoder.name, "--message");
+        }
         Ok(Some(encoder))
     }
 
-    /// Converts a value in place, and returns the schema id for its batch.
-    pub(crate) fn encode(&self, value: Option<&mut Bytes>, info: ValueInfo) -> Result<Option<i32>, String> {
+    /// Selects the message and the place of the id from the options and the topic's settings.
+    pub(super) fn new(
+        schema: Schema,
+        schema_id: i32,
+        name: String,
+        options: &EncodeOptions,
+        settings: &TopicSettings,
+        is_raw: bool,
+    ) -> Result<Self, Failed> {
+        let wanted = match (settings.schema_framing, options.confluent_prefix) {
+            (Some(SchemaFraming::Batch), true) => {
+                let message = "--confluent-prefix: the topic's schema_framing is batch; omit the option";
+                return Err(Failed::Usage(message.to_owned()));
+            }
+            (Some(SchemaFraming::Batch), false) => Some(Place::Batch),
+            (Some(SchemaFraming::Prefix), _) | (None, true) => Some(Place::Prefix),
+            (None, false) => None,
+        };
+        let message =
+            options.message.as_deref().or(settings.schema_message.as_ref().map(MessageName::as_str));
+        let codec = schema
+            .codec_for(message)
+            .map_err(|error| Failed::Usage(format!("{name}: {}", error.message())))?;
+        let (indexes, place) = (codec.indexes(), Place::select(wanted, &codec));
+        Ok(Self { schema, schema_id, name, indexes, place, is_explicit: options.is_explicit(), is_raw })
+    }
+
+    /// Converts the value of a record in place, and returns the schema id for its batch.
+    pub(crate) fn encode(&self, record: &mut Record, info: ValueInfo) -> Result<Option<i32>, String> {
         // JSON never starts with the zero byte of the prefix.
-        let has_prefix = value.as_ref().is_some_and(|value| wire::split_id(value).is_some());
-        if !self.options.is_explicit() && (info.schema_id.is_some() || has_prefix || info.is_copy) {
+        let has_prefix = record.value.as_ref().is_some_and(|value| wire::split_id(value).is_some());
+        if !self.is_explicit && (info.schema_id.is_some() || has_prefix || info.is_copy) {
             return Ok(info.schema_id);
         }
-        // A tombstone also gets the id, so that it does not end the batch.
-        if let Some(value) = value {
+        if let Some(value) = &record.value {
             let input = info.decoded.as_ref().filter(|_| !self.is_raw).unwrap_or(value);
-            let converted = self
+            let Framed { value, header, .. } = self
                 .convert(input)
                 .map_err(|error| format!("the value does not match schema {}: {error}", self.name))?;
-            *value = converted.into();
+            record.value = Some(value.into());
+            record.headers.retain(|header| header.key != VALUE_SCHEMA_ID);
+            let header = header.map(|value| Header { key: VALUE_SCHEMA_ID.to_owned(), value: value.into() });
+            record.headers.extend(header);
         }
-        Ok((!self.options.confluent_prefix).then_some(self.schema_id))
+        // A tombstone also gets the id, so that it does not end the batch.
+        Ok((self.place == Place::Batch).then_some(self.schema_id))
     }
 
-    fn convert(&self, input: &[u8]) -> Result<Vec<u8>, ValueError> {
-        let codec = self.codec()?;
+    fn convert(&self, input: &[u8]) -> Result<Framed, ValueError> {
+        let codec = self.schema.codec(&self.indexes)?;
         let value = if self.is_raw { input.to_vec() } else { codec.encode(input)? };
-        Ok(if self.options.confluent_prefix { [codec.prefix(self.schema_id), value].concat() } else { value })
-    }
-
-    fn codec(&self) -> Result<Codec<'_>, ValueError> {
-        match &self.options.message {
-            Some(name) => self.schema.message_codec(name),
-            None => self.schema.codec(&[]),
-        }
+        Ok(self.place.frame(&codec, self.schema_id, value))
     }
 }

@@ -5,6 +5,7 @@ pub mod check;
 #[cfg(test)]
 mod conversion_tests;
 pub(crate) mod decoder;
+pub(crate) mod default_message;
 pub(crate) mod encoder;
 mod examples;
 mod files;

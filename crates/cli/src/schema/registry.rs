@@ -6,6 +6,7 @@ use flotilla_client::Admin;
 use flotilla_client::admin::{self, RegisteredSchema, SchemaFormat};
 use flotilla_schema::{Bundle, Compatibility, Format, ParseError, Reference, Schema};
 use flotilla_types::SubjectName;
+use flotilla_types::topic::TopicSettings;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
@@ -113,22 +114,15 @@ pub(super) async fn references(admin: &Admin, schema: &RegisteredSchema) -> Resu
     Ok(sources)
 }
 
-pub(super) async fn topic_subject(
-    admin: &Admin,
-    topic: &str,
-) -> flotilla_client::Result<Option<SubjectName>> {
-    Ok(admin.describe_topic(topic).await?.settings.schema_subject)
-}
-
-/// Like [`topic_subject`], but a failure is at most a warning, because the topic may have no schema.
-pub(super) async fn probe_subject(admin: &Admin, topic: &str) -> Option<SubjectName> {
-    let mut subject = None;
+/// The settings of a topic. A failure is at most a warning, because the topic may have no schema.
+pub(super) async fn probe_settings(admin: &Admin, topic: &str) -> TopicSettings {
+    let mut settings = TopicSettings::default();
     briefly("the topic's schema", async {
-        subject = topic_subject(admin, topic).await?;
+        settings = admin.describe_topic(topic).await?.settings;
         Ok(())
     })
     .await;
-    subject
+    settings
 }
 
 pub(super) fn api_format(format: Format) -> SchemaFormat {

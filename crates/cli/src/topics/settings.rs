@@ -42,6 +42,8 @@ impl Args for Settings {
                 Kind::Subject => "SUBJECT",
                 Kind::SchemaCheck => "CHECK",
                 Kind::Cleanup => "POLICY",
+                Kind::SchemaFraming => "FRAMING",
+                Kind::Message => "NAME",
             };
             Arg::new(setting.name)
                 .long(flag.as_str())
@@ -101,9 +103,13 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
             Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
             Some(Value::Size(bytes)) => Json::from(bytes),
             Some(Value::Ratio(ratio)) => Json::from(ratio),
-            Some(name @ (Value::Subject(_) | Value::SchemaCheck(_) | Value::Cleanup(_))) => {
-                Json::from(name.to_string())
-            }
+            Some(
+                name @ (Value::Subject(_)
+                | Value::SchemaCheck(_)
+                | Value::Cleanup(_)
+                | Value::SchemaFraming(_)
+                | Value::Message(_)),
+            ) => Json::from(name.to_string()),
         };
         (setting.name.to_owned(), json)
     });

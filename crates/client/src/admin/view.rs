@@ -207,6 +207,7 @@ impl TopicDescription {
             cleanup: config.cleanup().into(),
             flush: 0,
             schema_check: config.schema_check().into(),
+            schema_framing: config.schema_framing().into(),
             ..config
         };
         let settings = config_from_wire(&known).unwrap_or_default();

@@ -16,7 +16,9 @@ use super::outcome::Refusal;
 use super::recovery::SKIPPED_INDEXES;
 use flotilla_types::schema::{SchemaReference, SubjectMode};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{LogIndex, SchemaId, SchemaVersion, SubjectName, TimestampMs};
+use flotilla_types::{
+    LogIndex, MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaVersion, SubjectName, TimestampMs,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -127,15 +129,21 @@ impl Schemas {
         subjects.chain(versions).chain(self.definitions.values().map(|definition| definition.bytes())).sum()
     }
 
-    /// Refuses topic settings that require a subject without versions.
+    /// Refuses topic settings that require a subject without versions, or that apply only with a subject.
     pub fn check_topic(&self, config: &TopicSettings) -> Result<(), Refusal> {
-        match (&config.schema_subject, config.schema_check) {
+        let dependent = [
+            ("config.schema_check", config.schema_check.map(SchemaCheck::name)),
+            ("config.schema_framing", config.schema_framing.map(SchemaFraming::name)),
+            ("config.schema_message", config.schema_message.as_ref().map(MessageName::as_str)),
+        ];
+        let dependent = dependent.into_iter().find_map(|(field, value)| Some((field, value?)));
+        match (&config.schema_subject, dependent) {
             (Some(subject), _) if self.live(subject).next().is_none() => {
                 Err(Refusal::SubjectUnknown { subject: subject.clone() })
             }
-            (None, Some(check)) => Err(Refusal::Invalid {
-                field: "config.schema_check",
-                value: check.name().to_owned(),
+            (None, Some((field, value))) => Err(Refusal::Invalid {
+                field,
+                value: value.to_owned(),
                 expected: "expected config.schema_subject to be set as well",
             }),
             _ => Ok(()),

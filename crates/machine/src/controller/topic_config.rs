@@ -7,7 +7,7 @@ use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::topic::{
     Cleanup, Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
 };
-use flotilla_types::{FeatureLevel, SchemaCheck, SubjectName};
+use flotilla_types::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName};
 use std::time::Duration;
 
 /// Precedes the level. Without it, the first byte is the presence flag of the first setting, 0 or 1.
@@ -49,6 +49,8 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::Subject(name)) => SubjectName::from(name).put(out),
             Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
             Some(Value::Cleanup(cleanup)) => (cleanup as u8).put(out),
+            Some(Value::SchemaFraming(framing)) => (framing as u8).put(out),
+            Some(Value::Message(name)) => name.as_str().to_owned().put(out),
         }
     }
 }
@@ -87,6 +89,14 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::Cleanup => {
             let cleanup = Cleanup::ALL.get(usize::from(u8::take(reader)?)).copied();
             Value::Cleanup(cleanup.ok_or(Bad("a cleanup policy unknown to this build"))?)
+        }
+        Kind::SchemaFraming => {
+            let framing = SchemaFraming::ALL.get(usize::from(u8::take(reader)?)).copied();
+            Value::SchemaFraming(framing.ok_or(Bad("a schema framing unknown to this build"))?)
+        }
+        Kind::Message => {
+            let name = MessageName::new(&String::take(reader)?);
+            Value::Message(name.map_err(|_| Bad("an invalid message name"))?.into())
         }
         Kind::SchemaCheck => {
             Value::SchemaCheck(if bool::take(reader)? { SchemaCheck::Body } else { SchemaCheck::Id })

@@ -2,9 +2,9 @@
 
 use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
-use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
+use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck, SchemaFraming};
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
-use flotilla_types::{SubjectName, schema, topic};
+use flotilla_types::{MessageName, SubjectName, schema, topic};
 use std::time::Duration;
 
 /// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
@@ -146,6 +146,40 @@ impl WireValue for schema::SchemaCheck {
     }
 }
 
+impl WireValue for schema::SchemaFraming {
+    type Wire = i32;
+
+    fn read(setting: &Setting, wire: i32) -> Result<Option<Self>, Invalid> {
+        match SchemaFraming::try_from(wire) {
+            Ok(SchemaFraming::Unspecified) => Ok(None),
+            Ok(SchemaFraming::Prefix) => Ok(Some(Self::Prefix)),
+            Ok(SchemaFraming::Batch) => Ok(Some(Self::Batch)),
+            Err(_) => Err(Invalid::unknown(setting.path, wire)),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i32 {
+        i32::from(match value {
+            None => SchemaFraming::Unspecified,
+            Some(Self::Prefix) => SchemaFraming::Prefix,
+            Some(Self::Batch) => SchemaFraming::Batch,
+        })
+    }
+}
+
+impl WireValue for MessageName {
+    type Wire = String;
+
+    fn read(setting: &Setting, wire: String) -> Result<Option<Self>, Invalid> {
+        let name = (!wire.is_empty()).then(|| Self::new(&wire));
+        name.transpose().map_err(|why| Invalid::new(setting.path, format!("is invalid: {why}")))
+    }
+
+    fn write(value: Option<Self>) -> String {
+        value.as_ref().map(Self::to_string).unwrap_or_default()
+    }
+}
+
 impl WireValue for topic::Cleanup {
     type Wire = i32;
 
@@ -222,6 +256,8 @@ mod tests {
         assert_eq!(with(|c| c.cleanup = 44), "config.cleanup");
         assert_eq!(with(|c| c.flush = Flush::Periodic as i32), "config.flush");
         assert_eq!(with(|c| c.schema_subject = "a b".to_owned()), "config.schema_subject");
+        assert_eq!(with(|c| c.schema_framing = 44), "config.schema_framing");
+        assert_eq!(with(|c| c.schema_message = "a..b".to_owned()), "config.schema_message");
         assert_eq!(with(|c| c.flush = 44), "config.flush");
         assert_eq!(with(|c| c.retention_bytes = -2), "config.retention_bytes");
         assert_eq!(with(|c| c.max_batch_bytes = -1), "config.max_batch_bytes");

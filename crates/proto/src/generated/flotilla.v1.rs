@@ -330,6 +330,13 @@ pub struct TopicConfig {
     /// them. 0 means no limit. Requires feature level 15.
     #[prost(message, optional, tag = "13")]
     pub max_retention_delay: ::core::option::Option<::prost_types::Duration>,
+    /// Where records must have their schema ID. Requires schema_subject and feature level 15.
+    #[prost(enumeration = "topic_config::SchemaFraming", tag = "14")]
+    pub schema_framing: i32,
+    /// If set, record values must use this Protobuf message. The name may omit the package. Requires
+    /// schema_subject and feature level 15.
+    #[prost(string, tag = "15")]
+    pub schema_message: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -459,6 +466,48 @@ pub mod topic_config {
                 "SCHEMA_CHECK_UNSPECIFIED" => Some(Self::Unspecified),
                 "SCHEMA_CHECK_ID" => Some(Self::Id),
                 "SCHEMA_CHECK_BODY" => Some(Self::Body),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum SchemaFraming {
+        /// The schema ID may be in any place.
+        Unspecified = 0,
+        /// Each value must start with Confluent's prefix.
+        Prefix = 1,
+        /// The schema ID must be in the batch, or in the record header \_\_value_schema_id.
+        Batch = 2,
+    }
+    impl SchemaFraming {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "SCHEMA_FRAMING_UNSPECIFIED",
+                Self::Prefix => "SCHEMA_FRAMING_PREFIX",
+                Self::Batch => "SCHEMA_FRAMING_BATCH",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "SCHEMA_FRAMING_UNSPECIFIED" => Some(Self::Unspecified),
+                "SCHEMA_FRAMING_PREFIX" => Some(Self::Prefix),
+                "SCHEMA_FRAMING_BATCH" => Some(Self::Batch),
                 _ => None,
             }
         }

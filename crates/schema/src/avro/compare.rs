@@ -57,7 +57,7 @@ impl Comparison<'_, '_> {
     fn matched(&mut self, reader_id: TypeId, writer_id: TypeId, path: &str) {
         let (reader, writer) = (&self.reader.types[reader_id], &self.writer.types[writer_id]);
         // Resolution would succeed, but with another unit or scale.
-        if let (Some(read), Some(written)) = (&reader.logical, &writer.logical)
+        if let (Some(read), Some(written)) = (&reader.annotation, &writer.annotation)
             && read != written
         {
             self.report.changed(path, "logical type", read, written);

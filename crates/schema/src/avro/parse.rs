@@ -1,9 +1,11 @@
 //! Parses and normalizes Avro schemas.
 
+use super::logical::Logical;
 use super::write::Writer;
 use super::{Field, Kind, Schema, Type, TypeId};
 use crate::document::Document;
 use crate::error::ParseError;
+use crate::exact::Json;
 use crate::source::{Normalized, Source, check_full_name, check_identifier, check_name_length, unresolved};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,10 +37,10 @@ pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized)> {
         parser.load(provider)?;
     }
     let schema = Schema { types: parser.types, root };
-    let mut writer = Writer::new(&schema, sources.iter().map(|source| source.text.len()).sum());
+    let mut writer = Writer::for_defaults(&schema, sources.iter().map(|source| source.text.len()).sum());
     for (document, type_id, default) in parser.defaults {
         writer
-            .write_default(type_id, default, 0)
+            .write_default(type_id, &default.into(), 0)
             .map_err(|error| documents[document].error(default, format!("invalid default: {error}")))?;
     }
     Ok((schema, parser.normalized))
@@ -136,7 +138,8 @@ impl<'a> Parser<'a> {
             }
         };
         if keyword == "fixed" || primitive(keyword).is_some() {
-            self.types[id].logical = logical_type(value);
+            self.types[id].annotation = annotation(value);
+            self.types[id].logical = Logical::parse(value, &self.types[id].kind);
         }
         Ok((id, normalized.into()))
     }
@@ -205,7 +208,7 @@ impl<'a> Parser<'a> {
                 name,
                 aliases: self.aliases(field, "")?,
                 type_id,
-                default: default.cloned(),
+                default: default.map(Json::from),
             });
         }
         Ok(Kind::Record(fields))
@@ -280,7 +283,7 @@ fn primitive(name: &str) -> Option<Kind> {
     })
 }
 
-fn logical_type(value: &Value) -> Option<String> {
+fn annotation(value: &Value) -> Option<String> {
     Some(match value["logicalType"].as_str()? {
         "decimal" => {
             format!("decimal({}, {})", value["precision"].as_u64()?, value["scale"].as_u64().unwrap_or(0))

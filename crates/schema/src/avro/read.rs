@@ -1,6 +1,8 @@
 //! Walks Avro's binary encoding, to validate it or to convert it to JSON.
 
-use super::{Field, Kind, Schema, TypeId};
+use super::logical::{Logical, parse_uuid};
+use super::{Field, Kind, Schema, Type, TypeId};
+use crate::codec::Times;
 use crate::cursor::{Cursor, check_utf8};
 use crate::error::ValueError;
 use crate::limits::{DEPTH_MAX, JSON_MAX_BYTES};
@@ -13,25 +15,35 @@ const ELEMENTS_BASE: usize = 1024;
 const ELEMENTS_PER_BYTE: usize = DEPTH_MAX;
 
 pub(crate) fn validate(schema: &Schema, value: &[u8]) -> Result {
-    Reader::<false>::run(schema, value).map(drop)
+    Reader::<false>::run(schema, value, Mode::Validate).map(drop)
 }
 
-pub(crate) fn decode(schema: &Schema, value: &[u8]) -> Result<Vec<u8>> {
-    Reader::<true>::run(schema, value)
+pub(crate) fn decode(schema: &Schema, value: &[u8], times: Times) -> Result<Vec<u8>> {
+    // The first pass refuses a malformed value before it has produced a large output.
+    Reader::<false>::run(schema, value, Mode::Decode(times))?;
+    Reader::<true>::run(schema, value, Mode::Decode(times))
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    Validate,
+    /// Accepts values beyond the limits of their logical types, which a topic may already contain.
+    Decode(Times),
 }
 
 /// Without `JSON`, all output code is compiled out and a valid value causes no allocation.
 struct Reader<'a, const JSON: bool> {
     schema: &'a Schema,
+    mode: Mode,
     input: Cursor<'a>,
     elements_left: usize,
     json: Vec<u8>,
 }
 
 impl<'a, const JSON: bool> Reader<'a, JSON> {
-    fn run(schema: &'a Schema, value: &'a [u8]) -> Result<Vec<u8>> {
+    fn run(schema: &'a Schema, value: &'a [u8], mode: Mode) -> Result<Vec<u8>> {
         let elements_left = ELEMENTS_BASE + ELEMENTS_PER_BYTE * value.len();
-        let mut reader = Self { schema, input: Cursor(value), elements_left, json: Vec::new() };
+        let mut reader = Self { schema, mode, input: Cursor(value), elements_left, json: Vec::new() };
         reader.value(schema.root, 0)?;
         match reader.input.0.len() {
             0 => Ok(reader.json),
@@ -44,7 +56,8 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
     }
 
     fn value(&mut self, id: TypeId, depth: usize) -> Result {
-        match &self.schema.types[id].kind {
+        let &Type { ref kind, logical, .. } = &self.schema.types[id];
+        match kind {
             Kind::Null => self.emit("null"),
             Kind::Boolean => match self.input.array()? {
                 [0] => self.emit("false"),
@@ -54,13 +67,16 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
             Kind::Int => {
                 let number = i32::try_from(self.input.zigzag()?)
                     .map_err(|_| ValueError::new("int exceeds 32 bits"))?;
-                self.emit(number);
+                self.integer(number.into(), logical)?;
             }
-            Kind::Long => self.input.zigzag().map(|number| self.emit(number))?,
+            Kind::Long => self.input.zigzag().and_then(|number| self.integer(number, logical))?,
             Kind::Float => self.input.array().map(|bytes| self.emit_float(f32::from_le_bytes(bytes)))?,
             Kind::Double => self.input.array().map(|bytes| self.emit_float(f64::from_le_bytes(bytes)))?,
-            Kind::Bytes => self.bytes().map(|bytes| self.emit_bytes(bytes))?,
-            Kind::Fixed(size) => self.input.take(*size).map(|bytes| self.emit_bytes(bytes))?,
+            Kind::Bytes => self.bytes().and_then(|bytes| self.binary(bytes, logical))?,
+            Kind::Fixed(size) => self.input.take(*size).and_then(|bytes| self.binary(bytes, logical))?,
+            Kind::String if logical.is_some() && self.mode == Mode::Validate => {
+                self.string().and_then(parse_uuid).map(drop)?;
+            }
             Kind::String => self.string().map(drop)?,
             Kind::Enum { symbols, .. } => {
                 self.select("enum", symbols).map(|symbol| self.emit(format_args!("\"{symbol}\"")))?;
@@ -168,10 +184,27 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
         Ok(bytes)
     }
 
-    fn emit_bytes(&mut self, bytes: &[u8]) {
-        if JSON {
-            self.emit(Value::String(bytes.iter().copied().map(char::from).collect()));
+    #[inline]
+    fn integer(&mut self, number: i64, logical: Option<Logical>) -> Result {
+        match (logical, self.mode) {
+            (Some(Logical::Time(time)), Mode::Validate) => return time.check(number.into()).map(drop),
+            (Some(Logical::Time(time)), Mode::Decode(Times::Text)) if JSON => {
+                self.emit(time.format(number).map_or(Value::from(number), Value::String));
+            }
+            _ => self.emit(number),
         }
+        Ok(())
+    }
+
+    /// A value of the type `bytes` or `fixed`.
+    fn binary(&mut self, bytes: &[u8], logical: Option<Logical>) -> Result {
+        match logical {
+            Some(logical) if self.mode == Mode::Validate => logical.check_bytes(bytes)?,
+            _ if !JSON => {}
+            Some(logical) => self.emit(logical.format_bytes(bytes)?),
+            None => self.emit(Value::String(bytes.iter().copied().map(char::from).collect())),
+        }
+        Ok(())
     }
 
     fn emit_float(&mut self, number: impl Into<f64> + std::fmt::Debug + Copy) {

@@ -1,23 +1,25 @@
 //! Converts JSON to Avro's binary encoding.
 
-use super::{Field, Kind, Schema, TypeId};
+use super::logical::{Datum, Logical};
+use super::{Field, Kind, Schema, Type, TypeId};
 use crate::cursor::put_zigzag;
-use crate::document::parse_value;
+use crate::decimal::sign_extension;
 use crate::error::ValueError;
+use crate::exact::Json;
 use crate::limits::DEPTH_MAX;
-use serde_json::{Map, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 
 type Result<T = ()> = std::result::Result<T, ValueError>;
 
 /// Nested defaults and trying the branches of nested unions can both take exponential time. A step is one value or one
-/// byte of a string.
+/// byte of a string, a number or a decimal.
 const STEPS_BASE: usize = 1 << 19;
 const STEPS_PER_BYTE: usize = 16;
 
 pub(crate) fn encode(schema: &Schema, json: &[u8]) -> Result<Vec<u8>> {
     let mut writer = Writer::new(schema, json.len());
-    writer.value(schema.root, &parse_value(json)?, 0)?;
+    writer.value(schema.root, &Json::parse(json)?, 0)?;
     Ok(writer.out)
 }
 
@@ -26,68 +28,77 @@ pub(super) struct Writer<'a> {
     steps_left: usize,
     /// A default never names the branch of a union.
     in_default: bool,
+    applies_logical_types: bool,
     out: Vec<u8>,
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(schema: &'a Schema, input_bytes: usize) -> Self {
+    /// Checks defaults only against their underlying types, so that every registered schema stays valid.
+    pub fn for_defaults(schema: &'a Schema, input_bytes: usize) -> Self {
+        Self { applies_logical_types: false, ..Self::new(schema, input_bytes) }
+    }
+
+    fn new(schema: &'a Schema, input_bytes: usize) -> Self {
         Self {
             schema,
             steps_left: STEPS_BASE + STEPS_PER_BYTE * input_bytes,
             in_default: false,
+            applies_logical_types: true,
             out: Vec::new(),
         }
     }
 
-    pub fn write_default(&mut self, id: TypeId, value: &Value, depth: usize) -> Result {
+    pub fn write_default(&mut self, id: TypeId, value: &Json, depth: usize) -> Result {
         let outer = std::mem::replace(&mut self.in_default, true);
         let result = self.value(id, value, depth);
         self.in_default = outer;
         result
     }
 
-    fn value(&mut self, id: TypeId, value: &Value, depth: usize) -> Result {
-        self.spend(1 + value.as_str().map_or(0, str::len))?;
+    fn value(&mut self, id: TypeId, value: &Json, depth: usize) -> Result {
+        self.spend(match value {
+            Json::String(text) => 1 + text.len(),
+            Json::Number(text) if !self.in_default => 1 + text.len(),
+            _ => 1,
+        })?;
         let schema = self.schema;
+        if let Some(logical) = self.logical_type(id) {
+            return self.logical(logical, &schema.types[id].kind, value);
+        }
         let mismatch = || mismatch(schema, id, value);
         match (&schema.types[id].kind, value) {
-            (Kind::Null, Value::Null) => {}
-            (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
+            (Kind::Null, Json::Null) => {}
+            (Kind::Boolean, Json::Bool(flag)) => self.out.push(u8::from(*flag)),
             (Kind::Int, _) => {
                 self.long(self.integer(value).filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?);
             }
             (Kind::Long, _) => self.long(self.integer(value).ok_or_else(mismatch)?),
-            (Kind::Float, _) => {
-                let number = float(value).filter(|&n| (n as f32).is_finite() == n.is_finite());
-                self.out.extend((number.ok_or_else(mismatch)? as f32).to_le_bytes());
-            }
-            (Kind::Double, _) => self.out.extend(float(value).ok_or_else(mismatch)?.to_le_bytes()),
-            (Kind::String, Value::String(text)) => self.bytes(text.as_bytes()),
-            (Kind::Bytes, Value::String(text)) => self.bytes(&code_points(text)?),
-            (Kind::Fixed(size), Value::String(text)) => {
+            (Kind::Float, _) => self.out.extend(float::<f32>(value).ok_or_else(mismatch)?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(float::<f64>(value).ok_or_else(mismatch)?.to_le_bytes()),
+            (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
+            (Kind::Bytes, Json::String(text)) => self.bytes(&code_points(text)?),
+            (kind @ Kind::Fixed(_), Json::String(text)) => {
                 let bytes = code_points(text)?;
-                if bytes.len() as u64 != *size {
-                    return Err(ValueError::new(format!("expected {size} bytes, found {}", bytes.len())));
-                }
+                check_size(kind, &bytes)?;
                 self.out.extend(bytes);
             }
-            (Kind::Enum { symbols, .. }, Value::String(text)) => {
+            (Kind::Enum { symbols, .. }, Json::String(text)) => {
                 self.spend(symbols.len() / 64)?;
                 let unknown =
                     || ValueError::new(format!("{value} is not a symbol of {}", schema.describe(id)));
                 self.long(symbols.iter().position(|symbol| symbol == text).ok_or_else(unknown)? as i64);
             }
             (Kind::Union(branches), _) => self.union(id, branches, value, depth)?,
-            (_, Value::Array(_) | Value::Object(_)) if depth == DEPTH_MAX => {
+            (_, Json::Array(_) | Json::Object(_)) if depth == DEPTH_MAX => {
                 return Err(ValueError::too_deep());
             }
-            (Kind::Record(fields), Value::Object(members)) => self.record(fields, members, depth + 1)?,
-            (Kind::Array(item), Value::Array(items)) => {
+            (Kind::Record(fields), Json::Object(members)) => self.record(fields, members, depth + 1)?,
+            (Kind::Array(item), Json::Array(items)) => {
                 self.block(items.iter().enumerate(), |writer, (index, value)| {
                     writer.value(*item, value, depth + 1).map_err(|error| error.in_item(index))
                 })?;
             }
-            (Kind::Map(item), Value::Object(members)) => {
+            (Kind::Map(item), Json::Object(members)) => {
                 self.block(members.iter(), |writer, (key, value)| {
                     writer.spend(key.len())?;
                     writer.bytes(key.as_bytes());
@@ -100,14 +111,52 @@ impl<'a> Writer<'a> {
     }
 
     /// Many tools write whole numbers as `2.0`. Defaults stay strict, because older nodes must be able to parse the schema.
-    fn integer(&self, value: &Value) -> Option<i64> {
-        // Parsing a longer number may have rounded it.
-        const EXACT_MAX: f64 = 1e14;
-        let is_whole = |number: &f64| !self.in_default && number.fract() == 0.0 && number.abs() < EXACT_MAX;
-        value.as_i64().or_else(|| value.as_f64().filter(is_whole).map(|number| number as i64))
+    fn integer(&self, value: &Json) -> Option<i64> {
+        match value {
+            Json::Number(text) if self.in_default => text.parse().ok(),
+            _ => value.integer(),
+        }
     }
 
-    fn record(&mut self, fields: &[Field], members: &Map<String, Value>, depth: usize) -> Result {
+    fn logical_type(&self, id: TypeId) -> Option<Logical> {
+        self.schema.types[id].logical.filter(|_| self.applies_logical_types)
+    }
+
+    fn logical(&mut self, logical: Logical, kind: &Kind, value: &Json) -> Result {
+        // A default has the form of the underlying type.
+        let datum = match (kind, value) {
+            (Kind::Bytes | Kind::Fixed(_), Json::String(text)) if self.in_default => {
+                let bytes = code_points(text)?;
+                check_size(kind, &bytes)?;
+                logical.check_default(&bytes)?;
+                Datum::Bytes(bytes)
+            }
+            _ if self.in_default
+                && !matches!(
+                    (kind, value),
+                    (Kind::Int | Kind::Long, Json::Number(_)) | (Kind::String, _)
+                ) =>
+            {
+                return Err(ValueError::new(format!("expected {logical}, found {value}")));
+            }
+            _ => logical.convert(kind, value)?,
+        };
+        match (datum, kind) {
+            (Datum::Integer(number), _) => self.long(number),
+            (Datum::Bytes(bytes), Kind::Fixed(size)) => {
+                let size = usize::try_from(*size).unwrap_or(usize::MAX);
+                self.spend(size)?;
+                self.out.extend(std::iter::repeat_n(sign_extension(&bytes), size - bytes.len()).chain(bytes));
+            }
+            (Datum::Bytes(bytes), _) => {
+                self.spend(bytes.len())?;
+                self.bytes(&bytes);
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, fields: &[Field], members: &BTreeMap<String, Json>, depth: usize) -> Result {
         let mut used = 0;
         for field in fields {
             let result = match (members.get(&field.name), &field.default) {
@@ -129,18 +178,23 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the first branch that matches. The form that `decode` writes is tried first, so that values round-trip.
-    fn union(&mut self, id: TypeId, branches: &[TypeId], value: &Value, depth: usize) -> Result {
+    fn union(&mut self, id: TypeId, branches: &[TypeId], value: &Json, depth: usize) -> Result {
         let schema = self.schema;
         self.spend(branches.len() / 16)?;
         let mut candidates: Vec<_> = (0..branches.len()).map(|index| (index, value)).collect();
-        // These branches would round a number, or turn the string "NaN" into a number.
-        candidates.sort_by_key(|&(index, _)| match schema.types[branches[index]].kind {
+        let is_float = matches!(value, Json::Number(text) if text.parse::<i64>().is_err());
+        // These branches would round a number, or turn the string "NaN" into a number. A branch that accepts the value in
+        // Avro's JSON encoding precedes one that needs its logical type for it.
+        candidates.sort_by_cached_key(|&(index, _)| match schema.types[branches[index]].kind {
+            _ if needs_logical_type(&schema.types[branches[index]], value) => 4,
             Kind::Double if !self.in_default => 1,
             Kind::Float if !self.in_default => 2,
-            Kind::Int | Kind::Long if value.is_f64() => 3,
+            Kind::Int | Kind::Long if is_float => 3,
             _ => 0,
         });
-        if let Some(members) = value.as_object().filter(|members| members.len() == 1 && !self.in_default)
+        if let Json::Object(members) = value
+            && members.len() == 1
+            && !self.in_default
             && let Some(named) = branches
                 .iter()
                 .enumerate()
@@ -155,7 +209,10 @@ impl<'a> Writer<'a> {
             match self.value(branches[index], value, depth) {
                 Err(error) if self.steps_left > 0 => {
                     self.out.truncate(start);
-                    if error.depth() >= deepest.as_ref().map_or(1, ValueError::depth) {
+                    let logical = self.logical_type(branches[index]);
+                    let is_specific =
+                        error.depth() > 0 || logical.is_some_and(|logical| logical.has_form_of(value));
+                    if is_specific && error.depth() >= deepest.as_ref().map_or(0, ValueError::depth) {
                         deepest = Some(error);
                     }
                 }
@@ -198,21 +255,37 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn mismatch(schema: &Schema, id: TypeId, value: &Value) -> ValueError {
-    let found = match value {
-        Value::Array(_) => "an array".to_owned(),
-        Value::Object(_) => "an object".to_owned(),
-        scalar => scalar.to_string(),
-    };
-    ValueError::new(format!("expected {}, found {found}", schema.describe(id)))
+fn mismatch(schema: &Schema, id: TypeId, value: &Json) -> ValueError {
+    ValueError::new(format!("expected {}, found {value}", schema.describe(id)))
 }
 
-fn float(value: &Value) -> Option<f64> {
-    match value.as_str() {
-        Some("NaN") => Some(f64::NAN),
-        Some("Infinity") => Some(f64::INFINITY),
-        Some("-Infinity") => Some(f64::NEG_INFINITY),
-        _ => value.as_f64(),
+/// Whether only the logical type, and not its underlying type, has this form.
+fn needs_logical_type(branch: &Type, value: &Json) -> bool {
+    branch.logical.is_some()
+        && match (&branch.kind, value) {
+            (Kind::Int | Kind::Long, Json::Number(_)) | (Kind::Bytes | Kind::String, Json::String(_)) => {
+                false
+            }
+            (Kind::Fixed(size), Json::String(text)) => text.len() as u64 != *size && text.is_ascii(),
+            _ => true,
+        }
+}
+
+/// The nearest float, unless the number is beyond the range of the type.
+fn float<T: FromStr + Into<f64> + Copy>(value: &Json) -> Option<T> {
+    match value {
+        Json::String(text) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_str()) => text.parse().ok(),
+        Json::Number(text) => text.parse().ok().filter(|&number: &T| number.into().is_finite()),
+        _ => None,
+    }
+}
+
+fn check_size(kind: &Kind, bytes: &[u8]) -> Result {
+    match kind {
+        Kind::Fixed(size) if bytes.len() as u64 != *size => {
+            Err(ValueError::new(format!("expected {size} bytes, found {}", bytes.len())))
+        }
+        _ => Ok(()),
     }
 }
 

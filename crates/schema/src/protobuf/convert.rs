@@ -1,17 +1,18 @@
 //! Converts between Protobuf's binary encoding and its canonical JSON mapping.
 
-use crate::document::parse_value;
+use super::numbers::prepare;
 use crate::error::ValueError;
+use crate::exact::Json;
 use crate::limits::{DEPTH_MAX, JSON_MAX_BYTES};
 use prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
 use serde_path_to_error::{Deserializer, Path, Segment, Track};
 use std::io;
 
 pub(crate) fn encode(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let value = prepare(&Json::parse(json)?, &Kind::Message(descriptor.clone()))?;
     let mut track = Track::new();
-    let message =
-        DynamicMessage::deserialize(descriptor.clone(), Deserializer::new(parse_value(json)?, &mut track));
+    let message = DynamicMessage::deserialize(descriptor.clone(), Deserializer::new(value, &mut track));
     Ok(message.map_err(|error| locate(&error, &track.path()))?.encode_to_vec())
 }
 

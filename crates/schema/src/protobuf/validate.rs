@@ -55,11 +55,23 @@ impl Layouts {
     }
 
     pub fn validate(&self, id: usize, value: &[u8]) -> Result {
-        self.message(id, &mut Cursor(value), None, 0)
+        self.message::<false>(id, &mut Cursor(value), None, 0)
     }
 
-    /// Reads to the end of the input, or to the end of the group with the given field number.
-    fn message(&self, id: usize, input: &mut Cursor<'_>, group: Option<u32>, depth: usize) -> Result {
+    /// Whether the value is valid and has no unknown field.
+    pub fn declares_all(&self, id: usize, value: &[u8]) -> bool {
+        self.message::<true>(id, &mut Cursor(value), None, 0).is_ok()
+    }
+
+    /// Reads to the end of the input, or to the end of the group with the given field number. `STRICT` refuses unknown
+    /// fields.
+    fn message<const STRICT: bool>(
+        &self,
+        id: usize,
+        input: &mut Cursor<'_>,
+        group: Option<u32>,
+        depth: usize,
+    ) -> Result {
         if depth == DEPTH_MAX {
             return Err(ValueError::too_deep());
         }
@@ -73,10 +85,13 @@ impl Layouts {
             let offset = start.len() - input.0.len();
             let Some((number, wire_type)) = next_tag(input, group)? else { break };
             let Some(field) = layout.field(number) else {
+                if STRICT {
+                    return Err(ValueError::new("unknown field"));
+                }
                 skip(input, number, wire_type, depth)?;
                 continue;
             };
-            self.field(field, wire_type, input, depth)
+            self.field::<STRICT>(field, wire_type, input, depth)
                 .map_err(|error| field.locate(error, &start[..offset]))?;
             if let Some(index) = field.required {
                 seen[index] = true;
@@ -90,7 +105,13 @@ impl Layouts {
     }
 
     #[inline]
-    fn field(&self, field: &Field, wire_type: WireType, input: &mut Cursor<'_>, depth: usize) -> Result {
+    fn field<const STRICT: bool>(
+        &self,
+        field: &Field,
+        wire_type: WireType,
+        input: &mut Cursor<'_>,
+        depth: usize,
+    ) -> Result {
         match field.content {
             Content::Number if field.is_repeated && wire_type == WireType::LengthDelimited => {
                 let mut packed = Cursor(delimited(input)?);
@@ -102,8 +123,10 @@ impl Layouts {
             _ if wire_type != field.wire_type => Err(field.mismatch(wire_type)),
             Content::Number | Content::Bytes => skip(input, field.number, wire_type, depth),
             Content::String => check_utf8(delimited(input)?),
-            Content::Message(id) => self.message(id, &mut Cursor(delimited(input)?), None, depth + 1),
-            Content::Group(id) => self.message(id, input, Some(field.number), depth + 1),
+            Content::Message(id) => {
+                self.message::<STRICT>(id, &mut Cursor(delimited(input)?), None, depth + 1)
+            }
+            Content::Group(id) => self.message::<STRICT>(id, input, Some(field.number), depth + 1),
         }
     }
 }

@@ -127,6 +127,7 @@ fn whole_numbers_may_have_a_decimal_point_in_every_format() {
         assert_eq!(["2.0", "2e3", "2.5"].map(|number| encode(&schema, number).is_ok()), [true, true, false]);
     }
     assert_eq!(encode(&avro("'long'"), "2.0").unwrap(), [4]);
-    assert!(encode(&avro("'long'"), "9007199254740993.0").is_err(), "a float has rounded it");
+    assert_eq!(encode(&avro("'long'"), "9007199254740993.0").unwrap(), b"\x82\x80\x80\x80\x80\x80\x80\x20");
+    assert!(encode(&avro("'long'"), "1.00000000000000000001").is_err(), "a float would round it");
     assert_eq!(["2", "2.0"].map(|number| encode(&avro("['int','double']"), number).unwrap()[0]), [0, 2]);
 }

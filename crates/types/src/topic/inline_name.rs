@@ -1,19 +1,23 @@
-//! A subject name that is stored inline, because [`Value`](super::Value) is `Copy`.
+//! A name that is stored inline, because [`Value`](super::Value) is `Copy`.
 
-use crate::SubjectName;
 use crate::limits::NAME_MAX_LEN;
+use crate::{MessageName, SubjectName};
 
-/// A [`SubjectName`], padded with zeros.
+/// A [`SubjectName`] or a [`MessageName`], padded with zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 pub struct InlineName([u8; NAME_MAX_LEN]);
 
 impl InlineName {
-    /// The name that sorts first.
-    pub(super) const MIN: Self = {
+    /// The subject name that sorts first.
+    pub(super) const SUBJECT_MIN: Self = Self::new("-");
+    /// The message name that sorts first.
+    pub(super) const MESSAGE_MIN: Self = Self::new("A");
+
+    const fn new(name: &str) -> Self {
         let mut bytes = [0; NAME_MAX_LEN];
-        bytes[0] = b'-';
+        bytes.split_at_mut(name.len()).0.copy_from_slice(name.as_bytes());
         Self(bytes)
-    };
+    }
 
     /// The name.
     pub fn as_str(&self) -> &str {
@@ -23,13 +27,23 @@ impl InlineName {
 
 impl From<SubjectName> for InlineName {
     fn from(name: SubjectName) -> Self {
-        let (name, mut bytes) = (name.as_str(), [0; NAME_MAX_LEN]);
-        bytes[..name.len()].copy_from_slice(name.as_bytes());
-        Self(bytes)
+        Self::new(name.as_str())
     }
 }
 
 impl From<InlineName> for SubjectName {
+    fn from(name: InlineName) -> Self {
+        Self::new(name.as_str()).expect("the name was validated")
+    }
+}
+
+impl From<MessageName> for InlineName {
+    fn from(name: MessageName) -> Self {
+        Self::new(name.as_str())
+    }
+}
+
+impl From<InlineName> for MessageName {
     fn from(name: InlineName) -> Self {
         Self::new(name.as_str()).expect("the name was validated")
     }

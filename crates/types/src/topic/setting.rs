@@ -2,7 +2,7 @@
 
 use super::{Cleanup, InlineName};
 use crate::bytesize::ByteSize;
-use crate::{FeatureLevel, SchemaCheck, SubjectName, duration};
+use crate::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName, duration};
 use std::fmt;
 use std::time::Duration;
 
@@ -58,11 +58,14 @@ pub enum Kind {
     SchemaCheck,
     /// A cleanup policy. `delete` means not set, so it requires no feature level.
     Cleanup,
+    /// `prefix` or `batch`. `any` means not set.
+    SchemaFraming,
+    /// The name of a Protobuf message.
+    Message,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-#[expect(clippy::large_enum_variant, reason = "callers rely on `Copy`")]
 pub enum Value {
     /// See [`Kind::Retention`].
     Retention(Retention),
@@ -82,6 +85,10 @@ pub enum Value {
     SchemaCheck(SchemaCheck),
     /// See [`Kind::Cleanup`].
     Cleanup(Cleanup),
+    /// See [`Kind::SchemaFraming`].
+    SchemaFraming(SchemaFraming),
+    /// See [`Kind::Message`].
+    Message(InlineName),
 }
 
 /// How long records are kept.
@@ -132,6 +139,8 @@ impl Setting {
             Kind::Subject => return "a registered subject".to_owned(),
             Kind::SchemaCheck => return "id or body".to_owned(),
             Kind::Cleanup => return "delete, compact or compact+delete".to_owned(),
+            Kind::SchemaFraming => return "prefix, batch or any".to_owned(),
+            Kind::Message => return "a message of the subject".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -145,7 +154,7 @@ impl Setting {
         match self.kind.parse(text) {
             Ok(Some(value)) if self.parse_checks_bounds && !self.accepts(value) => Err(expected),
             Ok(value) => Ok(value),
-            Err(why) if self.kind == Kind::Subject => Err(why),
+            Err(why) if matches!(self.kind, Kind::Subject | Kind::Message) => Err(why),
             Err(_) if self.kind.is_well_formed(text) => {
                 Err(format!("{} is too large; {expected}", text.trim()))
             }
@@ -190,6 +199,13 @@ impl Kind {
                     .find(|check| check.name().eq_ignore_ascii_case(text));
                 Some(Value::SchemaCheck(check.ok_or_else(|| format!("{text:?} is not a schema check"))?))
             }
+            Self::SchemaFraming if text.eq_ignore_ascii_case("any") => None,
+            Self::SchemaFraming => {
+                let framing =
+                    SchemaFraming::ALL.into_iter().find(|framing| framing.name().eq_ignore_ascii_case(text));
+                Some(Value::SchemaFraming(framing.ok_or_else(|| format!("{text:?} is not a framing"))?))
+            }
+            Self::Message => Some(Value::Message(MessageName::new(text)?.into())),
             Self::Cleanup => {
                 let cleanup = Cleanup::parse(text)?;
                 cleanup.is_compacted().then_some(Value::Cleanup(cleanup))
@@ -240,7 +256,8 @@ impl fmt::Display for Value {
             Self::Size(bytes) => write!(f, "{}", ByteSize(bytes.into())),
             Self::CountLimit(count) => write!(f, "{count}"),
             Self::Ratio(ratio) => write!(f, "{ratio}"),
-            Self::Subject(name) => f.write_str(name.as_str()),
+            Self::Subject(name) | Self::Message(name) => f.write_str(name.as_str()),
+            Self::SchemaFraming(framing) => f.write_str(framing.name()),
             Self::SchemaCheck(check) => f.write_str(check.name()),
             Self::Cleanup(cleanup) => f.write_str(cleanup.name()),
         }

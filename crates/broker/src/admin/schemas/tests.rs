@@ -1,6 +1,7 @@
 //! The registry on in-process nodes.
 
 mod access;
+mod framing;
 mod records;
 
 use super::*;

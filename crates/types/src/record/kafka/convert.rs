@@ -1,7 +1,8 @@
 //! Converts between Kafka batches and `flotilla.v1.Records`.
 //!
 //! From Kafka, a null header value becomes empty, invalid UTF-8 in a header key becomes U+FFFD, and a missing timestamp
-//! becomes the append time. To Kafka, the message id and the delivery and expiry times are omitted.
+//! becomes the append time. To Kafka, the message id and the delivery and expiry times are omitted, and the
+//! schema id of the batch becomes a header.
 
 use super::build::Builder;
 use super::error::Error;
@@ -15,6 +16,7 @@ use crate::record::parts::{HEADER_KEY, HEADER_VALUE};
 use crate::record::{
     Cursor, RECORDS_FIELD, Value, WalkError, add_bytes, add_header, add_number, field, locate,
 };
+use crate::schema::VALUE_SCHEMA_ID;
 use crate::time::TimestampMs;
 
 /// A converted batch has at most this many bytes, or one record, to fit gRPC clients' message size limits.
@@ -122,11 +124,16 @@ fn for_each_native(
 }
 
 /// Converts an uncompressed native body to the body of one uncompressed Kafka batch with the same offsets.
+///
+/// With a `schema_id`, each record with a value gets the header [`VALUE_SCHEMA_ID`], which replaces any that it has.
 pub fn from_native(
     plain: &[u8],
     base_timestamp: TimestampMs,
     last_offset_delta: Option<u32>,
+    schema_id: Option<i32>,
 ) -> Result<Vec<u8>, WalkError> {
+    // Confluent's prefix. Its last byte selects the first Protobuf message, and readers of other formats ignore it.
+    let prefix = schema_id.filter(|id| *id > 0).map(|id| [&[0][..], &id.to_be_bytes(), &[0]].concat());
     let mut builder = Builder::new(base_timestamp);
     let mut headers = Vec::new();
     for located in locate(plain, Offset(0), last_offset_delta)? {
@@ -143,6 +150,10 @@ pub fn from_native(
                 (field::HEADER, Value::Bytes(bytes)) => headers.push(native_header(bytes)),
                 _ => {}
             }
+        }
+        if let Some(prefix) = prefix.as_deref().filter(|_| value.is_some()) {
+            headers.retain(|(name, _)| *name != VALUE_SCHEMA_ID.as_bytes());
+            headers.push((VALUE_SCHEMA_ID.as_bytes(), Some(prefix)));
         }
         builder.push(located.offset.get() as u32, timestamp - base_timestamp, key, value, &headers);
     }

@@ -32,8 +32,26 @@ fn every_codec_converts_to_native_records_and_back() {
         Summary { max_timestamp: Some(1000 + (1 << 40)), correlation_id: Some("order-7".to_owned()) };
     for encoded in encodings(&with_header(original.clone(), |header| header.max_timestamp = 3)) {
         assert_eq!(check(&framed(&encoded)).unwrap(), summary);
-        assert_eq!(from_native(&to_records(&encoded).unwrap(), 1000, None).unwrap(), original);
+        assert_eq!(from_native(&to_records(&encoded).unwrap(), 1000, None, None).unwrap(), original);
     }
+}
+
+#[test]
+fn the_schema_id_of_a_batch_becomes_a_header_of_each_value() {
+    let id = |prefix: &'static [u8]| (b"__value_schema_id".as_slice(), Some(prefix));
+    let other = (b"other".as_slice(), Some(b"x".as_slice()));
+    let mut native = Builder::new(1000);
+    native.push(0, 0, None, Some(b"a"), &[]);
+    native.push(1, 0, None, Some(b"b"), &[id(b"\0\0\0\0\x01"), other]);
+    native.push(2, 0, Some(b"deleted"), None, &[]);
+    let native = native.finish();
+    let mut expected = Builder::new(1000);
+    expected.push(0, 0, None, Some(b"a"), &[id(b"\0\0\0\x01\x02\0")]);
+    expected.push(1, 0, None, Some(b"b"), &[other, id(b"\0\0\0\x01\x02\0")]);
+    expected.push(2, 0, Some(b"deleted"), None, &[]);
+    let convert = |id| from_native(&to_records(&native).unwrap(), 1000, None, id).unwrap();
+    assert_eq!(convert(Some(258)), expected.finish());
+    assert_eq!([convert(None), convert(Some(0))], [native.clone(), native.clone()]);
 }
 
 #[test]

@@ -41,7 +41,7 @@ class Topic(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
-    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay")
+    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message")
     class Cleanup(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CLEANUP_UNSPECIFIED: _ClassVar[TopicConfig.Cleanup]
@@ -68,6 +68,14 @@ class TopicConfig(_message.Message):
     SCHEMA_CHECK_UNSPECIFIED: TopicConfig.SchemaCheck
     SCHEMA_CHECK_ID: TopicConfig.SchemaCheck
     SCHEMA_CHECK_BODY: TopicConfig.SchemaCheck
+    class SchemaFraming(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        SCHEMA_FRAMING_UNSPECIFIED: _ClassVar[TopicConfig.SchemaFraming]
+        SCHEMA_FRAMING_PREFIX: _ClassVar[TopicConfig.SchemaFraming]
+        SCHEMA_FRAMING_BATCH: _ClassVar[TopicConfig.SchemaFraming]
+    SCHEMA_FRAMING_UNSPECIFIED: TopicConfig.SchemaFraming
+    SCHEMA_FRAMING_PREFIX: TopicConfig.SchemaFraming
+    SCHEMA_FRAMING_BATCH: TopicConfig.SchemaFraming
     RETENTION_FIELD_NUMBER: _ClassVar[int]
     RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
     CLEANUP_FIELD_NUMBER: _ClassVar[int]
@@ -81,6 +89,8 @@ class TopicConfig(_message.Message):
     TOMBSTONE_RETENTION_FIELD_NUMBER: _ClassVar[int]
     MIN_COMPACTION_LAG_FIELD_NUMBER: _ClassVar[int]
     MAX_RETENTION_DELAY_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FRAMING_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_MESSAGE_FIELD_NUMBER: _ClassVar[int]
     retention: _duration_pb2.Duration
     retention_bytes: int
     cleanup: TopicConfig.Cleanup
@@ -94,7 +104,9 @@ class TopicConfig(_message.Message):
     tombstone_retention: _duration_pb2.Duration
     min_compaction_lag: _duration_pb2.Duration
     max_retention_delay: _duration_pb2.Duration
-    def __init__(self, retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    schema_framing: TopicConfig.SchemaFraming
+    schema_message: str
+    def __init__(self, retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction")
