@@ -113,7 +113,12 @@ impl Observer for BrokerObserver {
             }
             if matches!(
                 entry.command,
-                Some(Command::Seal(_) | Command::DropChunks { .. } | Command::Trim { .. })
+                Some(
+                    Command::Seal(_)
+                        | Command::DropChunks { .. }
+                        | Command::Trim { .. }
+                        | Command::TrimKeepingIds { .. }
+                )
             ) {
                 self.notices.chunks.notify(shard, Change::State);
             }

@@ -29,6 +29,12 @@ pub enum Command {
         log_start: Offset,
         now: TimestampMs,
     },
+    /// Partition: like `Discard`, but the message ids of the deleted records remain for the rest of their window.
+    TrimKeepingIds {
+        /// First offset to keep.
+        log_start: Offset,
+        now: TimestampMs,
+    },
     /// Partition or coordinator: move the log time back to `now`, after a wrong clock has advanced it.
     ResetTime {
         now: TimestampMs,
@@ -173,6 +179,7 @@ mod kind {
     pub const APPEND_KAFKA_TRANSACTIONAL: u8 = 11;
     pub const SEAL: u8 = 12;
     pub const DROP_CHUNKS: u8 = 13;
+    pub const TRIM_KEEPING_IDS: u8 = 14;
 }
 
 impl Command {
@@ -207,6 +214,11 @@ impl Command {
             }
             Self::Discard { log_start, now } => {
                 out.push(kind::DISCARD);
+                log_start.put(out);
+                now.put(out);
+            }
+            Self::TrimKeepingIds { log_start, now } => {
+                out.push(kind::TRIM_KEEPING_IDS);
                 log_start.put(out);
                 now.put(out);
             }
@@ -265,6 +277,9 @@ impl Command {
             kind::END_TRANSACTION => Self::EndTransaction(Field::take(reader)?),
             kind::TRIM => Self::Trim { log_start: Field::take(reader)?, now: Field::take(reader)? },
             kind::DISCARD => Self::Discard { log_start: Field::take(reader)?, now: Field::take(reader)? },
+            kind::TRIM_KEEPING_IDS => {
+                Self::TrimKeepingIds { log_start: Field::take(reader)?, now: Field::take(reader)? }
+            }
             kind::RESET_TIME => Self::ResetTime { now: Field::take(reader)? },
             kind::CHECKPOINT => Self::Checkpoint { now: Field::take(reader)? },
             kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },

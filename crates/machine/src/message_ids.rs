@@ -1,8 +1,8 @@
 //! A partition's window of message ids: a record whose id was seen lately is not appended again.
 //!
-//! An id is remembered from its first append until the window's end or until the record leaves the log,
-//! whichever is first; a repeat does not refresh it. A batch that is, record for record, part of one earlier
-//! batch is a repeat and gets the first copy's offset. A batch of which only some records are in the log is
+//! An id is remembered from its first append until the window's end, even if its record is deleted earlier. A repeat
+//! does not refresh it. A batch that is, record for record, part of one earlier batch
+//! is a repeat and gets the first copy's offset. A batch of which only some records are in the log is
 //! refused as a whole, because one answer cannot report half an append. Records of another transaction count
 //! once that is committed: until then a batch with the same id has to wait, and after an abort it is new.
 
@@ -29,6 +29,9 @@ pub struct MessageIds {
     undecided: BTreeSet<(ProducerId, Offset)>,
     /// Number of ids in all batches.
     remembered: usize,
+    /// The ids of deleted records count from this offset on. `None` means the log start: a plain trim deletes ids with
+    /// their records, which a forced recovery and the feature levels below 15 rely on.
+    start: Option<Offset>,
 }
 
 /// Identifies a transaction.
@@ -83,6 +86,21 @@ impl MessageIds {
         self.remembered == 0
     }
 
+    /// Whether the window of the oldest batch has ended, so that the next command removes it.
+    pub fn has_expired(&self, now: TimestampMs) -> bool {
+        self.by_offset.first_key_value().is_some_and(|(_, kept)| kept.batch.until < now)
+    }
+
+    /// Runs before the log start advances from `log_start`. Selects whether the ids of deleted records remain.
+    pub(crate) fn before_trim(&mut self, log_start: Offset, keeps_ids: bool, changes: &mut ChangeSet) {
+        if keeps_ids && self.start.is_none() {
+            self.start = Some(log_start);
+            row::put(changes, RowKind::MessageIdsStart, &[], &log_start);
+        } else if !keeps_ids && self.start.take().is_some() {
+            row::delete(changes, RowKind::MessageIdsStart, &[]);
+        }
+    }
+
     pub(crate) fn judge(
         &self,
         append: &Append,
@@ -119,7 +137,7 @@ impl MessageIds {
     fn find(&self, id: u128, now: TimestampMs, log_start: Offset) -> Option<RecordPosition> {
         let place = self.by_id.get(&id)?;
         let batch = &self.by_offset.get(&place.base_offset)?.batch;
-        (batch.until >= now && place.offset() >= log_start).then_some(*place)
+        (batch.until >= now && place.offset() >= self.start.unwrap_or(log_start)).then_some(*place)
     }
 
     /// Whether a record belongs to an undecided transaction other than the batch's own. Within one
@@ -235,7 +253,7 @@ impl MessageIds {
         for _ in 0..rows {
             let Some((base_offset, Kept { batch, .. })) = self.by_offset.first_key_value() else { return };
             let end = base_offset.get().saturating_add(u64::from(batch.record_count));
-            if batch.until >= now && end > log_start.get() {
+            if batch.until >= now && end > self.start.unwrap_or(log_start).get() {
                 return;
             }
             let base_offset = *base_offset;
@@ -267,6 +285,16 @@ impl MessageIds {
             let owner = kept.undecided.as_ref()?;
             Some(row::row(RowKind::UndecidedIds, &base_offset.get().to_be_bytes(), owner))
         }));
+    }
+
+    pub(crate) fn start_row(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        out.extend(self.start.map(|start| row::row(RowKind::MessageIdsStart, &[], &start)));
+    }
+
+    pub(crate) fn load_start(&mut self, row: Row<'_>) -> Result<(), Broken> {
+        row.id_none()?;
+        self.start = Some(row.value()?);
+        Ok(())
     }
 
     pub(crate) fn load_undecided(&mut self, row: Row<'_>) -> Result<(), Broken> {

@@ -196,8 +196,9 @@ impl Partition {
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Result<Ruled, Broken> {
         match command {
             Command::Append(append) => self.append(at, append),
-            Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now)),
-            Command::Discard { log_start, now } => Ok(self.discard(*log_start, *now)),
+            Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now, false)),
+            Command::Discard { log_start, now } => Ok(self.discard(*log_start, *now, false)),
+            Command::TrimKeepingIds { log_start, now } => Ok(self.discard(*log_start, *now, true)),
             Command::ResetTime { now } => Ok(self.reset_time(*now)),
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
@@ -399,12 +400,13 @@ impl Partition {
         queue::Step { at: at.index, now, log_start, next_offset, is_compacted, changes }
     }
 
-    fn trim(&mut self, log_start: Offset, now: TimestampMs) -> Ruled {
+    fn trim(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {
         if log_start > self.head.next_offset {
             return Ruled::unchanged(Outcome::TrimRefused { next_offset: self.head.next_offset });
         }
         let mut ruled = Ruled::unchanged(Outcome::Noop);
         self.pass_time(now, &mut ruled.changes);
+        self.message_ids.before_trim(self.head.log_start, keeps_ids, &mut ruled.changes);
         self.head.log_start = self.head.log_start.max(log_start);
         self.chunks.remove_range(Offset(0), log_start, &mut ruled.changes);
         ruled.outcome = Outcome::Trimmed { log_start: self.head.log_start };
@@ -412,12 +414,12 @@ impl Partition {
         ruled
     }
 
-    fn discard(&mut self, log_start: Offset, now: TimestampMs) -> Ruled {
+    fn discard(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {
         let mut counts = ChangeSet::default();
         if log_start <= self.head.next_offset {
             self.queues.count_dropped(log_start, &mut counts);
         }
-        let mut ruled = self.trim(log_start, now);
+        let mut ruled = self.trim(log_start, now, keeps_ids);
         ruled.changes.state.append(&mut counts.state);
         ruled
     }
@@ -527,6 +529,7 @@ impl Partition {
         self.max_timestamp.rows(out);
         self.producers.continuous_rows(out);
         self.chunks.rows(out);
+        self.message_ids.start_row(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -539,6 +542,7 @@ impl Partition {
             RowKind::Producer => self.producers.load(row),
             RowKind::ContinuousProducer => self.producers.load_continuous(row),
             RowKind::MessageIds => self.message_ids.load(row),
+            RowKind::MessageIdsStart => self.message_ids.load_start(row),
             RowKind::OpenTransaction => self.transactions.load_open(row),
             RowKind::AbortedTransaction => self.transactions.load_aborted(row),
             RowKind::UndecidedIds => self.message_ids.load_undecided(row),

@@ -69,6 +69,7 @@
 //! | 114 continuous producer | producer id | | by a transactional Kafka batch, while its sequence continues across markers |
 //! | 115 seal position | | first offset that is read from the log, end of the chunks, highest chunk id | by `Seal` and `DropChunks` |
 //! | 116 chunk | end offset | id, range, times, size, record count, hash | by `Seal`, until it is replaced, trimmed or dropped |
+//! | 117 start of message ids | | first offset whose ids count, which is below the log start | by `TrimKeepingIds`, until another kind of trim |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -144,10 +145,11 @@ pub enum RowKind {
     ContinuousProducer = 114,
     SealPosition = 115,
     Chunk = 116,
+    MessageIdsStart = 117,
 }
 
 impl RowKind {
-    const ALL: [Self; 65] = [
+    const ALL: [Self; 66] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -213,6 +215,7 @@ impl RowKind {
         Self::ContinuousProducer,
         Self::SealPosition,
         Self::Chunk,
+        Self::MessageIdsStart,
     ];
 }
 

@@ -146,6 +146,7 @@ fn command(words: &Words<'_>, time: i64, checked: &Checked) -> Command {
     match words.verb {
         "append" => Command::Append(append(words, time)),
         "trim" => Command::Trim { log_start: Offset(words.must("start")), now: time },
+        "trim-keeping-ids" => Command::TrimKeepingIds { log_start: Offset(words.must("start")), now: time },
         "checkpoint" => Command::Checkpoint { now: time },
         "configure" => {
             let default = Settings::default();
