@@ -339,6 +339,22 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
 
+  - name: retention waits for the controller for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_retention_waiting_partitions{node="2"}', values: '3x10 0x10' }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: FlotillaRetentionWaiting
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: "A node deletes no records, because the controller has not confirmed the topics' settings."
+              runbook: docs/operating/alerts.md#flotillaretentionwaiting
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+
   - name: a group that delays retention for twenty minutes, a trim, and a size limit that drops records
     interval: 1m
     input_series:
@@ -358,7 +374,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, node: "1", cause: size }
             exp_annotations:
-              summary: "Retention by size has deleted queue records that were not settled."
+              summary: "Retention has deleted queue records that were not settled."
               runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }

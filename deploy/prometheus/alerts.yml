@@ -292,6 +292,14 @@ groups:
         annotations:
           summary: "A shard's log time is ahead of the cluster time."
           runbook: docs/operating/alerts.md#flotillalogtimeahead
+      - alert: FlotillaRetentionWaiting
+        expr: 'flotilla_retention_waiting_partitions > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node deletes no records, because the controller has not confirmed the topics' settings."
+          runbook: docs/operating/alerts.md#flotillaretentionwaiting
       - alert: FlotillaQueueDelaysRetention
         expr: 'sum by (group, topic) (flotilla_queue_past_retention_records) > 0'
         for: 15m
@@ -301,9 +309,9 @@ groups:
           summary: "A queue group keeps records past their retention time."
           runbook: docs/operating/alerts.md#flotillaqueuedelaysretention
       - alert: FlotillaQueueRecordsDropped
-        expr: 'increase(flotilla_queue_dropped_records_total{cause="size"}[15m]) > 0'
+        expr: 'increase(flotilla_queue_dropped_records_total{cause!="trim"}[15m]) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "Retention by size has deleted queue records that were not settled."
+          summary: "Retention has deleted queue records that were not settled."
           runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped

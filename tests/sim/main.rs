@@ -6,7 +6,7 @@
 //! were told with what is there ([`run`], [`audit`]).
 //!
 //! Without arguments, as a test: the first hundred seeds, the first ones with workers or [`processors`] of a queue group, with
-//! changes of the nodes, with Kafka clients, with [`compaction`] or with a forced recovery ([`recovery`]), and those that
+//! changes of the nodes, with Kafka clients, with [`compaction`], with changing [`settings`] or with a forced recovery ([`recovery`]), and those that
 //! found something once. Some run twice, and must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
 //!
@@ -57,6 +57,7 @@ mod roster;
 mod run;
 mod scenario;
 mod seeds;
+mod settings;
 mod streams;
 mod trace;
 mod transactors;

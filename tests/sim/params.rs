@@ -16,6 +16,8 @@ pub const WITH_PROCESSORS: u64 = WITH_RECOVERY + WITH_WORKERS;
 pub const WITH_KAFKA: u64 = WITH_PROCESSORS + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::compaction`].
 pub const WITH_COMPACTION: u64 = WITH_KAFKA + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::settings`].
+pub const WITH_SETTINGS: u64 = WITH_COMPACTION + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -129,6 +131,10 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_SETTINGS {
+            // That scenario chooses its own clients and faults.
+            return Self { retention_bytes: None, faults: Vec::new(), ..params };
+        }
         if seed >= WITH_PROCESSORS {
             let params = if seed.is_multiple_of(5) { params.with_node_changes() } else { params };
             if seed >= WITH_COMPACTION {

@@ -1,9 +1,10 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
 use crate::params::{
-    WITH_COMPACTION, WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS,
+    WITH_COMPACTION, WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS,
+    WITH_WORKERS,
 };
-use crate::{compaction, trace};
+use crate::{compaction, settings, trace};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, ExitCode};
@@ -29,6 +30,8 @@ const FIRST_WITH_PROCESSORS: u64 = 6;
 const FIRST_WITH_KAFKA: u64 = 5;
 /// The number of seeds with a compacted topic in the test.
 const FIRST_WITH_COMPACTION: u64 = 5;
+/// The number of seeds with changing settings in the test.
+const FIRST_WITH_SETTINGS: u64 = 4;
 /// Of these, so many are run twice and must print the same.
 const TWICE: usize = 23;
 
@@ -72,6 +75,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.extend((2..=FIRST_WITH_KAFKA).map(|seed| WITH_KAFKA + seed));
         seeds.insert(0, WITH_COMPACTION + 1);
         seeds.extend((2..=FIRST_WITH_COMPACTION).map(|seed| WITH_COMPACTION + seed));
+        seeds.extend((1..=FIRST_WITH_SETTINGS).map(|seed| WITH_SETTINGS + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -84,11 +88,12 @@ pub fn run(arguments: &[String]) -> ExitCode {
     if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));
     }
-    sum_up(&told, again.len(), &differ, if is_test { compaction::PROBES } else { &[] })
+    let required = if is_test { [compaction::PROBES, settings::PROBES].concat() } else { Vec::new() };
+    sum_up(&told, again.len(), &differ, &required)
 }
 
-/// Of eight seeds, one each has a forced recovery, processors, Kafka clients and compaction. The others combine workers and
-/// node changes.
+/// Of nine seeds, one each has a forced recovery, processors, Kafka clients, compaction and changing settings. The others
+/// combine workers and node changes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -106,6 +111,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_PROCESSORS,
         WITH_KAFKA,
         WITH_COMPACTION,
+        WITH_SETTINGS,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

@@ -87,7 +87,12 @@ impl Trace {
 
 /// A counter at zero for each rare event.
 pub fn counters() -> BTreeMap<&'static str, u64> {
-    SOMETIMES.iter().chain(crate::compaction::PROBES).map(|name| (*name, 0)).collect()
+    SOMETIMES
+        .iter()
+        .chain(crate::compaction::PROBES)
+        .chain(crate::settings::PROBES)
+        .map(|name| (*name, 0))
+        .collect()
 }
 
 /// What must happen in some seeds, or the workload is not strange enough.

@@ -60,7 +60,6 @@ use controller::{
     TrimPartition, UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     LogIndex, NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName,
 };
@@ -241,11 +240,6 @@ impl Admin {
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
-        // These settings decide which records are accepted, so all leaders must have them before the response.
-        let checks_records =
-            |config: &TopicSettings| config.schema_subject.is_some() || config.is_compacted();
-        let checked_before =
-            self.routes().topics.get(&update.name).is_some_and(|topic| checks_records(&topic.config));
         let request = UpdateTopicRequest::new(&update);
         let TopicResponse { topic, version } = match constraint {
             Some(Constraint::Labels(labels)) => {
@@ -258,9 +252,8 @@ impl Admin {
         };
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
-            if checked_before || checks_records(&topic.config) {
-                self.spread(version).await;
-            }
+            // Settings decide which records are accepted and deduplicated, so all leaders need them before the response.
+            self.spread(version).await;
             self.await_version(version, self.config.create_wait).await;
             self.await_leaders(context, &topic.name, topic.id).await;
         }

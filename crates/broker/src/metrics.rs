@@ -51,7 +51,7 @@ pub struct BoundLabel {
 }
 
 /// The causes in the metric of dropped queue records.
-pub(crate) const DROP_CAUSES: [&str; 2] = ["size", "trim"];
+pub(crate) const DROP_CAUSES: [&str; 3] = ["size", "delay", "trim"];
 
 /// Label of the changes of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -242,6 +242,8 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_compaction_written", "Bytes of chunks that this node has written and sealed as a leader", Unit::Bytes);
     compaction_dirty_bytes: Gauge =
         register_with_unit("flotilla_compaction_dirty", "Estimated size of the uncompacted records in compacted partitions led by this node", Unit::Bytes);
+    retention_waiting_partitions: Gauge =
+        register("flotilla_retention_waiting_partitions", "Partitions led by this node whose retention waits for the controller to confirm the topic's settings");
     compaction_failing_partitions: Gauge =
         register("flotilla_compaction_failing_partitions", "Partitions led by this node that need compaction and whose last pass failed");
     missing_chunks: Gauge =
@@ -320,7 +322,7 @@ flotilla_types::metrics! {
     queue_dead_letters_failed: Counter =
         register("flotilla_queue_dead_letter_failures", "Failed attempts to store dead letters; they are retried");
     queue_dropped: Family<CauseLabel, Counter> =
-        register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: size or trim");
+        register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: size, delay or trim");
     queue_past_retention: Newest<GroupPartitionLabels, Gauge> =
         register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, in partitions led by this node");
     queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record");

@@ -5,6 +5,7 @@ use crate::events::Events;
 use flotilla_machine::queue::Resolved;
 use flotilla_types::{NodeId, ShardId};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
 
@@ -32,6 +33,15 @@ pub(crate) struct Notices {
     pub security: Mutex<Option<String>>,
     /// Why the advertised client address does not lead to this node. Written by the server.
     pub address_error: Mutex<Option<String>>,
+    /// Written by each round of retention.
+    pub unconfirmed_retention: Mutex<Option<Unconfirmed>>,
+}
+
+/// Partitions whose records are due for deletion by settings that the controller has not confirmed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Unconfirmed {
+    pub shards: Vec<ShardId>,
+    pub why: String,
 }
 
 /// Queue settlements that transaction markers have applied, and that the lease tables do not reflect yet.

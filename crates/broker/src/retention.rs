@@ -1,7 +1,12 @@
-//! What a partition's leader proposes now and then: a later log start, a checkpoint where it is
-//! quiet. (Audits of the replicas are proposed by consensus itself.)
+//! Retention by time and size, and the checkpoints of idle partitions. Each node handles the partitions that it leads.
+//!
+//! A round first determines what is due in every partition, and then confirms the settings with the controller. In this
+//! order, a record that was appended after a change of the settings is never deleted by the earlier ones.
 
 mod chunks;
+mod confirmation;
+#[cfg(test)]
+mod settings_tests;
 
 use crate::core::DropCause;
 use crate::fetch::{self, Reader};
@@ -9,11 +14,12 @@ use crate::followers::Followers;
 use crate::metrics::GroupPartitionLabels;
 use crate::queue::{self, QueueManager};
 use crate::routes::{RouteError, TopicRoute};
+use confirmation::Confirmation;
 use flotilla_machine::Command;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{Monotonic, Offset, ShardId, TimestampMs};
+use flotilla_types::{FeatureLevel, Monotonic, Offset, ShardId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +89,17 @@ enum GroupsCheck {
     Complete(Monotonic),
 }
 
+/// The records of a partition that its topic's settings allow to delete.
+#[derive(Clone, Copy, Debug)]
+struct Due {
+    /// The records below this offset are deleted once all queue groups have settled them.
+    if_settled: Offset,
+    /// The records below this offset are deleted in any case.
+    forced: Offset,
+    cause: DropCause,
+    now: TimestampMs,
+}
+
 pub(crate) async fn keep_retention(queues: Arc<QueueManager>) {
     let mut memories = BTreeMap::new();
     loop {
@@ -102,7 +119,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
     // What is left in it after the round is of partitions that are led elsewhere or are gone.
     let mut before = std::mem::take(memories);
     let routes = queues.routes();
-    let (mut followers, mut past_retention) = (Followers::default(), Vec::new());
+    let (mut followers, mut past_retention, mut due) = (Followers::default(), Vec::new(), Vec::new());
     for (topic, partition, placed) in routes.partitions() {
         let Some(shard) = queues.led(placed.shard) else { continue };
         let replicas = shard.replicas();
@@ -110,8 +127,12 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         let lost = routes.healing.get(&placed.shard).map(|healing| &healing.lost[..]).unwrap_or_default();
         followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
-        if let Err(error) = retain(queues, &shard, topic, &mut memory).await {
-            tracing::warn!(shard = %placed.shard, %error, "retention postponed to the next round");
+        match find_due(&queues.reader, &shard, &topic.resolved, &mut memory).await {
+            Ok(Some(records)) => due.push((topic, shard.clone(), records)),
+            Ok(None) => maintain(&queues.reader, &shard, &topic.resolved),
+            Err(error) => {
+                tracing::warn!(shard = %placed.shard, %error, "retention postponed to the next round");
+            }
         }
         memories.insert(placed.shard, memory);
         for (group, records) in queues.past_retention(&shard) {
@@ -119,51 +140,99 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
             past_retention.push((GroupPartitionLabels { group, topic, partition }, records as i64));
         }
     }
+    let mut confirmation = Confirmation::new(&queues.admin);
+    for (topic, shard, records) in due {
+        let memory = memories.entry(shard.id()).or_default();
+        if !delete(queues, &shard, topic, records, memory, &mut confirmation).await {
+            maintain(&queues.reader, &shard, &topic.resolved);
+        }
+    }
+    confirmation.report();
     queues.expired.lock().retain(|shard, _| memories.contains_key(shard));
     queues.metrics.queue_past_retention.show(past_retention.into_iter().take(SHOWN_MAX));
     followers.show(&queues.metrics);
 }
 
-async fn retain(
+/// Without a verified time, no record is old, and the log time does not advance.
+fn deletion_time(reader: &Reader) -> TimestampMs {
+    reader.cluster_clock.deletion_time().unwrap_or(0)
+}
+
+/// Applies this node's copy of the settings, which may be outdated. Changes no replicated state.
+async fn find_due(
+    reader: &Reader,
+    shard: &Shard,
+    config: &ResolvedSettings,
+    memory: &mut Memory,
+) -> Result<Option<Due>, fetch::Error> {
+    let (standing, now) = (shard.read(standing), deletion_time(reader));
+    let by_time = start_by_time(reader, shard, &standing, config.retention, now).await?;
+    let by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
+    let by_size = start_by_size(reader, shard, &standing, config, &mut memory.kept).await?;
+    let mut by_delay = Offset(0);
+    if by_time > standing.log_start {
+        reader.expired.lock().insert(shard.id(), by_time);
+        let longest =
+            config.retention.zip(config.max_retention_delay).map(|(keep, delay)| keep.saturating_add(delay));
+        by_delay = start_by_time(reader, shard, &standing, longest, now).await?;
+    } else {
+        reader.expired.lock().remove(&shard.id());
+    }
+    let (forced, cause) =
+        if by_delay > by_size { (by_delay, DropCause::Delay) } else { (by_size, DropCause::Size) };
+    Ok((by_time.max(forced) > standing.log_start).then_some(Due { if_settled: by_time, forced, cause, now }))
+}
+
+/// Returns whether a later log start was proposed.
+async fn delete(
     queues: &QueueManager,
     shard: &Arc<Shard>,
     topic: &TopicRoute,
+    due: Due,
     memory: &mut Memory,
-) -> Result<(), fetch::Error> {
-    let (reader, config, id) = (&*queues.reader, &topic.resolved, shard.id());
-    // Without a verified time nothing is old, and the log time stays as it is.
-    let now = reader.cluster_clock.deletion_time().unwrap_or(0);
-    let standing = shard.read(standing);
-    let by_time = start_by_time(reader, shard, &standing, config, now).await?;
-    let mut by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
-    let by_size = start_by_size(reader, shard, &standing, config, &mut memory.kept).await?;
-    if by_time > standing.log_start {
-        reader.expired.lock().insert(id, by_time);
-    } else {
-        reader.expired.lock().remove(&id);
+    confirmation: &mut Confirmation<'_>,
+) -> bool {
+    let Due { mut if_settled, forced, cause, now } = due;
+    memory.groups = check_groups(queues, shard, topic, memory.groups).await;
+    match memory.groups {
+        GroupsCheck::Missing => return false,
+        GroupsCheck::Failing(since) if queues.clock.monotonic().since(since) < GROUPS_CHECK_TIMEOUT => {
+            if_settled = Offset(0);
+        }
+        _ => {}
     }
-    if by_time.max(by_size) > standing.log_start {
-        memory.groups = check_groups(queues, shard, topic, memory.groups).await;
-        match memory.groups {
-            GroupsCheck::Missing => return Ok(()),
-            GroupsCheck::Failing(since) if reader.clock.monotonic().since(since) < GROUPS_CHECK_TIMEOUT => {
-                by_time = Offset(0);
-            }
-            _ => {}
-        }
-        if let Err(error) = queues.skip_to_first_letter(shard, by_time).await {
-            tracing::warn!(shard = %id, %error, "cannot prepare queue groups for retention");
-        }
-        let by_size = queues.save_dead_letters(shard, by_size, DropCause::Size).await;
-        if queues.propose_trim(shard, by_time, by_size, now) {
-            reader.metrics.trims.inc();
-            return Ok(());
-        }
+    // The next two steps settle records, which is irreversible too.
+    if !confirmation.confirm(topic, shard.id()).await {
+        return false;
     }
+    if let Err(error) = queues.skip_to_first_letter(shard, if_settled).await {
+        tracing::warn!(shard = %shard.id(), %error, "cannot prepare queue groups for retention");
+    }
+    let forced = queues.save_dead_letters(shard, forced, cause).await;
+    let is_proposed =
+        confirmation.confirm(topic, shard.id()).await && queues.propose_trim(shard, if_settled, forced, now);
+    if is_proposed {
+        queues.metrics.trims.inc();
+    }
+    is_proposed
+}
+
+/// Proposes the maintenance that appends would otherwise cause. It deletes no record.
+fn maintain(reader: &Reader, shard: &Shard, config: &ResolvedSettings) {
+    let (standing, now) = (shard.read(standing), deletion_time(reader));
     if checkpoint_due(&standing, config, now) {
-        propose_quietly(reader, shard, Command::Checkpoint { now });
+        return propose_quietly(reader, shard, Command::Checkpoint { now });
     }
-    Ok(())
+    let has_expired_ids = |state: &flotilla_machine::Shard| {
+        state.partition().is_some_and(|partition| partition.message_ids().has_expired(now))
+    };
+    // No further trim would follow in an empty partition.
+    if standing.log_start == standing.next_offset
+        && reader.has_level(FeatureLevel::V0_2)
+        && shard.read(has_expired_ids)
+    {
+        propose_quietly(reader, shard, Command::TrimKeepingIds { log_start: standing.log_start, now });
+    }
 }
 
 /// Gives a partition the queue groups of its topic before it loses records.
@@ -200,10 +269,10 @@ async fn start_by_time(
     reader: &Reader,
     shard: &Shard,
     standing: &Standing,
-    config: &ResolvedSettings,
+    keep: Option<Duration>,
     now: TimestampMs,
 ) -> Result<Offset, fetch::Error> {
-    let Some(keep) = config.retention else { return Ok(Offset(0)) };
+    let Some(keep) = keep else { return Ok(Offset(0)) };
     if standing.log_start == standing.next_offset {
         return Ok(Offset(0));
     }
@@ -299,7 +368,7 @@ fn propose_quietly(reader: &Reader, shard: &Shard, command: Command) {
     });
 }
 
-/// Adds batches that came since, then takes off the oldest ones as long as there is more than `keep`.
+/// Adds batches that came since, then takes off the oldest ones as long as `keep` bytes remain, as Kafka does.
 fn add_up(
     store: &dyn Store,
     shard: ShardId,
@@ -315,8 +384,7 @@ fn add_up(
     while kept.bytes > keep {
         let before = kept.from;
         for row in store.index_range(shard, kept.from, ROWS_AT_ONCE)? {
-            // The newest batch stays, however large it is.
-            if kept.bytes <= keep || row.end_offset() >= kept.to {
+            if kept.bytes.saturating_sub(u64::from(row.body_bytes)) < keep || row.end_offset() >= kept.to {
                 break;
             }
             kept.bytes -= u64::from(row.body_bytes);
@@ -392,6 +460,8 @@ mod tests {
         append(2, more..more + 5);
         let next = add_up(&store, shard, all, keep).unwrap();
         assert_eq!(next, Kept { from: Offset(15), to: Offset(more + 5), bytes: keep });
+        let uneven = add_up(&store, shard, next, 101).unwrap();
+        assert_eq!(uneven.bytes, 200, "a partition does not shrink below its limit");
         let last = add_up(&store, shard, next, 1).unwrap();
         assert_eq!(last, Kept { from: Offset(more + 4), to: Offset(more + 5), bytes: 100 });
     }

@@ -6,6 +6,7 @@ use super::wire::{ReplicaDto, StateDto};
 use crate::clock::ClockState;
 use crate::disk::DiskState;
 use crate::forward::{Component, Wire, declare_request};
+use crate::notices::Unconfirmed;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
@@ -68,6 +69,9 @@ pub(crate) struct NodeReport {
     /// Records that queue groups keep past their retention time, in the partitions that were requested.
     #[serde(default)]
     pub past_retention: Vec<(ShardId, GroupId, u64)>,
+    /// Its partitions whose retention waits for the controller. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_retention: Option<Unconfirmed>,
     /// The version of its build. Absent from older nodes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
@@ -113,6 +117,7 @@ impl Admin {
         NodeReport {
             incomplete: incomplete.map(|shard| shard.id()).collect(),
             past_retention: past_retention.collect(),
+            unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
             node: self.info.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             led: led.iter().filter(|shard| wanted(shard.id())).filter_map(|s| self.led_state(s)).collect(),

@@ -13,20 +13,24 @@ use std::collections::BTreeMap;
 use std::sync::{OnceLock, Weak};
 
 /// Why unsettled records are deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum DropCause {
     /// The partition exceeds `retention_bytes`.
+    #[default]
     Size,
+    /// The records have exceeded their retention time by `max_retention_delay`.
+    Delay,
     /// An operator requested it.
     Trim,
 }
 
 impl DropCause {
     const fn label(self) -> CauseLabel {
-        let [size, trim] = DROP_CAUSES;
+        let [size, delay, trim] = DROP_CAUSES;
         CauseLabel {
             cause: match self {
                 Self::Size => size,
+                Self::Delay => delay,
                 Self::Trim => trim,
             },
         }
@@ -59,6 +63,7 @@ fn replayed_below(shard: &Shard, end: Offset) -> Replayed {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ForcedTrim {
     end: Offset,
+    pub cause: DropCause,
     /// The records whose save failed. They are dropped, so that an unavailable dead-letter topic cannot fill the disk.
     unsaved: Replayed,
 }
@@ -129,7 +134,7 @@ impl Core {
                 queue.is_none_or(|queue| queue.pending(*offset).is_none())
             })
         });
-        ForcedTrim { end, unsaved }
+        ForcedTrim { end, cause, unsaved }
     }
 
     /// Proposes the log start that `choose` returns. `None` if it returns none, or while trims are suspended.
@@ -153,8 +158,12 @@ impl Core {
         let unsettled = of_queues(shard, |queue| {
             (queue.start() < log_start).then(|| (queue.open(log_start), queue.dropped()))
         });
-        let is_counted = self.serving().is_ok_and(|serving| serving.host.level() >= FeatureLevel::RETENTION);
-        let command = if is_counted && !unsettled.is_empty() {
+        let has_ids =
+            shard.read(|state| state.partition().is_some_and(|state| !state.message_ids().is_empty()));
+        let level = self.serving().map_or(FeatureLevel::BASE, |serving| serving.host.level());
+        let command = if has_ids && level >= FeatureLevel::V0_2 {
+            Command::TrimKeepingIds { log_start, now }
+        } else if level >= FeatureLevel::RETENTION && !unsettled.is_empty() {
             Command::Discard { log_start, now }
         } else {
             Command::Trim { log_start, now }
@@ -170,7 +179,7 @@ impl Core {
         let cause = label.cause;
         for (group, (planned, before)) in &trim.unsettled {
             // The stored count is exact: it leaves out what was settled while the trim was in flight.
-            let records = if matches!(trim.command, Command::Discard { .. }) {
+            let records = if !matches!(trim.command, Command::Trim { .. }) {
                 let after = shard.read(|state| Some(state.partition()?.queues().get(group)?.dropped()));
                 after.unwrap_or(0).saturating_sub(*before)
             } else {

@@ -1,5 +1,5 @@
 //! Retention in a partition with queue groups. Retention by time waits for the first unsettled record of every group.
-//! Retention by size and an operator's trim do not, but first return replayed records to the dead letters.
+//! Retention by size, `max_retention_delay` and an operator's trim do not, but first return replayed records to the dead letters.
 
 use super::QueueManager;
 use super::dead_letters::format;
@@ -38,21 +38,20 @@ impl SaveDeadLetters for QueueManager {
 }
 
 impl QueueManager {
-    /// Proposes to delete the settled records below `if_settled` and all records below `by_size`. Returns whether the
+    /// Proposes to delete the settled records below `if_settled` and all records below `forced`. Returns whether the
     /// log start moves. The outcome is not awaited: the caller's next round repeats a lost proposal.
     pub(crate) fn propose_trim(
         &self,
         shard: &Arc<Shard>,
         if_settled: Offset,
-        by_size: ForcedTrim,
+        forced: ForcedTrim,
         now: TimestampMs,
     ) -> bool {
         let choose = || {
             let first_unsettled =
                 of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
             let progress = shard.progress();
-            let log_start =
-                if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size.safe_end(shard));
+            let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(forced.safe_end(shard));
             let log_start =
                 Some(log_start.min(progress.high_watermark)).filter(|to| *to > progress.log_start)?;
             tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention advances the log start offset");
@@ -62,7 +61,7 @@ impl QueueManager {
         let (core, shard) = (self.core.clone(), shard.clone());
         self.background.spawn(async move {
             match proposal.await {
-                Ok(_) => core.report_dropped(&shard, &trim, DropCause::Size),
+                Ok(_) => core.report_dropped(&shard, &trim, forced.cause),
                 Err(error) => {
                     tracing::debug!(shard = %shard.id(), %error, "trim postponed to the next round");
                 }
@@ -107,6 +106,7 @@ impl QueueManager {
     async fn store_letters_below(&self, shard: &Shard, end: Offset, cause: DropCause) -> Result<(), Error> {
         let reason = match cause {
             DropCause::Size => "replayed, but not settled before the topic reached retention_bytes",
+            DropCause::Delay => "replayed, but not settled within the topic's max_retention_delay",
             DropCause::Trim => "replayed, but not settled before the topic was trimmed",
         };
         let replayed = of_queues(shard, |queue| {

@@ -83,7 +83,8 @@ mod tests {
             (hours(1), None, 5),
             (None, Some(45_000), 0),
             (None, Some(35_000), 2),
-            (None, Some(15_000), 5),
+            (None, Some(15_000), 4),
+            (None, Some(5_000), 5),
         ];
         let mut config = config();
         config.compaction.interval = Duration::from_secs(3600);
