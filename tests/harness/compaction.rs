@@ -89,12 +89,14 @@ pub struct Read {
 }
 
 impl Read {
-    /// The offset of a record that compaction has yet to remove: a tombstone or a superseded value.
+    /// The offset of a record that compaction has yet to remove: a superseded value, or a tombstone that is not the
+    /// partition's last record.
     fn removable(&self) -> Option<u64> {
         let mut keys = BTreeSet::new();
         let mut newest_first = self.records.iter().rev();
-        let found =
-            newest_first.find(|(_, update)| update.value.is_none() || !keys.insert(update.key.to_vec()));
+        let found = newest_first.find(|(offset, update)| {
+            !keys.insert(update.key.to_vec()) || (update.value.is_none() && offset + 1 < self.end)
+        });
         found.map(|(offset, _)| *offset)
     }
 }

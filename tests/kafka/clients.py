@@ -106,6 +106,8 @@ CONSUMER_PROTOCOL_CLIENTS = {
     f"{name}-kip848": Client(["env", "DRIVER_GROUP_PROTOCOL=consumer", *CLIENTS[name].command], FEATURES - {"static"})
     for name in ("confluent-kafka", "franz-go", f"java-{JAVA_VERSIONS[-1]}")
 }
+# kafka-go has no idempotent producer, and only the command consume.
+READERS = CLIENTS | {"kafka-go": Client([f"{INSTALLED}/go-driver", "kafka-go"], frozenset({"consume"}))}
 GROUP_CLIENTS = CLIENTS | CONSUMER_PROTOCOL_CLIENTS
 
 

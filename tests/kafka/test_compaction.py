@@ -1,18 +1,19 @@
 """Every client reads a compacted topic to its end, across gaps within and between batches."""
 
+import confluent_kafka
 import pytest
 
-from clients import CLIENTS, Client
+from clients import READERS, Client
 from drivers.confluent import Confluent
 from nodes import Nodes
 from rows import PARTITIONS, Row, by_partition, compacted, parse, updates
 
-Topic = tuple[str, list[Row]]
+Topic = tuple[str, list[Row], int]
 
 
-@pytest.fixture(params=["tombstones", "final-gap"])
+@pytest.fixture(params=["tombstones", "expired-tombstones", "final-gap"])
 def topic(nodes: Nodes, request: pytest.FixtureRequest) -> Topic:
-    """Returns a compacted topic with batches of both APIs, and its remaining rows."""
+    """Returns a compacted topic with batches of both APIs, its remaining rows and its end offset."""
     name, rows = nodes.create_topic("--cleanup compact"), updates()
     kafka, remaining = Confluent(nodes.bootstrap, name), compacted(rows)
     # Nothing remains of the first batch of each partition.
@@ -22,20 +23,38 @@ def topic(nodes: Nodes, request: pytest.FixtureRequest) -> Topic:
     nodes.compact(name)
     kafka.produce("none", rows[60:])
     nodes.compact(name)
-    if request.param == "final-gap":
+    end = rows[-1].offset + 1
+    if request.param == "expired-tombstones":
         nodes.cli(f"topic update {name} --tombstone-retention 1ms")
-        remaining = [row for row in remaining if row.value is not None]
+        # As in Kafka, the last record of a partition is kept.
+        remaining = [row for row in remaining if row.value is not None or row.offset + 1 == end]
         while len(kafka.scan()) > len(remaining):
             nodes.compact(name)
+    if request.param == "final-gap":
+        _abort_one_record(nodes, name)
+        nodes.compact(name)
+        end += 1
     assert kafka.scan() == remaining
-    return name, remaining
+    return name, remaining, end
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+def _abort_one_record(nodes: Nodes, name: str) -> None:
+    producer = confluent_kafka.Producer({"bootstrap.servers": nodes.bootstrap, "transactional.id": name})
+    producer.init_transactions()
+    producer.begin_transaction()
+    for partition in range(PARTITIONS):
+        producer.produce(name, key=b"updated", value=b"aborted", partition=partition)
+    producer.flush()
+    producer.abort_transaction()
+    while nodes.transaction(name)["state"].startswith("PREPARE"):
+        pass
+
+
+@pytest.mark.parametrize("client", READERS)
 def test_a_consumer_reads_the_remaining_records_and_then_new_ones(nodes: Nodes, topic: Topic, client: str) -> None:
-    name, remaining = topic
-    added = [row._replace(offset=row.offset + 1, value=b"new") for row in updates()[-PARTITIONS:]]
-    with CLIENTS[client].start(nodes.bootstrap, name, "consume", 0, len(remaining + added)) as consumer:
+    name, remaining, end = topic
+    added = [row._replace(offset=end, value=b"new") for row in updates()[-PARTITIONS:]]
+    with READERS[client].start(nodes.bootstrap, name, "consume", 0, len(remaining + added)) as consumer:
         assert consumer.stdout
         lines = [consumer.stdout.readline() for _ in remaining]
         nodes.write(name, added)
@@ -45,8 +64,8 @@ def test_a_consumer_reads_the_remaining_records_and_then_new_ones(nodes: Nodes, 
 
 @pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
 def test_kcat_reaches_the_end_from_every_offset(nodes: Nodes, topic: Topic, isolation: str) -> None:
-    name, remaining = topic
+    name, remaining, end = topic
     kcat = Client(["kcat", "-b", nodes.bootstrap, "-C", "-t", name, "-p0", "-e", "-f", "%o\n", "-Xfetch.wait.max.ms=10"])
-    for start in range(updates()[-1].offset + 1):
+    for start in range(end):
         expected = [str(row.offset) for row in remaining if row.partition == 0 and row.offset >= start]
         assert kcat.run("-o", start, f"-Xisolation.level={isolation}") == expected

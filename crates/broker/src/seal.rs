@@ -12,8 +12,10 @@ pub(crate) mod request;
 mod rewrite;
 mod routing;
 mod schedule;
+mod segments;
 
 pub use request::{CompactionPage, CompactionStatus, PartitionCompaction};
+pub use segments::SEGMENTS_LABEL;
 
 use crate::admin::Admin;
 use crate::chunks::ChunkReplicator;

@@ -2,6 +2,7 @@
 
 use super::api::{Code, text};
 use super::client::{Client, Target};
+use bytes::Buf;
 use flotilla_types::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -46,6 +47,7 @@ pub async fn fetch(
     let mut response = client.call(Target::Partition(topic, partition), request).await?;
     let fetched = &mut response.responses[0].partitions[0];
     let mut bytes = fetched.records.take().unwrap_or_default();
+    let end = end_offset(&bytes);
     let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("valid batches");
     let mut records = Vec::new();
     for record in batches.into_iter().flat_map(|batch| batch.records) {
@@ -55,7 +57,20 @@ pub async fn fetch(
         }
         *position = (*position).max(offset + 1);
     }
+    *position = (*position).max(end);
     Ok((records, fetched.last_stable_offset as u64))
+}
+
+/// The offset after the last batch, which may have no records. The decoder does not return it.
+fn end_offset(mut batches: &[u8]) -> u64 {
+    let mut end = 0;
+    while !batches.is_empty() {
+        let (base, length) = (batches.get_u64(), batches.get_u32() as usize);
+        // The last offset delta follows the leader epoch, the magic byte, the CRC and the attributes.
+        end = base + u64::from((&batches[11..]).get_u32()) + 1;
+        batches.advance(length);
+    }
+    end
 }
 
 /// Returns the positions at which a group continues, once no transaction has pending offsets for them (KIP-447).

@@ -170,8 +170,16 @@ pub struct Extent {
     pub selected: Range<Offset>,
     /// Exceeds the visible offsets while an open transaction hides records.
     pub high_watermark: Offset,
+    /// Compaction may have removed records below this offset. Older nodes do not report it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub compacted_to: Offset,
     /// Whether the query specified an offset that has been deleted.
     pub is_trimmed: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(offset: &Offset) -> bool {
+    *offset == Offset(0)
 }
 
 /// A partition that could not be read.

@@ -2,8 +2,9 @@
 
 use super::{FetchedBatch, FetchedPartition, Reader, Request, empty};
 use crate::context::Context;
+use flotilla_machine::partitions::Partition;
 use flotilla_types::record::kafka;
-use flotilla_types::{BatchFormat, BatchHeader, Failure, Offset, TimestampMs, TopicName};
+use flotilla_types::{BatchFormat, BatchHeader, Failure, Offset, TopicName};
 use std::time::Duration;
 
 impl Reader {
@@ -37,30 +38,49 @@ impl Reader {
                 *response = FetchedPartition { batches: Vec::new(), next_offset: from, ..read };
             } else {
                 *response = read;
-                fill_gap(response, from, self.clock.wall());
+                self.fill_gap(response, from);
             }
         }
         responses
     }
-}
 
-/// Adds a control batch to a response that ends in a gap. Kafka's protocol has no `next_offset`: a client advances only
-/// past batches that it has received, and some clients ignore empty ones.
-fn fill_gap(response: &mut FetchedPartition, from: Offset, now: TimestampMs) {
-    let last = response.batches.last();
-    let (end, term) = last.map_or((from, response.leader_epoch), |batch| (batch.end_offset(), batch.term));
-    if end >= response.next_offset {
-        return;
+    /// Kafka's protocol has no `next_offset`: a client advances only past batches that it has received. A response that
+    /// covers only a gap therefore gets the batch that Kafka would have there. That is a marker after aborted records, and
+    /// otherwise an empty batch, because some clients deliver a marker as a record.
+    fn fill_gap(&self, response: &mut FetchedPartition, from: Offset) {
+        let (end, now) = (response.next_offset, self.clock.wall());
+        if !response.batches.is_empty() || end <= from {
+            return;
+        }
+        let (body, record_count) = if self.has_aborted_records(response, from) {
+            (kafka::commit_marker(now), 1)
+        } else if end >= response.last_stable || !response.compacted {
+            (kafka::empty_batch(now), 0)
+        } else {
+            // The next batch did not fit in this response. The client repeats the fetch.
+            response.next_offset = from;
+            return;
+        };
+        response.batches.push(FetchedBatch {
+            base_offset: Offset(end.get() - 1),
+            last_offset_delta: (record_count == 0).then_some(0),
+            term: response.leader_epoch,
+            append_time: now,
+            header: BatchHeader::new(record_count).with_kafka_format().with_checksum(&body),
+            body: body.into(),
+        });
     }
-    let body = kafka::commit_marker(now);
-    response.batches.push(FetchedBatch {
-        base_offset: Offset(response.next_offset.get() - 1),
-        last_offset_delta: None,
-        term,
-        append_time: now,
-        header: BatchHeader::new(1).with_kafka_format().with_checksum(&body),
-        body: body.into(),
-    });
+
+    fn has_aborted_records(&self, response: &FetchedPartition, from: Offset) -> bool {
+        let routes = self.routes();
+        let placed = routes.find(&response.topic, response.partition, None).ok();
+        placed.and_then(|(_, placed)| self.shard(placed.shard)).is_some_and(|shard| {
+            shard.read(|state| {
+                let transactions = state.partition().map(Partition::transactions);
+                transactions.is_some_and(|all| !all.aborted_between(from, response.next_offset).is_empty())
+            })
+        })
+    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,15 @@ pub(crate) struct Goal {
     pub horizon: TimestampMs,
 }
 
+/// The records that a pass may compact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All but those in the active segment, if the topic has segments.
+    Automatic,
+    /// All of them.
+    Requested,
+}
+
 impl Goal {
     pub fn is_reached(self, partition: &Partition) -> bool {
         partition.sealed_to() >= self.end
@@ -39,11 +48,14 @@ pub(super) fn has_due_tombstones(chunk: &Chunk, horizon: TimestampMs, log_time: 
 
 impl Compactor {
     /// The furthest goal that open transactions and the topic's settings permit now.
-    pub(super) async fn goal(&self, led: &Led) -> Result<Goal, fetch::Error> {
+    pub(super) async fn goal(&self, led: &Led, scope: Scope) -> Result<Goal, fetch::Error> {
         let mut end = led.read(Partition::last_stable_offset);
         if !led.policy.min_lag.is_zero() {
             let recent = self.reader.offset_at(led.shard.id(), self.time_ago(led.policy.min_lag)).await?;
             end = recent.map_or(end, |(offset, _)| end.min(offset));
+        }
+        if let Some(segments) = led.policy.segments.filter(|_| scope == Scope::Automatic) {
+            end = end.min(self.active_segment_start(led, segments).await?);
         }
         Ok(Goal { end, horizon: self.time_ago(led.policy.tombstone_retention) })
     }

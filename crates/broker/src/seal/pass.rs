@@ -5,7 +5,7 @@
 
 use super::Compactor;
 use super::error::Error;
-use super::goal::has_due_tombstones;
+use super::goal::{Scope, has_due_tombstones};
 use super::key_map::{BYTES_PER_KEY, KeyMap};
 use super::rewrite::{Filter, Rewriter, STEP_BYTES};
 use super::routing::{Led, Target};
@@ -53,16 +53,25 @@ struct Pass<'a> {
     totals: &'a mut Totals,
 }
 
-pub(super) async fn run(compactor: &Compactor, target: &Target, totals: &mut Totals) -> Result<(), Error> {
-    // With outdated settings, the pass could remove records of a topic that is no longer compacted.
-    compactor.admin.freshen().await.map_err(|error| Error::Settings(Box::new(error)))?;
+pub(super) async fn run(
+    compactor: &Compactor,
+    target: &Target,
+    scope: Scope,
+    totals: &mut Totals,
+) -> Result<(), Error> {
+    confirm_settings(compactor).await?;
     let led = compactor.led(target).ok_or(Error::Interrupted("the leader or the topic has changed"))?;
     let guard = Guard { compactor, target, term: led.shard.leadership().term, led };
-    let result = compact(&guard, totals).await;
+    let result = compact(&guard, scope, totals).await;
     result.map_err(|error| guard.check().err().unwrap_or(error))
 }
 
-async fn compact(guard: &Guard<'_>, totals: &mut Totals) -> Result<(), Error> {
+/// With outdated settings, a pass could remove records of a topic that is no longer compacted.
+async fn confirm_settings(compactor: &Compactor) -> Result<(), Error> {
+    compactor.admin.freshen().await.map_err(|error| Error::Settings(Box::new(error)))
+}
+
+async fn compact(guard: &Guard<'_>, scope: Scope, totals: &mut Totals) -> Result<(), Error> {
     let (compactor, led, shard) = (guard.compactor, &guard.led, guard.led.shard.id());
     let core = &compactor.core;
     let files = core.serving().map_err(|_| Error::Interrupted("the node is quarantined"))?.store.chunks();
@@ -75,9 +84,9 @@ async fn compact(guard: &Guard<'_>, totals: &mut Totals) -> Result<(), Error> {
     let checkpoint = led.read(|partition| partition.checkpoints().next_back().map(|last| last.index));
     let checkpoint = checkpoint.ok_or(Error::Interrupted("the replica was replaced"))?;
     let first_id = ChunkId { term: guard.term, number: checkpoint.get() * NUMBERS_PER_PASS };
-    let goal = compactor.goal(led).await?;
-    let filter =
-        Filter { keys: KeyMap::new(0, 0), log_start: led.read(Partition::log_start), horizon: goal.horizon };
+    let goal = compactor.goal(led, scope).await?;
+    let (log_start, log_end) = led.read(|partition| (partition.log_start(), partition.next_offset()));
+    let filter = Filter { keys: KeyMap::new(0, 0), log_start, horizon: goal.horizon, log_end };
     let rewriter = Arc::new(Mutex::new(Rewriter::new(files, shard, first_id, filter)));
     let mut pass = Pass { guard, rewriter, totals };
     let result = pass.run(goal.end).await;
@@ -261,6 +270,8 @@ impl Pass<'_> {
         let mut add = self.rewriter.lock().finished.clone();
         let Some(end) = add.last().map(|last| last.end) else { return Ok(()) };
         guard.compactor.replicator.replicate(&guard.led.shard, &add).await.map_err(Error::Replication)?;
+        // A pass can take hours, and this node may have been cut off from the controller since it started.
+        confirm_settings(guard.compactor).await?;
         guard.check()?;
         // From here on the files may become listed, even if the proposal fails.
         let proposed = std::mem::take(&mut self.rewriter.lock().finished);

@@ -2,6 +2,7 @@
 
 use super::Compactor;
 use super::error::Error;
+use super::goal::Scope;
 use super::pass::{self, Totals};
 use super::routing::Target;
 use crate::context::{Traced, traced};
@@ -10,11 +11,16 @@ use flotilla_types::trace::SpanKind;
 
 impl Compactor {
     /// Runs a pass and reports its outcome. `cause` is the reason why it starts.
-    pub(super) async fn run_reported(&self, target: &Target, cause: &'static str) -> Result<(), Error> {
+    pub(super) async fn run_reported(
+        &self,
+        target: &Target,
+        scope: Scope,
+        cause: &'static str,
+    ) -> Result<(), Error> {
         let core = &self.core;
         let (started, trace) = (core.clock.monotonic(), core.tracer.begin(None, 0.0).map(Traced::new));
         let mut totals = Totals::default();
-        let result = traced(trace.clone(), Box::pin(pass::run(self, target, &mut totals))).await;
+        let result = traced(trace.clone(), Box::pin(pass::run(self, target, scope, &mut totals))).await;
         let ended = core.clock.monotonic();
         let (Target { topic, partition, .. }, Totals { removed_records, written_bytes }) = (target, totals);
         let outcome = match &result {

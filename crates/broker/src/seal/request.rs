@@ -4,7 +4,7 @@
 //! them to the current leaders, so any node can continue the request, and it survives leader changes.
 
 use super::Compactor;
-use super::goal::Goal;
+use super::goal::{Goal, Scope};
 use super::routing::Target;
 use crate::admin::{Error, find};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
@@ -135,7 +135,8 @@ impl Compactor {
             // The goal must cover every record that was acknowledged before the request.
             self.core.confirmed_shard(led.shard.id()).await.ok_or_else(changed)?;
         }
-        let limit = self.goal(&led).await.map_err(|error| Error::remote(error.describe()))?;
+        let limit =
+            self.goal(&led, Scope::Requested).await.map_err(|error| Error::remote(error.describe()))?;
         let goal = requested.map_or(limit, |goal| goal.within(limit));
         let status = led.read(|partition| CompactionStatus {
             is_done: goal.is_reached(partition),

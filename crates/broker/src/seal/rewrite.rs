@@ -16,6 +16,8 @@ pub(super) struct Filter {
     pub log_start: Offset,
     /// Tombstones that were sealed at this time or earlier have expired.
     pub horizon: TimestampMs,
+    /// The end of the partition. As in Kafka, its last record is never removed, because consumers wait for that offset.
+    pub log_end: Offset,
 }
 
 impl Filter {
@@ -44,7 +46,8 @@ impl Filter {
 
     /// A record without a key was appended before the topic was compacted. Nothing supersedes it.
     fn keeps(&self, record: RecordKey<'_>, sealed_at: TimestampMs) -> bool {
-        let is_expired = record.is_tombstone && sealed_at <= self.horizon;
+        let is_expired =
+            record.is_tombstone && sealed_at <= self.horizon && record.offset.next() != self.log_end;
         let is_superseded = record.key.is_some_and(|key| self.keys.supersedes(key, record.offset));
         record.offset >= self.log_start && !is_expired && !is_superseded
     }
@@ -115,7 +118,11 @@ impl Rewriter {
 
     pub fn finish_output(&mut self, end: Offset) -> Result<(), Error> {
         let output = self.output.take().expect("the output was started");
-        self.finished.push(output.finish(end)?);
+        let mut chunk = output.finish(end)?;
+        // An expired tombstone remains only as the last record. It must not start further passes: the pass that seals
+        // the next record removes it.
+        chunk.oldest_tombstone.take_if(|sealed_at| *sealed_at <= self.filter.horizon);
+        self.finished.push(chunk);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Finds a compacted partition and its leader.
 
 use super::Compactor;
+use super::segments::{MAX_LAG_LABEL, Segments, number};
 use crate::admin::Error;
 use crate::forward::{Component, Leader, Peers};
 use crate::routes::TopicRoute;
@@ -10,9 +11,6 @@ use flotilla_types::{NodeId, PartitionId, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The label in which the Kafka listener stores `max.compaction.lag.ms`.
-const MAX_LAG_LABEL: &str = "kafka.max.compaction.lag.ms";
 
 /// A partition of a compacted topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,6 +34,7 @@ impl Target {
 pub(super) struct Policy {
     pub tombstone_retention: Duration,
     pub min_lag: Duration,
+    pub segments: Option<Segments>,
 }
 
 /// A compacted partition that this node leads.
@@ -61,9 +60,10 @@ impl Compactor {
         let policy = Policy {
             tombstone_retention: settings.tombstone_retention,
             min_lag: settings.min_compaction_lag,
+            segments: Segments::of(&topic.labels),
         };
         let shard = self.core.led(placed.shard)?;
-        let label = topic.labels.get(MAX_LAG_LABEL).and_then(|text| text.trim().parse::<u64>().ok());
+        let label = number(&topic.labels, MAX_LAG_LABEL);
         let latest = policy.min_lag.saturating_add(self.core.config.compaction.max_delay);
         let max_lag = label.map_or(latest, Duration::from_millis).clamp(policy.min_lag, latest);
         (settings.cleanup.is_compacted() && !shard.is_stopped()).then_some(Led { shard, policy, max_lag })

@@ -2,7 +2,7 @@
 
 use super::Compactor;
 use super::error::Error;
-use super::goal::Goal;
+use super::goal::{Goal, Scope};
 use super::routing::{Led, Target};
 use crate::fetch::index_row_from;
 use crate::routes::Routes;
@@ -73,7 +73,8 @@ impl Compactor {
         for (target, goal) in self.requests() {
             if self.is_settled(&target, goal).await {
                 self.schedule(&target, |state| state.request.take_if(|current| *current == goal));
-            } else if !self.is_in_backoff(&target, REQUEST_BACKOFF) && self.attempt(&target, "request").await
+            } else if !self.is_in_backoff(&target, REQUEST_BACKOFF)
+                && self.attempt(&target, Scope::Requested, "request").await
             {
                 // A full key map ends a pass before the goal.
                 self.requested.notify_one();
@@ -84,7 +85,7 @@ impl Compactor {
     /// Whether this node can do no more for a request.
     async fn is_settled(&self, target: &Target, goal: Goal) -> bool {
         let Some(led) = self.led(target) else { return true };
-        let goal = self.goal(&led).await.map_or(goal, |limit| goal.within(limit));
+        let goal = self.goal(&led, Scope::Requested).await.map_or(goal, |limit| goal.within(limit));
         led.read(|partition| goal.is_reached(partition))
     }
 
@@ -108,7 +109,7 @@ impl Compactor {
             if !self.is_in_backoff(target, self.core.config.compaction.interval)
                 && let Some(cause) = self.cause(target, &led).await
             {
-                self.attempt(target, cause).await;
+                self.attempt(target, Scope::Automatic, cause).await;
             }
         }
         let failing = self.schedules.lock().values().filter(|state| state.failures.is_some()).count();
@@ -135,7 +136,7 @@ impl Compactor {
             return None;
         }
         // If this lookup fails, the pass repeats it and reports the error.
-        let end = self.goal(led).await.map_or(stable, |goal| goal.end);
+        let end = self.goal(led, Scope::Automatic).await.map_or(stable, |goal| goal.end);
         if end <= start {
             None
         } else if is_late {
@@ -169,8 +170,8 @@ impl Compactor {
     }
 
     /// Runs a pass, and returns whether it completed.
-    async fn attempt(&self, target: &Target, cause: &'static str) -> bool {
-        let result = self.run_reported(target, cause).await;
+    async fn attempt(&self, target: &Target, scope: Scope, cause: &'static str) -> bool {
+        let result = self.run_reported(target, scope, cause).await;
         self.schedule(target, |state| match &result {
             Ok(()) => (state.failures, state.request_failure) = (None, None),
             Err(Error::Interrupted(_)) => {}
@@ -197,7 +198,7 @@ fn targets(routes: &Routes) -> Vec<Target> {
 
 /// Estimates the size of the unsealed records below `end` from the average record in the log. The log's size would also
 /// count records that are sealed but not purged, or not eligible yet, and would start a pass at every check.
-fn dirty_bytes_below(partition: &Partition, end: Offset) -> u64 {
+pub(super) fn dirty_bytes_below(partition: &Partition, end: Offset) -> u64 {
     let purged = partition.purge_to().map_or(0, |purge| purge.index_rows_below.get());
     let logged = partition.next_offset().get().saturating_sub(purged).max(1);
     let dirty = end.get().saturating_sub(partition.sealed_to().get());

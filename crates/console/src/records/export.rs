@@ -6,7 +6,7 @@ use crate::params::Params;
 use crate::request::Request;
 use crate::response::Response;
 use crate::{topic_page, ui};
-use flotilla_broker::browse::{Converter, Direction, Page, Query, Record};
+use flotilla_broker::browse::{self, Converter, Direction, Page, Query, Record};
 use flotilla_export::{Fields, csv, json};
 use flotilla_types::format::size;
 use flotilla_types::position::Point;
@@ -64,9 +64,17 @@ pub(crate) async fn download(request: &Request) -> Result<Response, Error> {
     if is_csv {
         CSV.write_header(&mut bytes);
     }
+    let follows_compaction = topic.resolved.cleanup.is_compacted()
+        && query.before.is_none()
+        && query.partitions.iter().all(|selection| selection.to == Point::End);
+    // The ranges that were read completely, before the query continued after them.
+    let mut finished: Option<Vec<browse::Selection>> = None;
     loop {
         let page = request.broker.browse(&request.context, &query).await?;
         check_complete(&page)?;
+        if finished.take().is_some_and(|ranges| !was_compacted(&ranges, &page)) {
+            break;
+        }
         advance(&mut query, &page);
         scanned_bytes += page.scanned_bytes;
         let (name, records) = (topic.name.clone(), page.records);
@@ -76,12 +84,33 @@ pub(crate) async fn download(request: &Request) -> Result<Response, Error> {
             return Err(too_large("the export", FILE_MAX_BYTES));
         }
         if page.next.is_none() {
-            return Ok(Response::Download { name: format!("{}.{extension}", topic.name), bytes });
+            if !follows_compaction {
+                break;
+            }
+            finished = Some(continue_to_end(&mut query));
         }
         if scanned_bytes > SCANNED_MAX_BYTES {
             return Err(too_large("the range to search", SCANNED_MAX_BYTES));
         }
     }
+    Ok(Response::Download { name: format!("{}.{extension}", topic.name), bytes })
+}
+
+/// Selects the records after the current ranges, and returns those ranges.
+fn continue_to_end(query: &mut Query) -> Vec<browse::Selection> {
+    let ranges = query.partitions.clone();
+    for selection in &mut query.partitions {
+        (selection.from, selection.to) = (selection.to, Point::End);
+    }
+    ranges
+}
+
+/// Whether compaction may have removed a record from one of the ranges. Its key's latest record can then be after the range.
+fn was_compacted(ranges: &[browse::Selection], later: &Page) -> bool {
+    ranges.iter().filter(|range| range.from != range.to).any(|range| {
+        let compacted_to = later.extents.get(&range.partition).map_or(0, |extent| extent.compacted_to.get());
+        matches!(range.from, Point::At(from) if from < compacted_to)
+    })
 }
 
 fn check_complete(page: &Page) -> Result<(), Error> {
@@ -125,7 +154,7 @@ fn append(
             CSV.write(&fields(topic, record), &mut file);
         } else {
             let mut line = json::to_json(&fields(topic, record)).to_string();
-            if let Some(Ok(decoded)) = converter.decode(record) {
+            if let Some(Ok(decoded)) = converter.decode_for_export(record) {
                 json::append_decoded(&mut line, &decoded.json);
             }
             file.extend_from_slice(line.as_bytes());
@@ -150,5 +179,37 @@ fn fields<'a>(topic: &'a TopicName, record: &'a Record) -> Fields<'a> {
         deliver_at: record.deliver_at,
         expire_at: record.expire_at,
         schema_id: record.schema_id,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::{Offset, PartitionId};
+
+    #[test]
+    fn an_export_continues_while_compaction_has_reached_the_last_range() {
+        let partition = PartitionId(0);
+        for (from, to, compacted_to, continues) in [
+            (0, 100, 0, false),
+            (0, 100, 1, true),
+            (100, 150, 100, false),
+            (100, 150, 200, true),
+            (150, 150, 200, false),
+        ] {
+            let range = browse::Selection { partition, from: Point::At(from), to: Point::At(to) };
+            let mut query = Query::new(TopicName::new("prices").unwrap(), vec![range], 10);
+            let ranges = continue_to_end(&mut query);
+            assert_eq!((query.partitions[0].from, query.partitions[0].to), (Point::At(to), Point::End));
+            let extent = browse::Extent {
+                visible: Offset(0)..Offset(200),
+                selected: Offset(to)..Offset(200),
+                high_watermark: Offset(200),
+                compacted_to: Offset(compacted_to),
+                is_trimmed: false,
+            };
+            let page = Page { extents: [(partition, extent)].into(), ..Page::default() };
+            assert_eq!(was_compacted(&ranges, &page), continues, "{from}..{to}, compacted to {compacted_to}");
+        }
     }
 }

@@ -75,7 +75,7 @@ async fn trim(
     };
     let trim = Trim { topic, partition, before };
     call.service.broker.trim_partition(changes.start()?, &trim).await.map_err(|error| {
-        let mut error = admin::error(&error, Code::InvalidRequest);
+        let mut error = admin::error(&error, Code::PolicyViolation);
         if !error.failure.outcome_unknown
             && matches!(error.failure.reason, Reason::NotLeader | Reason::LeaderNotAvailable)
         {

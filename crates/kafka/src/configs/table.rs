@@ -6,6 +6,8 @@ use super::rule::items;
 use flotilla_types::limits::BATCH_MAX_BYTES;
 
 const LONG_MAX: &str = "9223372036854775807";
+/// The configs that the broker reads from their labels.
+const COMPACTION_TIMING: [&str; 3] = ["max.compaction.lag.ms", "segment.bytes", "segment.ms"];
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
 pub(super) static CONFIGS: &[Config] = &[
@@ -112,6 +114,9 @@ impl Config {
         match (self.native, self.unsupported) {
             (Some(native), _) => native.setting().help.split(',').next().unwrap_or_default(),
             (None, Some(_)) => "Only the default is supported",
+            (None, None) if COMPACTION_TIMING.contains(&self.name) => {
+                "Determines which recent records are not compacted"
+            }
             (None, None) => "Stored for compatibility; has no effect",
         }
     }

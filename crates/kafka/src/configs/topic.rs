@@ -8,6 +8,7 @@ use super::native;
 use super::rule::{Type, items};
 use super::table::{CONFIGS, Config};
 use flotilla_broker::TopicEdit;
+use flotilla_broker::seal::SEGMENTS_LABEL;
 use flotilla_types::FeatureLevel;
 use flotilla_types::topic::TopicSettings;
 use std::collections::{BTreeMap, HashSet};
@@ -52,7 +53,7 @@ pub(crate) fn edit(
     labels: &Labels,
     changes: &[(&str, Change<'_>)],
 ) -> Result<TopicEdit, String> {
-    let mut settings = settings.clone();
+    let (was_compacted, mut settings) = (settings.is_compacted(), settings.clone());
     let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
     for &(name, change) in changes {
         let config = match Config::find(name) {
@@ -80,6 +81,11 @@ pub(crate) fn edit(
         };
     }
     check_compaction_lag(&settings, &edit.labels)?;
+    if !settings.is_compacted() {
+        edit.labels.remove(SEGMENTS_LABEL);
+    } else if !was_compacted || labels.keys().any(|name| name.starts_with("kafka.")) {
+        edit.labels.insert(SEGMENTS_LABEL.to_owned(), "true".to_owned());
+    }
     Ok(edit)
 }
 

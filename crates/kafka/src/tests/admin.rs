@@ -214,3 +214,24 @@ async fn every_version_describes_the_cluster() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_policy_with_delete_allows_deleting_records() {
+    let (node, mut client) = start().await;
+    node.await_level(flotilla_types::FeatureLevel::COMPACTION).await;
+    for (topic, policy, code, has_segments) in
+        [("a", "delete", 0, false), ("b", "compact", 44, true), ("c", "compact,delete", 0, true)]
+    {
+        assert_eq!(
+            client.call(7, &create(topic, &[("cleanup.policy", policy)])).await.topics[0].error_code,
+            0
+        );
+        assert_eq!(
+            client.call(2, &trim(topic, 0, -1)).await.topics[0].partitions[0].error_code,
+            code,
+            "{policy}"
+        );
+        let labels = &node.broker.routes().topics[topic].labels.clone();
+        assert_eq!(labels.contains_key(flotilla_broker::seal::SEGMENTS_LABEL), has_segments, "{policy}");
+    }
+}

@@ -1,4 +1,4 @@
-// The drivers of franz-go and sarama. The first argument selects the library; tests/kafka/clients.py describes the rest.
+// The drivers of franz-go, sarama and kafka-go. The first argument selects the library; tests/kafka/clients.py describes the rest.
 package main
 
 import (
@@ -28,6 +28,10 @@ type target struct {
 
 func main() {
 	to := target{strings.Split(os.Args[2], ","), os.Args[3]}
+	if os.Args[1] == "kafka-go" && os.Args[4] == "consume" {
+		segmentioConsume(to, number(os.Args[5]), number(os.Args[6]))
+		return
+	}
 	client := map[string]driver{"franz-go": franzDriver(to), "sarama": saramaDriver(to)}[os.Args[1]]
 	switch command, arguments := os.Args[4], os.Args[5:]; command {
 	case "produce":

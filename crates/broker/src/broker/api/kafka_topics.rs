@@ -6,7 +6,7 @@ use crate::broker::{Broker, audit};
 use crate::config::Config;
 use crate::context::Context;
 use crate::routes::{Routes, TopicRoute};
-use flotilla_types::topic::{Entry, TopicSettings};
+use flotilla_types::topic::{Cleanup, Entry, TopicSettings};
 use flotilla_types::{Offset, Operation, Resource, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,17 +114,28 @@ impl Broker {
         result
     }
 
-    /// Like [`Broker::trim`], for one partition. Returns its log start.
+    /// Like [`Broker::trim`], for one partition. Returns its log start. As in Kafka, it fails with an invalid argument if the
+    /// cleanup policy is `compact` alone.
     #[crate::boxed]
     pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
         let needs = [topic(Operation::Delete, &trim.topic)];
         let result = match self.core.permit(context, needs) {
-            Ok(()) => self.admin.trim_partition(context, trim).await,
+            Ok(()) => self.trim_unless_compacted(context, trim).await,
             Err(denied) => Err(denied.into()),
         };
         if let Some(entry) = audit::Entry::new(context, "trim", needs) {
             entry.log(context, result.as_ref().err());
         }
         result
+    }
+
+    async fn trim_unless_compacted(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
+        let (routes, name) = (self.admin.counted(self.current_routes().await)?, &trim.topic);
+        if routes.topics.get(name).is_some_and(|route| route.resolved.cleanup == Cleanup::Compact) {
+            return self.admin.counted(Err(admin::Error::Refused(format!(
+                "records of topic {name} cannot be deleted, because its cleanup.policy is compact; add delete to the policy"
+            ))));
+        }
+        self.admin.trim_partition(context, trim).await
     }
 }

@@ -90,7 +90,7 @@ impl Broker {
     }
 
     /// Like [`Self::fetch`], but returns Kafka batches, takes any number of partitions, and reports every error per
-    /// partition. A control batch follows a gap at the end of a partition's batches. Ignores `sparse` and `filter`.
+    /// partition. A batch without records stands for a gap that nothing follows. Ignores `sparse` and `filter`.
     /// Charges no quota: pass the partitions that are sent to [`Self::charge_fetch`].
     #[crate::boxed]
     pub async fn fetch_kafka(&self, context: &Context, request: fetch::Request) -> Vec<FetchedPartition> {

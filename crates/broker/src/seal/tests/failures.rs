@@ -3,6 +3,7 @@
 use super::fixture::{Fixture, RETENTION, compacted, manual, small};
 use crate::admin::Trim;
 use crate::seal::error::Error;
+use crate::seal::goal::Scope;
 use crate::seal::pass::{self, Totals};
 use crate::testing::context;
 use flotilla_machine::partitions::Partition;
@@ -32,7 +33,10 @@ fn listed_ids(topic: &Fixture) -> BTreeSet<ChunkId> {
 /// Starts a pass, and suspends it when that many of its `Seal` commands are applied.
 async fn suspended_pass(topic: &Fixture, seals: usize) -> BoxFuture<'static, Result<(), Error>> {
     let (compactor, target) = (topic.leader().compactor.clone(), topic.target.clone());
-    let mut running = Box::pin(async move { pass::run(&compactor, &target, &mut Totals::default()).await });
+    let mut running =
+        Box::pin(
+            async move { pass::run(&compactor, &target, Scope::Requested, &mut Totals::default()).await },
+        );
     let mut lists = BTreeSet::new();
     std::future::poll_fn(|task| {
         lists.insert(topic.state(|state| state.chunks().last_id()));

@@ -1,6 +1,8 @@
 //! Which records a pass keeps.
 
 use super::fixture::{Fixture, RETENTION, compacted, manual, small};
+use crate::fetch::Request;
+use crate::fetch::kafka::tests::consume;
 use crate::testing::{context, fetch_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_types::Offset;
@@ -37,7 +39,9 @@ async fn a_tombstone_expires_after_its_first_sealing_and_an_empty_value_never() 
     sleep(RETENTION / 2).await;
     assert_eq!(topic.compact_and_read().await, "empty@1 -b@4");
     sleep(RETENTION / 2).await;
-    assert_eq!(topic.compact_and_read().await, "empty@1", "the reader crosses the gap at the end");
+    assert_eq!(topic.compact_and_read().await, "empty@1 -b@4", "the last record of a partition is kept");
+    topic.write("c=1").await;
+    assert_eq!(topic.compact_and_read().await, "empty@1 c@5");
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,4 +147,28 @@ async fn small_chunks_are_joined_and_an_unaffected_chunk_is_not_rewritten() {
     }
     assert_eq!(first_ids[0], first_ids[1]);
     assert_eq!(topic.read().await, "a@0 b@1 c@2 d@3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kafka_consumer_gets_no_control_batch_without_transactions() {
+    let topic = Fixture::start(small(), compacted()).await;
+    let value = "x".repeat(100);
+    let batches: Vec<String> = (0..16).map(|index| format!("k{}={value}", index % 2 * index)).collect();
+    topic.write(&batches.join(",")).await;
+    topic.compact().await.unwrap();
+    let expected: Vec<u64> = (0..16).filter(|offset| offset % 2 == 1 || *offset == 14).collect();
+    for max_bytes in [1, 300, 500, 1 << 20] {
+        let (mut position, mut delivered) = (0, Vec::new());
+        while position < 16 {
+            let request = Request { max_bytes, ..fetch_request(&[(&topic.target.topic, 0, position)]) };
+            let response = topic.leader().fetch_kafka(&context(), request).await.remove(0);
+            assert!(response.compacted && response.last_stable.get() == 16);
+            let (offsets, end) = consume(&response);
+            let records: u32 = response.batches.iter().map(|batch| batch.header.record_count).sum();
+            assert!(records as usize == offsets.len() && end > position, "{response:?}");
+            delivered.extend(offsets);
+            position = end;
+        }
+        assert_eq!(delivered, expected, "{max_bytes} bytes per fetch");
+    }
 }

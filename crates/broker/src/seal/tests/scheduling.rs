@@ -22,14 +22,14 @@ async fn size_age_and_tombstones_start_passes_and_then_the_shard_stays_quiesced(
     for (why, records, sealed_to) in [
         ("below the minimum size", "a=1".to_owned(), 0),
         ("above the minimum size", format!("a={value} b={value}"), 3),
-        ("below the compacted size", format!("a={value} b"), 3),
+        ("below the compacted size", format!("b a={value}"), 3),
     ] {
         topic.write(&records).await;
         sleep(INTERVAL * 5).await;
         assert_eq!(topic.state(Partition::sealed_to), Offset(sealed_to), "{why}");
     }
     assert!(topic.leader().core.metrics.compaction_dirty_bytes.get() > 100);
-    for (passes, expected) in [(2, "a@3 -b@4"), (3, "a@3")] {
+    for (passes, expected) in [(2, "-b@3 a@4"), (3, "a@4")] {
         topic.cluster.until("a pass", |_| topic.passes("completed") == passes).await;
         assert_eq!(topic.read().await, expected);
     }
@@ -87,12 +87,49 @@ async fn invalid_requests_are_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_expired_tombstone_at_the_end_starts_one_pass() {
+    let topic = Fixture::start(automatic(), compacted()).await;
+    topic.write("a=1 a").await;
+    sleep(RETENTION * 6).await;
+    assert_eq!((topic.read().await.as_str(), topic.passes("completed")), ("-a@1", 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn automatic_passes_leave_the_active_segment_of_a_kafka_topic() {
+    let batch = format!("a={}", "x".repeat(100));
+    // Five batches of about 100 bytes, a second apart.
+    for (label, value, expected) in [
+        ("kafka.segments", "true", "a@0 a@1 a@2 a@3 a@4"),
+        ("kafka.segment.ms", "60000", "a@0 a@1 a@2 a@3 a@4"),
+        ("kafka.segment.ms", "2500", "a@2 a@3 a@4"),
+        ("kafka.max.compaction.lag.ms", "2500", "a@2 a@3 a@4"),
+        ("kafka.segment.ms", "1", "a@3 a@4"),
+        ("kafka.segment.bytes", "1000", "a@0 a@1 a@2 a@3 a@4"),
+        ("kafka.segment.bytes", "350", "a@2 a@3 a@4"),
+        ("owner", "payments", "a@4"),
+    ] {
+        let topic = Fixture::start(automatic(), compacted()).await;
+        topic.configure_with_labels(compacted(), [(label.to_owned(), value.to_owned())].into()).await;
+        for _ in 0..5 {
+            topic.write(&batch).await;
+            sleep(Duration::from_secs(1)).await;
+        }
+        sleep(RETENTION * 2).await;
+        assert_eq!(topic.read().await, expected, "{label}={value}");
+        assert_eq!(topic.compact_and_read().await, "a@4", "a request compacts everything");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_maximum_lag_of_a_topic_only_shortens_the_delay() {
     for (max_lag_ms, delay) in [(2000, Duration::from_secs(2)), (i64::MAX, RETENTION)] {
         let topic = Fixture::start(automatic(), compacted()).await;
-        let label = ("kafka.max.compaction.lag.ms".to_owned(), max_lag_ms.to_string());
-        topic.configure_with_labels(compacted(), [label].into()).await;
+        let labels = [("kafka.max.compaction.lag.ms", max_lag_ms), ("kafka.segment.ms", 1)];
+        let labels = labels.map(|(name, value)| (name.to_owned(), value.to_string()));
+        topic.configure_with_labels(compacted(), labels.into()).await;
         topic.write("a=1 a=2").await;
+        sleep(INTERVAL).await;
+        topic.write("a=3").await;
         for (wait, sealed_to) in [(delay / 2, 0), (delay, 2)] {
             sleep(wait).await;
             assert_eq!(topic.state(Partition::sealed_to), Offset(sealed_to), "{max_lag_ms} ms");
