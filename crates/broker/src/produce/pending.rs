@@ -92,6 +92,13 @@ impl Pending {
     pub fn take_trace(&mut self) -> Option<Box<ProduceTrace>> {
         self.trace.take()
     }
+
+    fn finish(&mut self, result: Result<Answer, Error>) -> Result<Answer, Error> {
+        match self.tracked.take() {
+            Some(tracked) => tracked.finish(result),
+            None => result,
+        }
+    }
 }
 
 impl InFlight {
@@ -222,16 +229,14 @@ impl Future for Pending {
         loop {
             match &mut self.state {
                 State::Refused(error) => {
-                    return Poll::Ready(Err(error.take().expect("not polled after it was ready")));
+                    let error = error.take().expect("not polled after it was ready");
+                    return Poll::Ready(self.finish(Err(error)));
                 }
                 State::Waiting(in_flight) => {
                     let result = ready!(Pin::new(&mut **in_flight).poll(context));
                     let Some(querying) = in_flight.query_cause(&result) else {
                         in_flight.writer.note_answer(&result, in_flight.size);
-                        if let Some(tracked) = self.tracked.take().filter(|_| result.is_ok()) {
-                            tracked.acknowledge();
-                        }
-                        return Poll::Ready(result);
+                        return Poll::Ready(self.finish(result));
                     };
                     self.state = querying;
                 }

@@ -3,16 +3,25 @@
 //! A partition accepts any first sequence from a Kafka producer that it has no state for. That is unsafe for a batch that
 //! is pipelined behind another: if only the earlier batch is rejected, its retry is out of order and its records are lost
 //! (KAFKA-15591). So only the oldest unacknowledged batch may start at any sequence.
+//!
+//! A batch that is out of order only because its predecessor failed gets the predecessor's error. After
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka raises its epoch and resends all unacknowledged batches as new ones.
 
+use super::{Answer, Error};
 use crate::transactions::kafka::Connection;
 use flotilla_machine::producers::next_sequence;
-use flotilla_types::{BatchHeader, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
+use flotilla_types::error::Describe;
+use flotilla_types::{BatchHeader, PartitionId, ProducerEpoch, ProducerId, Reason, Sequence, TopicName};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Limits the entries left by rejected batches that are never retried. The lowest producer id is evicted first.
 const ENTRIES_MAX: usize = 16_384;
+
+/// The number of batches that can follow a failed one before the client has the response. Kafka allows 5 in flight. A client
+/// that never retries the failed batch must eventually get the real error.
+const SUCCESSORS_MAX: u8 = 5;
 
 type Key = (ProducerId, ProducerEpoch, PartitionId, TopicName);
 
@@ -34,6 +43,8 @@ impl Default for KafkaSession {
 struct Unacknowledged {
     oldest: Sequence,
     latest: Sequence,
+    /// The retriable error of the oldest batch, and the number of successors that may still get it.
+    failure: Option<(Box<Error>, u8)>,
 }
 
 /// A batch in a session. It remains unacknowledged if it is dropped.
@@ -61,7 +72,11 @@ impl KafkaSession {
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(&key) {
             entries.pop_first();
         }
-        let entry = entries.entry(key.clone()).or_insert(Unacknowledged { oldest: base, latest: base });
+        let entry = entries.entry(key.clone()).or_insert(Unacknowledged {
+            oldest: base,
+            latest: base,
+            failure: None,
+        });
         entry.latest = base;
         let (next, is_oldest) = (next_sequence(base, header), entry.oldest == base);
         Some(TrackedBatch { session: self.clone(), key, base, next, is_oldest })
@@ -69,14 +84,53 @@ impl KafkaSession {
 }
 
 impl TrackedBatch {
-    pub fn acknowledge(self) {
+    /// Records the batch's result, and returns the result for the client. Call it in the order of the requests.
+    pub fn finish(self, result: Result<Answer, Error>) -> Result<Answer, Error> {
+        let Err(error) = result else {
+            self.acknowledge();
+            return result;
+        };
+        let mut entries = self.session.entries.lock();
+        let Some(entry) = entries.get_mut(&self.key) else { return Err(error) };
+        let reason = error.describe().reason;
+        if entry.oldest == self.base {
+            entry.failure = is_retriable(reason).then(|| (Box::new(error.clone()), SUCCESSORS_MAX));
+        } else if matches!(reason, Reason::OutOfOrderSequence | Reason::ProducerStateExpired)
+            && let Some((cause, left @ 1..)) = &mut entry.failure
+        {
+            *left -= 1;
+            return Err(Error::clone(cause));
+        }
+        Err(error)
+    }
+
+    fn acknowledge(self) {
         let mut entries = self.session.entries.lock();
         let Some(entry) = entries.get_mut(&self.key) else { return };
-        entry.oldest = self.next;
+        (entry.oldest, entry.failure) = (self.next, None);
         if entry.latest == self.base {
             entries.remove(&self.key);
         }
     }
+}
+
+/// Whether Kafka clients send the batch again with the same sequence.
+const fn is_retriable(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::NotLeader
+            | Reason::LeaderNotAvailable
+            | Reason::UnknownTopicOrPartition
+            | Reason::RequestTimedOut
+            | Reason::Overloaded
+            | Reason::QuotaExceeded
+            | Reason::NotEnoughReplicas
+            | Reason::DiskFull
+            | Reason::StorageFailure
+            | Reason::ConcurrentTransactions
+            | Reason::CoordinatorLoading
+            | Reason::NotCoordinator
+    )
 }
 
 #[cfg(test)]
@@ -103,6 +157,37 @@ mod tests {
         assert!(retry.is_oldest);
         retry.acknowledge();
         assert!(session.entries.lock().is_empty());
+    }
+
+    #[test]
+    fn successors_get_the_retriable_error_of_their_predecessor() {
+        let failed = |reason| Error::Transaction(Box::new(flotilla_types::Failure::new(reason, "failed")));
+        let reason = |result: Result<Answer, Error>| result.unwrap_err().describe().reason;
+        for (cause, is_passed_on) in [
+            (Reason::NotLeader, true),
+            (Reason::LeaderNotAvailable, true),
+            (Reason::UnknownTopicOrPartition, true),
+            (Reason::RequestTimedOut, true),
+            (Reason::Overloaded, true),
+            (Reason::DiskFull, true),
+            (Reason::ConcurrentTransactions, true),
+            (Reason::BatchTooLarge, false),
+            (Reason::InvalidRecord, false),
+            (Reason::PermissionDenied, false),
+        ] {
+            let session = KafkaSession::default();
+            let mut batches =
+                (0..=u64::from(SUCCESSORS_MAX) + 1).map(|sequence| track(&session, 1, sequence));
+            assert_eq!(reason(batches.next().unwrap().finish(Err(failed(cause)))), cause);
+            let results: Vec<Reason> =
+                batches.map(|batch| reason(batch.finish(Err(failed(Reason::OutOfOrderSequence))))).collect();
+            let mut expected =
+                vec![if is_passed_on { cause } else { Reason::OutOfOrderSequence }; SUCCESSORS_MAX.into()];
+            expected.push(Reason::OutOfOrderSequence);
+            assert_eq!(results, expected, "{cause:?}");
+            let other_producer = track(&session, 2, 1).finish(Err(failed(Reason::OutOfOrderSequence)));
+            assert_eq!(reason(other_producer), Reason::OutOfOrderSequence);
+        }
     }
 
     #[test]

@@ -99,10 +99,30 @@ async fn a_batch_cannot_overtake_one_that_was_rejected_before_the_topic_existed(
         };
         assert_eq!(produce(first).await, Err(Reason::UnknownTopicOrPartition));
         node.topic("orders", 1, TopicSettings::default()).await;
-        assert_eq!(produce(first + 1).await, Err(Reason::OutOfOrderSequence));
+        assert_eq!(produce(first + 1).await, Err(Reason::UnknownTopicOrPartition));
         assert_eq!(produce(first).await, Ok(0));
         assert_eq!(produce(first + 1).await, Ok(1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_behind_one_that_arrived_before_the_election_is_retriable() {
+    let cluster = Cluster::start(3, |config| config.balance_moves = 0).await;
+    let is_ready = |cluster: &Cluster| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA));
+    cluster.until("the feature level", is_ready).await;
+    let topic = CreateTopic { replication_factor: 3, ..create("orders") };
+    cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap();
+    let first = leader(&cluster).await;
+    assert_eq!(send(cluster.broker(first), sequenced(0)).await, Ok(0));
+    let (next, session) = (cluster.broker(NodeId(first.get() % 3 + 1)), KafkaSession::default());
+    let produce =
+        async |sequence: i32| offset(begin(next, &context(), &session, sequenced(sequence)).await.await);
+    assert_eq!(produce(1).await, Err(Reason::NotLeader));
+    next.transfer_leadership(&context(), &orders(), PartitionId(0), Some(next.node())).await.unwrap();
+    assert_eq!(leader(&cluster).await, next.node());
+    assert_eq!(produce(2).await, Err(Reason::NotLeader));
+    assert_eq!((produce(1).await, produce(2).await), (Ok(1), Ok(2)));
+    assert_eq!(produce(9).await, Err(Reason::OutOfOrderSequence), "a real gap is reported");
 }
 
 #[tokio::test(start_paused = true)]
