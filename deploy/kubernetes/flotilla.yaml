@@ -52,8 +52,8 @@ spec:
     - { name: http, port: 7601 }
     - { name: kafka, port: 9092 }
 ---
-# Nodes trust each other's requests, so only they may reach the peer port. The network plugin must support
-# NetworkPolicy.
+# Authentication is off, so only this namespace and those labelled flotilla/client=true may reach the client ports. Nodes
+# trust each other's requests, so only they may reach the peer port. The network plugin must support NetworkPolicy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -63,10 +63,15 @@ spec:
   podSelector: { matchLabels: { app: flotilla } }
   policyTypes: [Ingress]
   ingress:
-    - ports:
+    - from:
+        - podSelector: {}
+        - namespaceSelector: { matchLabels: { flotilla/client: "true" } }
+      ports:
         - { port: 7401 }
-        - { port: 7601 }
         - { port: 9092 }
+    # Probes and metrics, for Prometheus in any namespace. This port changes nothing and serves no records.
+    - ports:
+        - { port: 7601 }
     - from:
         - podSelector: { matchLabels: { app: flotilla } }
       ports:

@@ -26,7 +26,7 @@ const TABLE: &[(&str, &str, Expected)] = &[
     ("GetGroup", "lag g -o jsonl", Ok(r#""committed_offset":2"#)),
     ("SeekGroup", "seek g --to 1 --yes -o jsonl", Ok(r#""moved_by":-1"#)),
     ("GetGroup", "lag g -o jsonl", Ok(r#""lag":2"#)),
-    ("DeleteOffsets", "delete-offsets g --topic t --yes", Err("`flotilla group seek`")),
+    ("DeleteOffsets", "delete-offsets g --topic t -p 0 --yes", Err("`flotilla group seek`")),
     ("Heartbeat", "", Err("`flotilla queue receive`")),
     ("CommitOffsets", "", Err("`flotilla group seek`")),
     ("FetchOffsets", "", Err("`flotilla group lag`")),

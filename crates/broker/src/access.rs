@@ -5,10 +5,11 @@
 //! goes on with the last state that it knew, as it does with topics, because records flow without the controller. What
 //! was revoked meanwhile is refused there once the node is back; what expires does so by the node's own clock.
 
+use crate::routes::Routes;
 use flotilla_machine::controller::{Access, EVERYBODY};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, Operation, Operations, Reason, Resource, ResourceClass, ResourcePattern, TokenId,
+    Failure, Operation, Operations, Reason, Resource, ResourceClass, ResourcePattern, TokenId, dead_letter,
 };
 use std::time::Duration;
 
@@ -126,20 +127,55 @@ impl Describe for Denied {
 /// One access rule: who may do what, and with which resources.
 pub(crate) type Granted<'a> = (&'a str, &'a ResourcePattern, Operations);
 
-/// The rule that allows a principal this, if there is one.
+/// Dead letters of dead letters are followed this far. Labels can form a cycle.
+const SOURCES_MAX_DEPTH: usize = 8;
+
+/// The ACL that allows a principal this, if there is one. A dead-letter topic contains copies of its source's records, so
+/// a prefix ACL allows reading it only if the principal may also read the source.
 pub(crate) fn allowed_by<'a>(
-    access: &'a Access,
+    routes: &'a Routes,
     principal: &'a str,
     operation: Operation,
     resource: &Resource<'_>,
 ) -> Option<Granted<'a>> {
+    match resource.topic_name().filter(|_| operation == Operation::Read) {
+        Some(topic) => read_allowed_by(routes, principal, topic, SOURCES_MAX_DEPTH),
+        None => matching(&routes.access, principal, operation, *resource).next(),
+    }
+}
+
+fn read_allowed_by<'a>(
+    routes: &'a Routes,
+    principal: &'a str,
+    topic: &str,
+    depth: usize,
+) -> Option<Granted<'a>> {
+    let acls = || matching(&routes.access, principal, Operation::Read, Resource::topic(topic));
+    let first = acls().next()?;
+    let mut sources =
+        routes.topics.get(topic).into_iter().flat_map(|route| dead_letter::sources(&route.labels));
+    if sources.all(|source| depth > 0 && read_allowed_by(routes, principal, source, depth - 1).is_some()) {
+        return Some(first);
+    }
+    acls().find(|(_, pattern, _)| {
+        pattern.class() == ResourceClass::Cluster || [topic, "*"].contains(&pattern.name())
+    })
+}
+
+/// The ACLs of the principal and of `*` that include this operation on this resource.
+fn matching<'a>(
+    access: &'a Access,
+    principal: &'a str,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> impl Iterator<Item = Granted<'a>> {
     let of = |principal: &'a str| {
         let rules = access.rules().get(principal).into_iter().flatten();
         rules.map(move |(pattern, operations)| (principal, pattern, *operations))
     };
-    of(principal).chain(of(EVERYBODY)).find(|(_, pattern, operations)| {
+    of(principal).chain(of(EVERYBODY)).filter(move |(_, pattern, operations)| {
         let is_for_all = pattern.class() == ResourceClass::Cluster && operations.has(Operation::Admin);
-        is_for_all || (pattern.covers(resource) && operations.allow(operation))
+        is_for_all || (pattern.covers(&resource) && operations.allow(operation))
     })
 }
 
@@ -176,8 +212,9 @@ mod tests {
             ("*", "describe", "topic:public"),
             ("root", "admin", "cluster"),
         ]);
-        let may =
-            |principal, operation, resource| allowed_by(&access, principal, operation, &resource).is_some();
+        let may = |principal, operation, resource| {
+            matching(&access, principal, operation, resource).next().is_some()
+        };
         let (orders, bills, public) =
             (Resource::topic("orders.v1"), Resource::topic("bills"), Resource::topic("public"));
         assert!(may("billing", Operation::Read, orders) && may("billing", Operation::Describe, orders));

@@ -126,6 +126,11 @@ impl Context {
         }
     }
 
+    /// For results that no ACL may filter.
+    pub(crate) fn administrator() -> Self {
+        Self { principal: Principal::Administrator, ..Self::internal() }
+    }
+
     /// What is left until the deadline, at most `limit`.
     pub fn remaining(&self, now: Monotonic, limit: Duration) -> Duration {
         self.deadline.map_or(limit, |deadline| deadline.since(now).min(limit))

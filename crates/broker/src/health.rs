@@ -8,6 +8,8 @@ mod heal_request;
 mod healing;
 mod moves;
 mod queues;
+mod redundancy;
+mod retention;
 
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
@@ -16,12 +18,15 @@ use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
 use crate::admin::reports::NodeReport;
 use crate::config::DiskConfig;
+use crate::context::Context;
 use crate::core::Core;
 use crate::disk::DiskState;
+use crate::queue::LETTERS_GROUP;
 use crate::routes::{PartitionRoute, Routes};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Most shards that the detail of a check names.
 const LISTED_MAX: usize = 20;
@@ -49,7 +54,8 @@ pub struct Kind {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`.
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
+    /// `retention`, `redundancy`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -88,8 +94,19 @@ impl Health {
     }
 }
 
-/// Asks every node how it is and says what that comes to.
-pub(crate) async fn health(admin: &Admin) -> Health {
+/// What the checks are evaluated on.
+#[derive(Debug)]
+pub(crate) struct Inputs {
+    pub routes: Arc<Routes>,
+    pub reports: BTreeMap<NodeId, NodeReport>,
+    /// The reasons of the nodes that run but stay out of consensus.
+    pub out_of_service: BTreeMap<NodeId, String>,
+    /// Of all partitions.
+    pub states: Vec<PartitionState>,
+}
+
+/// Collects a report from every node, and evaluates the checks for `viewer`.
+pub(crate) async fn health(admin: &Admin, viewer: &Context) -> Health {
     if let Some(health) = of_quarantined(admin) {
         return health;
     }
@@ -99,23 +116,22 @@ pub(crate) async fn health(admin: &Admin) -> Health {
     let (reports, out_of_service) =
         tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
-    evaluate(admin, &routes, &reports, &out_of_service, &states)
+    evaluate(admin, viewer, &Inputs { routes, reports, out_of_service, states })
 }
 
 /// `None` unless this node is quarantined.
-pub(crate) fn of_quarantined(core: &Core) -> Option<Health> {
+fn of_quarantined(core: &Core) -> Option<Health> {
     let detail = format!("this node serves no data: {}", core.quarantined()?);
     Some(Health::of(vec![check(QUARANTINE, Status::Unhealthy, detail)]))
 }
 
-/// Runs the checks on the nodes' reports and the states of all partitions.
-pub(crate) fn evaluate(
-    admin: &Admin,
-    routes: &Routes,
-    reports: &BTreeMap<NodeId, NodeReport>,
-    out_of_service: &BTreeMap<NodeId, String>,
-    states: &[PartitionState],
-) -> Health {
+/// Runs the checks. The statuses cover the whole cluster, but only topics and groups that `viewer` may describe are named.
+pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Health {
+    if let Some(health) = of_quarantined(admin) {
+        return health;
+    }
+    let Inputs { reports, out_of_service, states, .. } = inputs;
+    let routes = &*admin.visible(viewer, &inputs.routes);
     let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
     let unchecked: Vec<NodeId> =
         routes.nodes.keys().copied().filter(|id| !reports.contains_key(id)).collect();
@@ -125,20 +141,25 @@ pub(crate) fn evaluate(
         check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, reports, out_of_service),
         check_controller(admin),
         check_coordinators(admin, reports),
-        check_leaders(states),
-        check_replicas(states),
+        check_leaders(routes, states),
+        check_replicas(routes, states),
         partial(check_disks(reports, &admin.config.disk)),
         partial(check_backlog(reports, admin.config.produce_in_flight_bytes.0)),
         partial(check_broken(reports)),
         partial(check_orphans(reports)),
         partial(check_quarantine(reports, out_of_service)),
         healing::check_healing(routes),
-        moves::check_moves(admin, reports),
+        moves::check_moves(admin, routes, reports),
         partial(access::check_access(reports)),
         check_upgrade(admin),
         partial(clock::check_clocks(routes, reports)),
-        partial(queues::check_queues(routes, reports)),
+        partial(queues::check_queues(&inputs.routes, reports, |group, topic| {
+            routes.topics.contains_key(topic)
+                && (group.as_str() == LETTERS_GROUP || admin.may_see_reader(viewer, group, topic))
+        })),
         addresses::check_addresses(advertised, reports),
+        partial(retention::check_retention(routes, reports)),
+        redundancy::check_redundancy(admin),
     ])
 }
 
@@ -278,7 +299,7 @@ fn check(Kind { name, remedy }: Kind, status: Status, detail: String) -> Check {
 }
 
 fn check_partitions<'a>(
-    kind: Kind,
+    (kind, visible): (Kind, &Routes),
     bad: impl Iterator<Item = &'a PartitionState>,
     status: Status,
     (well, ill): (&str, &str),
@@ -288,7 +309,8 @@ fn check_partitions<'a>(
         return check(kind, Status::Healthy, well.to_owned());
     }
     let detail = format!("{} partitions {ill}", bad.len());
-    Check { partitions: bad.into_iter().take(Check::PARTITIONS_MAX).collect(), ..check(kind, status, detail) }
+    let listed = bad.into_iter().filter(|(topic, _)| visible.topics.contains_key(topic));
+    Check { partitions: listed.take(Check::PARTITIONS_MAX).collect(), ..check(kind, status, detail) }
 }
 
 /// Fails if a partition has no leader.
@@ -297,10 +319,10 @@ pub const LEADERS: Kind = Kind {
     remedy: "Start a majority of each partition's nodes. `flotilla cluster partitions --leaderless` lists them.",
 };
 
-fn check_leaders(states: &[PartitionState]) -> Check {
+fn check_leaders(visible: &Routes, states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_leaderless());
     check_partitions(
-        LEADERS,
+        (LEADERS, visible),
         bad,
         Status::Unhealthy,
         (
@@ -316,7 +338,7 @@ const UNDER_REPLICATED: Kind = Kind {
              `flotilla cluster partitions --under-replicated` lists the replicas.",
 };
 
-fn check_replicas(states: &[PartitionState]) -> Check {
+fn check_replicas(visible: &Routes, states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
     let count = |matches: fn(&PartitionState) -> bool| states.iter().filter(|state| matches(state)).count();
     let (all, single, unknown) =
@@ -330,7 +352,7 @@ fn check_replicas(states: &[PartitionState]) -> Check {
         well += &format!("; replication factor 1 for {single} of {all} partitions");
     }
     let words = (well.as_str(), "have a replica that is missing, offline or out of sync");
-    check_partitions(UNDER_REPLICATED, bad, Status::Degraded, words)
+    check_partitions((UNDER_REPLICATED, visible), bad, Status::Degraded, words)
 }
 
 /// Fails if a disk is nearly full or cannot be measured.
@@ -492,6 +514,7 @@ mod tests {
             clock: None,
             logs_ahead: Vec::new(),
             past_retention: Vec::new(),
+            unconfirmed_retention: None,
             version: String::new(),
             incomplete: BTreeSet::new(),
         };
@@ -557,8 +580,8 @@ mod tests {
                 Healthy,
                 "no redundancy",
             ),
-            (check_leaders(&[]), Healthy, NO_PARTITIONS),
-            (check_replicas(&[]), Healthy, NO_PARTITIONS),
+            (check_leaders(&Routes::default(), &[]), Healthy, NO_PARTITIONS),
+            (check_replicas(&Routes::default(), &[]), Healthy, NO_PARTITIONS),
             (
                 note_unchecked(check_backlog(&reports, 1), &[1, 3].map(NodeId)),
                 Healthy,

@@ -59,7 +59,7 @@ pub(crate) struct Monitor {
     groups: Arc<GroupCoordinator>,
     queues: Arc<QueueManager>,
     pub spans: Arc<Ring>,
-    status_cache: Cache<ClusterStatus>,
+    status_cache: Cache<status::LoadedStatus>,
     traffic_cache: Cache<Traffic>,
     topics_cache: Cache<TopicStates>,
     lag_cache: Cache<GroupLags>,

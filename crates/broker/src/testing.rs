@@ -252,7 +252,7 @@ pub fn context() -> Context {
 }
 
 pub fn administrator() -> Context {
-    Context { principal: Principal::Administrator, ..context() }
+    Context::administrator()
 }
 
 /// Adds to a principal's quota usage without a request.

@@ -257,6 +257,11 @@ impl<'a> Resource<'a> {
         Self { kind: ResourceClass::TransactionalId, name, is_prefix: false }
     }
 
+    /// The name, if this is a single topic.
+    pub fn topic_name(&self) -> Option<&'a str> {
+        (self.kind == ResourceClass::Topic && !self.is_prefix).then_some(self.name)
+    }
+
     /// The feature level from which all nodes accept the group id or transactional id in this resource.
     pub fn id_level(&self) -> FeatureLevel {
         match self.kind {

@@ -2,12 +2,19 @@
 
 use crate::limits::NAME_MAX_LEN;
 use crate::name::is_plain;
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Marks a dead-letter topic that the cluster created. Its value is the source topic.
 pub const LABEL: &str = "dead-letters-of";
 /// The group of a dead-letter topic, if the group's id is not a valid topic name.
 pub const GROUP_LABEL: &str = "dead-letters-group";
+
+/// The topics whose dead letters a topic with these labels contains. A source for which the cluster did not create the topic
+/// is in one of the labels `dead-letters-of.1`, `dead-letters-of.2` and so on.
+pub fn sources(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    labels.iter().filter(|(name, _)| name.starts_with(LABEL)).map(|(_, source)| source.as_str())
+}
 
 /// The dead-letter topic for a source topic and a group. It is never the source topic itself, where the group would
 /// receive its own dead letters in an endless loop.

@@ -258,7 +258,7 @@ impl Admin {
         self.freshen().await?;
         let routes = self.routes();
         let find = |(operation, resource): (Operation, Resource<'_>)| {
-            allowed_by(&routes.access, &principal, operation, &resource)
+            allowed_by(&routes, &principal, operation, &resource)
         };
         let implies = resource.class() == ResourceClass::Subject
             && [Operation::Read, Operation::Describe].contains(&operation);

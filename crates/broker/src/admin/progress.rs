@@ -36,12 +36,12 @@ pub struct MoveProgress {
 }
 
 impl Admin {
-    pub async fn move_progress(&self, _context: &Context, scope: &MoveScope) -> Result<MoveProgress, Error> {
+    pub async fn move_progress(&self, context: &Context, scope: &MoveScope) -> Result<MoveProgress, Error> {
         self.freshen().await?;
         let mut layout = self.layout()?;
         self.check_disks(&mut layout).await;
         let remaining = self.remaining(&layout, scope)?;
-        let routes = self.routes();
+        let routes = self.visible(context, &self.routes());
         let blocked = remaining.iter().find_map(|id| Some((*id, layout.blocker(*id)?)));
         let mut progress = MoveProgress {
             shards: remaining.len() as u64,

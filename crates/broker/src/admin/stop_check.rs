@@ -27,11 +27,11 @@ pub struct StopCheck {
 }
 
 impl Admin {
-    pub async fn check_stop(&self, _context: &Context, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
-        self.counted(self.try_check_stop(nodes).await)
+    pub async fn check_stop(&self, context: &Context, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
+        self.counted(self.try_check_stop(context, nodes).await)
     }
 
-    async fn try_check_stop(&self, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
+    async fn try_check_stop(&self, context: &Context, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
         check_count(nodes)?;
         // If the controller does not respond, the check uses the local state and reports the controller as a problem.
         let freshened = self.freshen().await;
@@ -70,7 +70,7 @@ impl Admin {
             };
             problems.extend(problem.map(|problem| (id, problem)));
         }
-        let routes = self.routes();
+        let routes = self.visible(context, &self.routes());
         let reasons = problems
             .iter()
             .take(REASONS_MAX)

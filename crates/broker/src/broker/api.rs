@@ -60,11 +60,12 @@ macro_rules! administered_by {
     )*};
 }
 
-/// Declares paginated requests that list only the resources that the caller may describe.
+/// Declares paginated requests that list only the resources that the caller may describe. `or` names a method that may
+/// still accept an item, after it has removed the parts that the caller may not see.
 macro_rules! listed_by {
     ($component:ident: $(
         $(#[$doc:meta])* $call:ident($list:ty) -> Result<$page:ty, $error:ty>,
-            $items:ident by $name:ident as $resource:ident;
+            $items:ident by $name:ident as $resource:ident $(, or $reduce:ident)?;
     )*) => {$(
         $(#[$doc])*
         #[crate::boxed]
@@ -75,9 +76,10 @@ macro_rules! listed_by {
             self.core.permit_list(context)?;
             loop {
                 let mut page = self.$component.$call(context, list.clone()).await?;
-                page.$items.retain(|item| {
+                page.$items.retain_mut(|item| {
                     let resource = flotilla_types::Resource::$resource(item.$name.as_str());
                     self.core.may(context, flotilla_types::Operation::Describe, &resource)
+                        $(|| self.$reduce(context, item))?
                 });
                 if page.next_page_token.is_empty() {
                     return Ok(page);
@@ -105,6 +107,7 @@ mod kafka_topics;
 mod kafka_transactions;
 mod monitor;
 mod node;
+mod owners;
 mod queues;
 mod readiness;
 mod records;

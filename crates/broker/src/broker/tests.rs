@@ -4,6 +4,7 @@ mod ids;
 mod kafka;
 mod quotas;
 mod retry;
+mod visibility;
 mod wire;
 
 use super::{events, relay};

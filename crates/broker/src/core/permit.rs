@@ -7,7 +7,9 @@ use crate::context::{Context, ShownToken};
 use crate::metrics::BoundLabel;
 use crate::quotas::Used;
 use crate::routes::Routes;
-use flotilla_types::{Failure, FeatureLevel, Operation, Principal, Reason, Resource, TokenHash, TokenId};
+use flotilla_types::{
+    Failure, FeatureLevel, GroupId, Operation, Principal, Reason, Resource, TokenHash, TokenId, TopicName,
+};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -84,7 +86,7 @@ impl Core {
             Principal::Anonymous => !self.requires_auth && operation != Operation::Admin,
             Principal::Named(name) => {
                 let routes = self.routes.load();
-                allowed_by(&routes.access, name, operation, resource).is_some()
+                allowed_by(&routes, name, operation, resource).is_some()
             }
         }
     }
@@ -96,6 +98,13 @@ impl Core {
             Principal::Anonymous => !self.requires_auth,
             Principal::Named(_) => false,
         }
+    }
+
+    /// Whether the caller may see that a group exists and reads `topic`. A principal that may alter a topic must be able to find the
+    /// groups that delay its retention or throttle its producers.
+    pub(crate) fn may_see_reader(&self, context: &Context, group: &GroupId, topic: &TopicName) -> bool {
+        self.may(context, Operation::Describe, &Resource::group(group.as_str()))
+            || self.may(context, Operation::Alter, &Resource::topic(topic.as_str()))
     }
 
     /// Adds what a caller has used of its quota, and answers how long its next call will wait for that.

@@ -3,6 +3,7 @@
 use super::{Check, Kind, Status, check};
 use crate::admin::Admin;
 use crate::admin::reports::NodeReport;
+use crate::routes::Routes;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ const MOVES: Kind = Kind {
     remedy: "Start or add a node with free space. `flotilla cluster moves` shows what blocks each move.",
 };
 
-pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
+pub(super) fn check_moves(admin: &Admin, routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let mut layout = match admin.layout() {
         Ok(layout) => layout,
         Err(error) => return check(MOVES, Status::Degraded, error.to_string()),
@@ -27,7 +28,6 @@ pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>)
         return check(MOVES, Status::Healthy, details.join("; "));
     };
 
-    let routes = admin.routes();
     details.push(format!(
         "blocked shards: {}, such as {}: {blocker}",
         blocked.len(),

@@ -4,20 +4,28 @@ use super::{Check, Kind, Status, check, listed};
 use crate::admin::reports::NodeReport;
 use crate::queue::LETTERS_GROUP;
 use crate::routes::Routes;
-use flotilla_types::NodeId;
+use flotilla_types::{GroupId, NodeId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 const QUEUES: Kind =
     Kind { name: "queues", remedy: "`flotilla group explain` shows why a group is not making progress." };
 
-pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let (mut held, mut partitions) = (BTreeMap::new(), BTreeSet::new());
+pub(super) fn check_queues(
+    routes: &Routes,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    may_name: impl Fn(&GroupId, &TopicName) -> bool,
+) -> Check {
+    let (mut held, mut partitions, mut hidden) = (BTreeMap::new(), BTreeSet::new(), 0);
     for (shard, group, records) in reports.values().flat_map(|report| &report.past_retention) {
         let Some((topic, partition, _)) = routes.of_shard(*shard) else { continue };
+        if !may_name(group, &topic.name) {
+            hidden += *records;
+            continue;
+        }
         *held.entry((&topic.name, group)).or_insert(0) += *records;
         partitions.insert((topic.name.clone(), partition));
     }
-    if held.is_empty() {
+    if held.is_empty() && hidden == 0 {
         return check(QUEUES, Status::Healthy, "no queue group delays retention".to_owned());
     }
     let lines = held.iter().map(|((topic, group), records)| {
@@ -28,8 +36,10 @@ pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
             format!("group {group} keeps {records} {unit} of {topic}")
         }
     });
+    let lines = lines
+        .chain((hidden > 0).then(|| format!("groups or topics that you may not describe keep {hidden}")));
     let detail = format!(
-        "past their retention, {}: settle or purge them, delete the group, or raise the retention",
+        "past their retention, {}: settle or purge them, delete or detach the group, raise the retention, or set max_retention_delay",
         listed(&lines.collect::<Vec<_>>(), ", ")
     );
     let partitions = partitions.into_iter().take(Check::PARTITIONS_MAX).collect();

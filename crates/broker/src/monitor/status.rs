@@ -6,6 +6,7 @@ use crate::admin::load::GetLoad;
 use crate::admin::partitions::states_from_reports;
 use crate::admin::reports::GetReport;
 use crate::admin::{Error, MoveList, NodeDescription};
+use crate::context::Context;
 use crate::health::{self, Health};
 use flotilla_types::NodeId;
 use std::sync::Arc;
@@ -25,13 +26,20 @@ pub struct ClusterStatus {
     pub moves: Result<MoveList, Error>,
 }
 
+/// The status for a caller that may see everything, and the inputs from which the health of other callers is evaluated.
+#[derive(Debug)]
+pub(crate) struct LoadedStatus {
+    pub status: Arc<ClusterStatus>,
+    pub inputs: health::Inputs,
+}
+
 impl Monitor {
     /// A metadata change, such as a cancelled move, invalidates the cached status.
-    pub async fn cluster_status(&self) -> Arc<ClusterStatus> {
+    pub async fn cluster_status(&self) -> Arc<LoadedStatus> {
         self.status_cache.get(&*self.clock, self.routes().version.get(), self.load_status()).await
     }
 
-    async fn load_status(&self) -> ClusterStatus {
+    async fn load_status(&self) -> LoadedStatus {
         let (admin, routes) = (&*self.admin, self.routes());
         let offline: Vec<NodeId> =
             routes.nodes.keys().copied().filter(|node| !self.is_online(*node)).collect();
@@ -40,11 +48,12 @@ impl Monitor {
             query_nodes::<GetLoad>(self, admin, |_| GetLoad),
             tokio::time::timeout(PROBE_TIMEOUT, self.peers.out_of_service(offline)),
         );
-        let health = health::of_quarantined(admin).unwrap_or_else(|| {
-            let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
-            health::evaluate(admin, &routes, &reports, &out_of_service.unwrap_or_default(), &states)
-        });
         let nodes = admin.layout().and_then(|layout| admin.describe_nodes(&layout, &reports));
-        ClusterStatus { health, nodes, moves: admin.describe_moves(&loads) }
+        let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
+        let inputs =
+            health::Inputs { routes, reports, out_of_service: out_of_service.unwrap_or_default(), states };
+        let health = health::evaluate(admin, &Context::administrator(), &inputs);
+        let status = Arc::new(ClusterStatus { health, nodes, moves: admin.describe_moves(&loads) });
+        LoadedStatus { status, inputs }
     }
 }

@@ -10,6 +10,7 @@ use super::stats::PartitionStats;
 use super::warnings::{Warning, of_divergence, warnings};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
+use crate::groups::DeleteOffsets;
 use flotilla_machine::queue::{Command, Policy, Refusal, Setting, Settings};
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
 use futures::future::join_all;
@@ -43,6 +44,18 @@ impl QueueGroup {
 
 fn paused_until(partitions: &[PartitionStats]) -> Option<TimestampMs> {
     partitions.iter().filter_map(|partition| partition.summary.as_ref().ok()?.paused_until).max()
+}
+
+fn check_unused(group: &GroupId, partitions: &[PartitionStats]) -> Result<(), Error> {
+    let summaries = || partitions.iter().filter_map(|partition| partition.summary.as_ref().ok());
+    let records: u64 = summaries().map(|summary| summary.depth.acquired).sum();
+    // A worker has a stream to each partition. Even one without records would create the group again.
+    let workers = summaries().map(|summary| summary.workers).max().unwrap_or(0);
+    if records > 0 || workers > 0 {
+        Err(Error::InUse { group: group.clone(), workers, records })
+    } else {
+        Ok(())
+    }
 }
 
 /// A change of a queue group.
@@ -166,12 +179,8 @@ impl QueueManager {
     ) -> Result<(), Error> {
         check_group(group)?;
         let stats = self.queue_stats(context, group, None).await?;
-        let summaries = || stats.iter().filter_map(|partition| partition.summary.as_ref().ok());
-        let records: u64 = summaries().map(|summary| summary.depth.acquired).sum();
-        // A worker has a stream to each partition. Also one without records would make the group again.
-        let workers = summaries().map(|summary| summary.workers).max().unwrap_or(0);
-        if !force && (records > 0 || workers > 0) {
-            return Err(Error::InUse { group: group.clone(), workers, records });
+        if !force {
+            check_unused(group, &stats)?;
         }
         if stats.is_empty() {
             return Err(Refusal::UnknownGroup(group.clone()).into());
@@ -180,6 +189,27 @@ impl QueueManager {
         self.call_all(&shards, |shard| DeleteQueue { group: group.clone(), shard }).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");
         Ok(())
+    }
+
+    /// Deletes a group's state in one topic, and returns the number of partitions that had it.
+    pub async fn detach_queue_group(&self, context: &Context, delete: &DeleteOffsets) -> Result<u32, Error> {
+        let DeleteOffsets { group, topic, partitions } = delete;
+        check_group(group)?;
+        if let Some(partition) = partitions.first() {
+            let expected = "no partition: a queue group is detached from a whole topic, or moved with `flotilla group seek`";
+            return Err(Error::invalid("partitions", partition.to_string(), expected));
+        }
+        let stats = self.queue_stats(context, group, Some(topic)).await?;
+        check_unused(group, &stats)?;
+        let is_affected =
+            |stats: &&PartitionStats| !stats.summary.as_ref().is_ok_and(|summary| !summary.is_there);
+        let count = stats.iter().filter(is_affected).count();
+        if count > 0 {
+            let shards = self.shards_of([topic.clone()].into_iter())?;
+            self.call_all(&shards, |shard| DeleteQueue { group: group.clone(), shard }).await?;
+            tracing::info!(%group, %topic, client = %context.client, "queue group detached from a topic");
+        }
+        Ok(count as u32)
     }
 
     /// The partitions of these topics.

@@ -1,5 +1,6 @@
 //! Queue groups on a whole node, and on several.
 
+mod acls;
 mod attempts;
 mod backlogs;
 mod canaries;

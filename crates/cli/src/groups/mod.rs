@@ -81,10 +81,10 @@ pub enum Command {
         #[arg(long)]
         if_exists: bool,
     },
-    /// Delete a group's committed offsets for a topic that no member subscribes to
+    /// Detach a group from a topic that it no longer reads, by deleting its offsets or queue state
     DeleteOffsets {
         /// Group id
-        #[arg(add = crate::completion::consumer_groups())]
+        #[arg(add = crate::completion::groups())]
         group: String,
         /// Topic whose offsets to delete
         #[arg(long, value_name = "TOPIC", add = crate::completion::topics())]
@@ -230,7 +230,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::DeleteOffsets { group, topic, partitions, yes } => {
             let which: Vec<_> = partitions.iter().map(|partition| format!("{topic}/{partition}")).collect();
             let which = if which.is_empty() { format!("topic {topic}") } else { which.join(" ") };
-            let action = format!("delete the committed offsets of group {group} in {which}");
+            let action = format!("delete the committed offsets or queue state of group {group} in {which}");
             let partitions: Vec<_> = partitions.into_iter().map(PartitionId).collect();
             let admin = session.client().await?.admin();
             let offsets = || async {

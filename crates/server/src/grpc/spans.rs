@@ -97,10 +97,9 @@ pub(super) fn find(ring: &Ring, asked: &v1::GetTraceRequest) -> Result<Option<Tr
 }
 
 /// What this node has of a trace.
-pub(super) fn kept(ring: &Ring, trace: Option<TraceId>, node: u32, service: &str) -> v1::GetTraceResponse {
-    let spans = trace.map(|trace| ring.trace(trace)).unwrap_or_default();
+pub(super) fn kept(ring: &Ring, spans: &[Span], node: u32, service: &str) -> v1::GetTraceResponse {
     v1::GetTraceResponse {
-        trace_id: trace.filter(|_| !spans.is_empty()).map(|id| id.to_string()).unwrap_or_default(),
+        trace_id: spans.first().map(|span| span.context.trace.to_string()).unwrap_or_default(),
         spans: spans.iter().map(|span| span_to_wire(span, service)).collect(),
         node_id: node as i32,
         kept_since: ring.kept_since().map(flotilla_proto::convert::timestamp_to_wire),

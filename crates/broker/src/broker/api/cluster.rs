@@ -17,7 +17,7 @@ use crate::metrics;
 use crate::recovery::RecoveryPlan;
 use crate::routes::Routes;
 use flotilla_types::error::Describe;
-use flotilla_types::{NodeId, Operation, PartitionId, ShardId, TopicId, TopicName};
+use flotilla_types::{NodeId, Operation, PartitionId, Resource, ShardId, TopicId, TopicName, dead_letter};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
 use std::collections::BTreeSet;
@@ -102,9 +102,40 @@ impl Broker {
         update: UpdateTopic,
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, admin::Error> {
-        let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
+        let mut needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
+        if self.removes_dead_letter_source(&update) {
+            needs.push(topic(Operation::Read, &update.name));
+        }
         audited!(self, queues, update_topic(context, update, assignment),
             needs needs.iter().copied(), dry_run update.validate_only, check self.check_compacted_update(&update))
+    }
+
+    /// The label of a dead-letter topic's source restricts its readers, so only a reader may remove it.
+    fn removes_dead_letter_source(&self, update: &UpdateTopic) -> bool {
+        let replaces_labels = update.fields.is_empty() || update.lists("labels");
+        let is_kept = |source: &str| dead_letter::sources(&update.labels).any(|kept| kept == source);
+        let routes = self.core.routes();
+        replaces_labels
+            && routes
+                .topics
+                .get(&update.name)
+                .is_some_and(|route| !dead_letter::sources(&route.labels).all(is_kept))
+    }
+
+    /// Lists the shards that are moving or healing, and those that a drain has yet to move.
+    #[crate::boxed]
+    pub async fn list_moves(&self, context: &Context) -> Result<MoveList, admin::Error> {
+        self.permit_cluster(context)?;
+        Ok(self.visible_moves(context, self.admin.list_moves(context).await?))
+    }
+
+    /// Omits the moves of the topics that the caller may not describe. The totals still include them.
+    pub(super) fn visible_moves(&self, context: &Context, mut list: MoveList) -> MoveList {
+        list.moves.retain(|described| {
+            let name = described.partition.as_ref().map(|(name, _)| name.as_str());
+            name.is_none_or(|name| self.core.may(context, Operation::Describe, &Resource::topic(name)))
+        });
+        list
     }
 
     handled_by! { admin:
@@ -123,8 +154,6 @@ impl Broker {
             MoveScope::Topic(name) => topic(Operation::Describe, name),
             MoveScope::Nodes(_) | MoveScope::Partition(..) => cluster(Operation::Describe),
         }];
-        /// Lists the shards that are moving or healing, and those that a drain has yet to move.
-        list_moves() -> Result<MoveList, admin::Error>, needs [cluster(Operation::Describe)];
         /// The feature level of the cluster and the levels that its nodes support.
         get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
     }
@@ -186,7 +215,8 @@ impl Broker {
     }
 
     /// Streams the events of all reachable nodes, starting with the last `recent` events of this node. `kinds` filters
-    /// them unless it is empty; dropped events are always reported. The stream ends if the caller loses its permission.
+    /// them unless it is empty; dropped events are always reported. Omits the events of topics and groups that the caller
+    /// may not describe. The stream ends if the caller loses its permission.
     pub fn watch_events(
         &self,
         context: &Context,
@@ -196,6 +226,15 @@ impl Broker {
         self.permit_cluster(context)?;
         let events = unfold(self.subscribe_events(recent), |mut events| async move {
             events.recv().await.map(|event| (event, events))
+        });
+        let (core, caller) = (Arc::clone(&self.core), context.clone());
+        let events = events.filter(move |event| {
+            let mut resources = event.attributes.iter().filter_map(|(key, name)| match key.as_str() {
+                "topic" => Some(Resource::topic(name)),
+                "group" => Some(Resource::group(name)),
+                _ => None,
+            });
+            ready(resources.all(|resource| core.may(&caller, Operation::Describe, &resource)))
         });
         let (core, context) = (Arc::clone(&self.core), context.clone());
         let permitted =
@@ -210,7 +249,7 @@ impl Broker {
     #[crate::boxed]
     pub async fn health(&self, context: &Context) -> Result<Health, admin::Error> {
         self.permit_cluster(context)?;
-        Ok(health::health(&self.admin).await)
+        Ok(health::health(&self.admin, context).await)
     }
 
     /// Requires `describe` on the cluster, for requests about data that the server holds, such as traces.

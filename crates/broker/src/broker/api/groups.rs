@@ -12,8 +12,8 @@ use crate::broker::needs::{group, of_commit, of_partitions, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{
-    CommitOffsets, DeleteOffsets, Error, FetchOffsets, FetchedOffsets, Group, GroupPage, Heartbeat,
-    HeartbeatAnswer, ListGroups, PartitionFailure, instead, prefix_of,
+    CommitOffsets, Error, FetchOffsets, FetchedOffsets, Group, GroupPage, Heartbeat, HeartbeatAnswer,
+    ListGroups, PartitionFailure, instead, prefix_of,
 };
 use crate::queue::QueueGroup;
 use flotilla_types::error::Describe;
@@ -140,7 +140,7 @@ impl Broker {
 
     listed_by! { groups:
         /// Lists consumer groups.
-        list_groups(ListGroups) -> Result<GroupPage, Error>, groups by id as group;
+        list_groups(ListGroups) -> Result<GroupPage, Error>, groups by id as group, or reduce_to_owned_consumer;
     }
 
     /// Reads committed offsets.
@@ -156,17 +156,8 @@ impl Broker {
         let fetched = self.groups.fetch_offsets(context, fetch).await;
         self.check_group_type(id, fetched, instead::OF_FETCH).await
     }
-
-    /// Deletes a consumer group's offsets of a topic that no member subscribes to. Returns their number.
-    #[crate::boxed]
-    pub async fn delete_offsets(&self, context: &Context, delete: DeleteOffsets) -> Result<u32, Error> {
-        let id = delete.group.clone();
-        let deleted = audited!(self, groups, delete_offsets(context, delete),
-            needs [group(Operation::Delete, &id), topic(Operation::Describe, &delete.topic)]);
-        self.check_group_type(id, deleted, instead::OF_DELETE).await
-    }
 }
 
-fn is_not_found(error: &impl Describe) -> bool {
+pub(super) fn is_not_found(error: &impl Describe) -> bool {
     error.describe().reason == Reason::NotFound
 }

@@ -5,6 +5,7 @@ use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
+use crate::health;
 use crate::monitor::{
     ClusterStatus, GroupLags, OffsetRange, OpenTransactions, TopicReaders, TopicStates, Traffic,
 };
@@ -13,11 +14,19 @@ use flotilla_types::{Operation, Resource, TimestampMs, TopicName, TransactionalI
 use std::sync::Arc;
 
 impl Broker {
-    /// Health, nodes and replica moves.
+    /// Health, nodes and replica moves, without the names that the caller may not describe.
     #[crate::boxed]
     pub async fn cluster_status(&self, context: &Context) -> Result<Arc<ClusterStatus>, Denied> {
         self.permit_cluster(context)?;
-        Ok(self.monitor.cluster_status().await)
+        let loaded = self.monitor.cluster_status().await;
+        if self.core.sees_all(context) {
+            return Ok(Arc::clone(&loaded.status));
+        }
+        Ok(Arc::new(ClusterStatus {
+            health: health::evaluate(&self.admin, context, &loaded.inputs),
+            nodes: loaded.status.nodes.clone(),
+            moves: loaded.status.moves.clone().map(|list| self.visible_moves(context, list)),
+        }))
     }
 
     /// Like [`Broker::get_features`], from this node's state.
@@ -61,13 +70,13 @@ impl Broker {
         Ok(topics)
     }
 
-    /// The groups that the caller may describe, by the topics that they read.
+    /// The groups that the caller may describe or whose topic it may alter, by the topics that they read.
     #[crate::boxed]
     pub async fn topic_readers(&self, context: &Context) -> Result<TopicReaders, Denied> {
         self.core.permit_list(context)?;
         let mut readers = self.monitor.topic_readers().await;
-        readers.topics.retain(|_, groups| {
-            groups.retain(|id, _| self.may(context, Operation::Describe, &Resource::group(id.as_str())));
+        readers.topics.retain(|name, groups| {
+            groups.retain(|id, _| self.core.may_see_reader(context, id, name));
             !groups.is_empty()
         });
         Ok(readers)

@@ -97,7 +97,9 @@ impl Broker {
     pub async fn health_for_peer(&self) -> Option<Health> {
         // On the broker's threads: the calling thread may be needed for consensus.
         let (mut task, admin) = (JoinSet::new(), Arc::clone(&self.admin));
-        task.spawn_on(async move { health::health(&admin).await }, &self.core.runtime);
+        // A quarantined node admits only the bootstrap token, or any client if authentication is not required.
+        let viewer = crate::Context::administrator();
+        task.spawn_on(async move { health::health(&admin, &viewer).await }, &self.core.runtime);
         task.join_next().await?.ok()
     }
 }

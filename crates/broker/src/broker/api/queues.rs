@@ -109,7 +109,7 @@ impl Broker {
 
     listed_by! { queues:
         /// Lists queue groups.
-        list_queue_groups(ListGroups) -> Result<QueuePage, Error>, groups by group as group;
+        list_queue_groups(ListGroups) -> Result<QueuePage, Error>, groups by group as group, or reduce_to_owned_queue;
     }
 
     administered_by! { queues:

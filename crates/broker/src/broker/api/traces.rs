@@ -1,20 +1,57 @@
-//! The spans that the nodes retain. Like `GetTrace`, these calls require permission to describe the cluster.
+//! The spans that the nodes retain. These calls require `describe` on the cluster, and apply the ACLs of the topic, the group
+//! and the transaction to each span.
 
 use crate::access::Denied;
 use crate::broker::Broker;
 use crate::context::Context;
 use crate::monitor::{MissingNodes, RecentTraces, RecordLocation, TraceList, TraceSpans};
-use crate::span_ring::Ring;
-use flotilla_types::trace::{TraceId, TraceSpan};
+use crate::span_ring::{Ring, value_text};
+use flotilla_types::trace::{CONVERSATION_ID, Span, SpanStatus, TraceId, TraceSpan};
 use flotilla_types::{Operation, Resource};
 
+/// The attributes whose values come from a record or from the worker that processed it.
+const RECORD_ATTRIBUTES: [&str; 2] = [CONVERSATION_ID, "messaging.flotilla.reason"];
+
+/// The name of these spans continues with a partition, and they have no attribute for its topic.
+const MARKER_SPAN: &str = "write marker";
+
+/// How much of a span a caller may see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Visibility {
+    Hidden,
+    /// Without [`RECORD_ATTRIBUTES`] and the error message.
+    Redacted,
+    Full,
+}
+
 impl Broker {
-    /// The spans of this node. The caller must check [`Broker::permit_cluster`] before it reveals them.
+    /// The spans of this node. Use [`Broker::local_trace`] for those that a caller may see.
     pub fn span_ring(&self) -> &Ring {
         &self.monitor.spans
     }
 
-    /// The trace of the request that appended a record, if a node retains it.
+    /// This node's spans of a trace.
+    pub fn local_trace(&self, context: &Context, trace: TraceId) -> Result<Vec<Span>, Denied> {
+        self.permit_cluster(context)?;
+        let visible = self.span_ring().trace(trace).into_iter().filter_map(|span| {
+            let failed = matches!(span.status, SpanStatus::Error(_));
+            let visibility = self.visibility(context, failed, &|key| span.attribute(key).map(value_text));
+            let mut span = Span::clone(&span);
+            if visibility == Visibility::Redacted {
+                span.attributes.retain(|(key, _)| !RECORD_ATTRIBUTES.contains(key));
+                if self.names_hidden_topic(context, &span.name) {
+                    span.name = MARKER_SPAN.into();
+                }
+                if failed {
+                    span.status = SpanStatus::Error(String::new());
+                }
+            }
+            (visibility != Visibility::Hidden).then_some(span)
+        });
+        Ok(visible.collect())
+    }
+
+    /// The trace of the request that appended a record, if a node retains it and the caller may describe the topic.
     #[crate::boxed]
     pub async fn find_append(
         &self,
@@ -22,6 +59,9 @@ impl Broker {
         record: &RecordLocation,
     ) -> Result<(Option<TraceId>, MissingNodes), Denied> {
         self.permit_cluster(context)?;
+        if !self.may(context, Operation::Describe, &Resource::topic(record.topic.as_str())) {
+            return Ok((None, MissingNodes::new()));
+        }
         Ok(self.monitor.find_append(record).await)
     }
 
@@ -34,35 +74,71 @@ impl Broker {
         record: Option<&RecordLocation>,
     ) -> Result<TraceSpans, Denied> {
         self.permit_cluster(context)?;
-        Ok(self.monitor.trace_spans(traces, record).await)
+        let mut collected = self.monitor.trace_spans(traces, record).await;
+        collected.spans.retain_mut(|span| self.redact(context, span));
+        Ok(collected)
     }
 
-    /// Up to 100 traces from all nodes, filtered by the caller's ACLs.
+    /// Up to 100 traces from all nodes.
     #[crate::boxed]
     pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
         self.permit_cluster(context)?;
         let mut recent = self.monitor.recent_traces(list).await;
-        recent.spans.retain(|span| self.may_list(context, span));
+        recent.spans.retain_mut(|span| self.redact(context, span));
         Ok(recent)
     }
 
-    /// An error message can quote the request or a schema, so a failed span requires more than `describe`.
-    fn may_list(&self, context: &Context, span: &TraceSpan) -> bool {
+    /// Removes what the caller may not see. Returns false if that is the whole span.
+    fn redact(&self, context: &Context, span: &mut TraceSpan) -> bool {
         let attribute =
-            |key: &str| span.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
+            |key: &str| span.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone());
+        let visibility = self.visibility(context, span.failed, &attribute);
+        if visibility == Visibility::Redacted {
+            span.attributes.retain(|(key, _)| !RECORD_ATTRIBUTES.contains(&key.as_str()));
+            span.status_message.clear();
+            if self.names_hidden_topic(context, &span.name) {
+                MARKER_SPAN.clone_into(&mut span.name);
+            }
+        }
+        visibility != Visibility::Hidden
+    }
+
+    fn names_hidden_topic(&self, context: &Context, span_name: &str) -> bool {
+        span_name.starts_with(MARKER_SPAN) && !self.may(context, Operation::Describe, &Resource::topics(""))
+    }
+
+    fn visibility(
+        &self,
+        context: &Context,
+        failed: bool,
+        attribute: &dyn Fn(&str) -> Option<String>,
+    ) -> Visibility {
+        if self.core.sees_all(context) {
+            return Visibility::Full;
+        }
         let topic = attribute("messaging.destination.name");
-        let is_request = attribute("rpc.method").or(attribute("http.route")).is_some();
-        let needs = [
-            (if span.failed { Operation::Read } else { Operation::Describe }, topic.map(Resource::topic)),
-            (Operation::Describe, attribute("messaging.consumer.group.name").map(Resource::group)),
-            (
-                Operation::Describe,
-                attribute("messaging.flotilla.transactional_id").map(Resource::transactional_id),
-            ),
-            (Operation::Admin, (span.failed && is_request && topic.is_none()).then_some(Resource::CLUSTER)),
+        let group = attribute("messaging.consumer.group.name");
+        let transaction = attribute("messaging.flotilla.transactional_id");
+        let resources = [
+            topic.as_deref().map(Resource::topic),
+            group.as_deref().map(Resource::group),
+            transaction.as_deref().map(Resource::transactional_id),
         ];
-        needs.into_iter().all(|(operation, resource)| {
-            resource.is_none_or(|resource| self.may(context, operation, &resource))
-        })
+        if !resources.iter().flatten().all(|resource| self.may(context, Operation::Describe, resource)) {
+            return Visibility::Hidden;
+        }
+        // An error message can quote the request or a schema. Without a topic, it can be about any resource.
+        let may_read = match &topic {
+            Some(topic) => self.may(context, Operation::Read, &Resource::topic(topic)),
+            None => self.may(context, Operation::Admin, &Resource::CLUSTER),
+        };
+        let is_request = attribute("rpc.method").or_else(|| attribute("http.route")).is_some();
+        if may_read {
+            Visibility::Full
+        } else if failed && (is_request || topic.is_some()) {
+            Visibility::Hidden
+        } else {
+            Visibility::Redacted
+        }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::format::{self, Source};
 use super::settle::Finish;
-use crate::admin::CreateTopic;
+use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::Component;
 use crate::metrics::CauseLabel;
@@ -15,11 +15,12 @@ use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
 use crate::queue::names::{GROUP_LABEL, LABEL, letters_group, topic_of};
 use crate::queue::partition::{QueuePartition, TopicPartition};
+use crate::routes::TopicRoute;
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
-use flotilla_types::{Offset, Reason, ShardId, limits, record};
+use flotilla_types::{Offset, Reason, ShardId, TopicName, dead_letter, limits, record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,10 +114,31 @@ impl QueueManager {
     /// The partition that stores the group's dead letters. Creates the topic if it does not exist.
     async fn dead_letter_shard(&self, queue: &QueuePartition, policy: &Policy) -> Result<ShardId, Error> {
         let name = topic_of(policy, &queue.place.topic, &queue.group);
-        let find = || self.routes().topics.get(&name).and_then(|topic| Some(topic.partitions.first()?.shard));
-        if let Some(shard) = find() {
-            return Ok(shard);
+        if !self.routes().topics.contains_key(&name) {
+            self.create_dead_letter_topic(&name, queue, policy).await?;
         }
+        let Some(topic) = self.routes().topics.get(&name).cloned() else {
+            return Err(Error::Unavailable(format!(
+                "topic {name} was created but is not yet known to this node"
+            )));
+        };
+        // The label restricts the readers. A configured topic was chosen by a principal that may read the source.
+        let source = queue.place.topic.as_str();
+        let is_configured = policy.dead_letter_topic.as_ref() == Some(&name);
+        if !is_configured && !dead_letter::sources(&topic.labels).any(|known| known == source) {
+            self.admin
+                .edit_topic(&Context::internal(), &name, &|topic| Ok(with_source(topic, source)))
+                .await?;
+        }
+        Ok(topic.partitions[0].shard)
+    }
+
+    async fn create_dead_letter_topic(
+        &self,
+        name: &TopicName,
+        queue: &QueuePartition,
+        policy: &Policy,
+    ) -> Result<(), Error> {
         let routes = self.routes();
         let replicas = routes.topics.get(&queue.place.topic).and_then(|topic| topic.partitions.first());
         let mut labels = BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]);
@@ -133,13 +155,9 @@ impl QueueManager {
             validate_only: false,
         };
         match self.admin.create_topic(&Context::internal(), create, None).await {
-            Ok(_) => {}
-            Err(error) if error.describe().reason == Reason::AlreadyExists => {}
-            Err(error) => return Err(error.into()),
+            Err(error) if error.describe().reason != Reason::AlreadyExists => Err(error.into()),
+            _ => Ok(()),
         }
-        find().ok_or_else(|| {
-            Error::Unavailable(format!("topic {name} was created but is not yet known to this node"))
-        })
     }
 
     /// Records the metrics, log events and spans of stored dead letters.
@@ -172,6 +190,27 @@ impl QueueManager {
                 .with("messaging.flotilla.attempt", state.failures);
             self.tracer.record(span);
         }
+    }
+}
+
+/// The update that labels a topic with a source of its dead letters.
+fn with_source(topic: &TopicRoute, source: &str) -> UpdateTopic {
+    let mut labels = topic.labels.clone();
+    if !dead_letter::sources(&labels).any(|known| known == source) {
+        // `LABEL` itself would also mark the topic as created by the cluster, which trims it.
+        let mut names = (1..=labels.len() + 1).map(|number| format!("{LABEL}.{number}"));
+        let name = names.find(|name| !labels.contains_key(name)).expect("there are more names than labels");
+        labels.insert(name, source.to_owned());
+    }
+    UpdateTopic {
+        name: topic.name.clone(),
+        id: Some(topic.id),
+        fields: vec!["labels".to_owned()],
+        config: TopicSettings::default(),
+        labels,
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
     }
 }
 

@@ -1,0 +1,150 @@
+//! A topic's ACLs also cover its dead letters, and its owner controls the groups that hold it back.
+
+use super::*;
+use crate::admin::{CreateTopic, Rule, UpdateTopic};
+use crate::groups::{DeleteOffsets, ListGroups};
+use crate::testing::{administrator, create, fetch_request};
+use crate::{Context, GroupType, browse};
+use flotilla_types::position::Point;
+use flotilla_types::{Operation, Principal, dead_letter};
+
+const LETTERS: &str = "orders.workers.dlq";
+
+/// A caller with these ACLs, written as `OPERATION RESOURCE`.
+async fn caller(node: &Node, name: &str, acls: &[&str]) -> Context {
+    for (operations, resource) in acls.iter().map(|acl| acl.split_once(' ').unwrap()) {
+        let (resource, operations) = (resource.parse().unwrap(), operations.parse().unwrap());
+        node.broker
+            .grant(&administrator(), Rule { principal: name.to_owned(), resource, operations })
+            .await
+            .unwrap();
+    }
+    node.broker.current_routes().await.unwrap();
+    Context { principal: Principal::Named(name.into()), ..context() }
+}
+
+async fn reject_one(node: &Node) {
+    let delivery = take(&node.broker, 1).await.remove(0);
+    assert_eq!(settle(&node.broker, says(&delivery, Outcome::Reject)).await, None);
+    until_letters(&node.broker, 1).await;
+}
+
+/// Whether each API lets the caller read the dead-letter topic.
+async fn reads(broker: &Broker, caller: &Context) -> [bool; 5] {
+    let topic = TopicName::new(LETTERS).unwrap();
+    let request = || fetch_request(&[(&topic, 0, 0)]);
+    let selection = browse::Selection { partition: PartitionId(0), from: Point::Start, to: Point::End };
+    let pull = Pull {
+        topic: topic.clone(),
+        group: GroupId::new("own").unwrap(),
+        max_wait: Duration::ZERO,
+        ..pull(1)
+    };
+    let (name, resource) = (caller.principal.to_string(), format!("topic:{LETTERS}").parse().unwrap());
+    [
+        broker.fetch(caller, request()).await.is_ok_and(|fetched| fetched.partitions[0].error.is_none()),
+        broker.fetch_kafka(caller, request()).await[0].error.is_none(),
+        broker.browse(caller, &browse::Query::new(topic.clone(), vec![selection], 10)).await.is_ok(),
+        broker.pull(caller, pull).await.is_ok(),
+        broker.check_access(&administrator(), name, Operation::Read, resource).await.unwrap().is_some(),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_require_read_on_their_source_or_their_exact_name() {
+    // The labels with which the topic is created before the first dead letter, if it is.
+    for labels in
+        [None, Some(BTreeMap::new()), Some([(dead_letter::LABEL.to_owned(), "orders.x".to_owned())].into())]
+    {
+        let node = node_with(&["secret"]).await;
+        if let Some(labels) = labels.clone() {
+            node.broker.create_topic(&context(), CreateTopic { labels, ..create(LETTERS) }).await.unwrap();
+        }
+        reject_one(&node).await;
+        caller(&node, "*", &["read group:own"]).await;
+        for (name, acls, is_allowed) in [
+            ("prefix", &["read topic:orders.*"][..], false),
+            ("prefix-admin", &["admin topic:orders.*"], false),
+            ("describes-source", &["read topic:orders.*", "describe topic:orders"], false),
+            ("source-only", &["read topic:orders"], false),
+            ("both", &["read topic:orders.*", "read topic:orders"], true),
+            ("wider-prefix", &["read topic:orders*"], true),
+            ("exact", &["read topic:orders.*", "read topic:orders.workers.dlq"], true),
+            ("all", &["read topic:*"], true),
+            ("root", &["admin cluster"], true),
+        ] {
+            let caller = caller(&node, name, acls).await;
+            assert_eq!(reads(&node.broker, &caller).await, [is_allowed; 5], "{name} with {labels:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_reader_removes_the_source_of_a_dead_letter_topic() {
+    let node = node_with(&["secret"]).await;
+    reject_one(&node).await;
+    let update = |field: &str| UpdateTopic {
+        name: TopicName::new(LETTERS).unwrap(),
+        id: None,
+        fields: vec![field.to_owned()],
+        config: TopicSettings::default(),
+        labels: BTreeMap::new(),
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    let (prefix, owner) = (["admin topic:orders.*"], ["admin topic:orders*"]);
+    for (name, acls, field, expected) in [
+        ("prefix", prefix, "config.max_batch_bytes", None),
+        ("prefix", prefix, "labels", Some(Reason::PermissionDenied)),
+        ("owner", owner, "labels", None),
+    ] {
+        let result = node.broker.update_topic(&caller(&node, name, &acls).await, update(field)).await;
+        assert_eq!(result.err().map(|error| error.describe().reason), expected, "{name} {field}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_owner_of_a_topic_lists_and_detaches_its_groups() {
+    let node = node_with(&["a"]).await;
+    let (broker, other) = (&node.broker, node.topic("other", 1, TopicSettings::default()).await);
+    let update = UpdateQueue {
+        group: group(),
+        topics: vec![topic(), other.clone()],
+        changes: Vec::new(),
+        policy: Policy::default(),
+    };
+    broker.update_queue_group(&context(), update).await.unwrap();
+    let consumers = GroupId::new("consumers").unwrap();
+    let offsets = vec![offset_commit("orders", 0, 0)];
+    let commit =
+        CommitOffsets { group: consumers.clone(), member: None, number: 0, transaction: None, offsets };
+    until("a commit", async || broker.commit_offsets(&context(), commit.clone()).await.ok()).await;
+    let owner = caller(&node, "owner", &["alter topic:orders"]).await;
+    let reader = caller(&node, "reader", &["read topic:orders"]).await;
+
+    let listed = async |caller: &Context| {
+        let types = [GroupType::Consumer, GroupType::Queue];
+        broker.list_groups_by_type(caller, &types, ListGroups::default()).await.unwrap().groups.len()
+    };
+    assert_eq!((listed(&owner).await, listed(&reader).await), (2, 0));
+    let queues = broker.list_queue_groups(&owner, ListGroups::default()).await.unwrap().groups;
+    assert_eq!(queues[0].topics, [topic()].into(), "the other topic is not revealed");
+    assert_eq!(broker.topic_readers(&owner).await.unwrap().topics.into_keys().collect::<Vec<_>>(), [topic()]);
+
+    let detach = async |caller: &Context, group: &GroupId, topic: &TopicName| {
+        let delete = DeleteOffsets { group: group.clone(), topic: topic.clone(), partitions: Vec::new() };
+        broker.delete_offsets(caller, delete).await.map_err(|error| error.describe().reason)
+    };
+    let delivery = take(broker, 1).await.remove(0);
+    assert_eq!(detach(&owner, &group(), &topic()).await, Err(Reason::NonEmptyGroup));
+    assert_eq!(settle(broker, says(&delivery, Outcome::Acknowledge)).await, None);
+    for id in [group(), consumers] {
+        assert_eq!(detach(&reader, &id, &topic()).await, Err(Reason::PermissionDenied));
+        assert_eq!(detach(&owner, &id, &other).await, Err(Reason::PermissionDenied));
+        assert_eq!(detach(&owner, &id, &topic()).await, Ok(1));
+    }
+    assert_eq!(listed(&owner).await, 0);
+    let queues = broker.list_queue_groups(&context(), ListGroups::default()).await.unwrap().groups;
+    assert_eq!(queues[0].topics, [other].into());
+}
