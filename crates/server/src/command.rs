@@ -206,7 +206,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     let mut startup = match arguments.init {
         Some(Init::All) => Startup::InitAll,
         Some(Init::Majority) => Startup::InitMajority,
-        None if arguments.dev => Startup::InitAll,
+        None if arguments.dev => Startup::Dev,
         None => Startup::Existing,
     };
     let scheme = if config.tls.is_on() { "https" } else { "http" };

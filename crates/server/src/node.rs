@@ -14,6 +14,7 @@ mod records;
 mod scrub;
 mod services;
 mod start;
+mod startup;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ mod watch;
 pub use error::StartError;
 pub use ports::Addresses;
 pub use quarantine::Quarantine;
-pub use storage::Startup;
+pub use startup::Startup;
 
 use crate::config::Config;
 use crate::http::Pages;

@@ -5,6 +5,7 @@
 //! Whatever waits for a peer leaves as one packet. The queue of a lane is bounded in bytes and forgotten
 //! when the connection is lost: Raft sends again what still matters.
 
+pub(crate) mod callers;
 mod connection_log;
 pub(crate) mod discovery;
 pub(crate) mod failure;

@@ -63,7 +63,8 @@ pub enum OpenError {
     Processor(&'static str),
     /// There is no store, and creating one was not requested.
     #[error(
-        "{} holds no store; mount or restore it, or, for the first start of a new cluster, start once with --init=all",
+        "{} holds no store; mount or restore it, or set `join` to the peer address of a running member to rebuild it. \
+         Only for the first start of a new cluster, start once with --init=all",
         .0.display()
     )]
     Empty(PathBuf),

@@ -7,12 +7,14 @@ use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
 use super::quarantine::{Loss, Quarantine};
+use super::startup::Startup;
 use crate::config::Config;
 use crate::http::{Pages, Readiness};
 use crate::identity::{
     Exclusion, Identity, KnownMembers, KnownStore, KnownStores, Members, PeerRegistry, RemovalScope, origin,
 };
 use crate::peer::PeerTransport;
+use crate::peer::callers::Callers;
 use crate::peer::discovery::{DiscoveryService, NodeState, Prober};
 use crate::peer::failure;
 use crate::peer::seeds::discover;
@@ -33,6 +35,8 @@ use tonic::Code;
 
 /// Interval between two rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// Added to the members' longest backoff, for their connection and TLS handshake.
+const CALLERS_MARGIN: Duration = Duration::from_secs(1);
 /// Client connections wait this long for an ordinary start. Later ones are closed, so that clients use other nodes.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,6 +46,7 @@ pub(super) struct Admission<'a> {
     tls: Option<&'a Arc<NodeTls>>,
     pub discovery: &'a DiscoveryService,
     members: &'a KnownMembers,
+    callers: &'a Callers,
     pages: &'a Pages,
     clock: &'a dyn Clock,
     clients: &'a TcpListener,
@@ -49,17 +54,24 @@ pub(super) struct Admission<'a> {
 
 impl<'a> Admission<'a> {
     pub fn new(context: &'a Context, discovery: &'a DiscoveryService, clients: &'a TcpListener) -> Self {
-        let Context { config, tls, pages, clock, members, .. } = context;
-        Self { config, tls: tls.as_ref(), discovery, members, pages, clock: &**clock, clients }
+        let Context { config, tls, pages, clock, members, callers, .. } = context;
+        Self { config, tls: tls.as_ref(), discovery, members, callers, pages, clock: &**clock, clients }
     }
 
     /// Waits until a store may be created in the empty directory.
     pub async fn before_creating(
         &self,
         expected: &Expected,
-        needs_all: bool,
+        startup: &Startup,
     ) -> Result<Option<Quarantine>, StartError> {
-        if (self.peers().is_empty() && self.config.join.is_empty()) || planted(Mutant::NodeIdReuse) {
+        if (*startup == Startup::Dev && self.config.join.is_empty()) || planted(Mutant::NodeIdReuse) {
+            return Ok(None);
+        }
+        if self.peers().is_empty()
+            && self.config.join.is_empty()
+            && !self.await_callers(self.callers_timeout()).await
+        {
+            tracing::info!("no member of an existing cluster has connected: creating a cluster of one node");
             return Ok(None);
         }
         let (data_dir, expected) = (&self.config.data_dir, expected.clone());
@@ -70,7 +82,8 @@ impl<'a> Admission<'a> {
         let initial = self.config.initial_nodes.iter().map(|node| node.node_id).collect();
         self.discovery.set(NodeState::Empty { store, initial });
         let registry = self.empty_registry(store);
-        let directory = if needs_all { Directory::Empty } else { Directory::EmptyWithMajority };
+        let directory =
+            if *startup == Startup::InitAll { Directory::Empty } else { Directory::EmptyWithMajority };
         let replies = match self.wait(directory, &registry).await {
             Ok(replies) => replies,
             Err(exclusion @ (Exclusion::NotMember { .. } | Exclusion::Removed { .. }))
@@ -96,8 +109,32 @@ impl<'a> Admission<'a> {
     /// nothing, here or on a peer.
     pub async fn before_refusing(&self) -> Option<Quarantine> {
         let store = StoreId(uuid::Uuid::nil());
-        let exclusion = self.wait(Directory::Missing, &self.empty_registry(store)).await.err()?;
-        Some(Quarantine::excluded(&self.config.data_dir, &exclusion, store, 0))
+        let (registry, started) = (self.empty_registry(store), self.clock.monotonic());
+        let mut decided = self.wait(Directory::Missing, &registry).await;
+        // The configured peers may be gone, or may belong to no cluster.
+        let left = self.callers_timeout().saturating_sub(self.clock.monotonic().since(started));
+        if decided.is_ok() && self.await_callers(left).await {
+            decided = self.wait(Directory::Missing, &registry).await;
+        }
+        Some(Quarantine::excluded(&self.config.data_dir, &decided.err()?, store, 0))
+    }
+
+    /// Every member that runs connects within this time, unless the peer port is new.
+    fn callers_timeout(&self) -> Duration {
+        if self.config.listen.peer.ends_with(":0") {
+            return Duration::ZERO;
+        }
+        self.config.peer.reconnect_max + CALLERS_MARGIN
+    }
+
+    /// Returns whether a member that knows this node has connected.
+    async fn await_callers(&self, timeout: Duration) -> bool {
+        let called = async {
+            while self.callers.members().is_empty() {
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(timeout, called).await.is_ok()
     }
 
     /// Waits until the open store may be used for consensus.
@@ -181,6 +218,9 @@ impl<'a> Admission<'a> {
         let prober = Prober { registry, settings: &self.config.peer, tls: self.tls };
         let (mut since, mut unreachable) = (self.clock.monotonic(), Vec::new());
         loop {
+            if matches!(directory, Directory::Empty | Directory::EmptyWithMajority | Directory::Missing) {
+                self.members.write().merge(&self.callers.members());
+            }
             let (peers, mut probes) = (self.peers(), Vec::new());
             for (node, addresses) in &peers {
                 probes.push(probe_any(prober, *node, addresses, directory));
@@ -226,7 +266,8 @@ impl<'a> Admission<'a> {
         let why = match directory {
             Directory::Original | Directory::Missing => return,
             Directory::Empty | Directory::EmptyWithMajority => format!(
-                "the data directory is empty; waiting for {nodes} to confirm that the cluster is new: start all initial nodes"
+                "the data directory is empty; waiting for {nodes} to confirm that the cluster is new: start all initial \
+                 nodes or, if the cluster exists and they have left it, set `join` to the peer address of a member"
             ),
             Directory::Copied => format!(
                 "the data directory is a copy; waiting for {nodes} to confirm that it is current: start all nodes, or, if \

@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::http::Pages;
 use crate::identity::KnownMembers;
 use crate::metrics::{Metrics, Process};
+use crate::peer::callers::Callers;
 use crate::shutdown::Phases;
 use crate::telemetry::traces::Collected;
 use flotilla_otlp::Outgoing;
@@ -33,6 +34,7 @@ pub(super) struct Context {
     pub tracer: Tracer,
     pub tls: Option<Arc<NodeTls>>,
     pub members: KnownMembers,
+    pub callers: Callers,
     /// The numbers of the client port and the peer port, once they are bound.
     pub grpc_ports: (u16, u16),
     /// The advertised address of the Kafka port, once it is bound.
@@ -49,7 +51,7 @@ impl Context {
         let (spans, queue) = Collected::new(&config.telemetry.traces, Arc::clone(&clock), metrics.clone());
         let tracer = spans.tracer(Arc::clone(&clock), Arc::clone(&random));
         let tls = NodeTls::open(&config.tls)?;
-        let members = KnownMembers::default();
+        let (members, callers) = (KnownMembers::default(), Callers::new(config.cluster_id, config.node_id));
         Ok((
             Self {
                 config,
@@ -64,6 +66,7 @@ impl Context {
                 tracer,
                 tls,
                 members,
+                callers,
                 grpc_ports: (0, 0),
                 kafka_address: None,
             },

@@ -12,10 +12,11 @@ use super::blocking::blocking;
 use super::context::Context;
 use super::join::request::{Joiner, Response as JoinResponse};
 use super::quarantine::{Loss, Quarantine};
-use super::storage::Startup;
+use super::startup::Startup;
 use crate::identity::{Exclusion, files, registration};
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
+use crate::peer::callers::Callers;
 use crate::peer::discovery::DiscoveryService;
 use crate::shutdown::Phase;
 use flotilla_broker::NodeSpec;
@@ -43,7 +44,7 @@ pub(super) fn start(
     tasks: &mut JoinSet<()>,
 ) {
     let has_peers = !transport.peers().is_empty() || !context.config.join.is_empty();
-    let Some(loss) = quarantine.loss.filter(|_| has_peers) else { return };
+    let Some(loss) = quarantine.loss else { return };
     let expected = Startup::Existing.expected(&context.config);
     let healer = Healer {
         why: quarantine.why.clone(),
@@ -64,15 +65,16 @@ pub(super) fn start(
         was_removed: true,
         members: Arc::clone(&context.members),
     });
-    if joiner.is_none() {
+    if joiner.is_none() && has_peers {
         transport.accept_heal_requests();
     }
-    let (phases, restart) = (context.phases.clone(), Arc::clone(restart));
+    let (phases, restart, callers) = (context.phases.clone(), Arc::clone(restart), context.callers.clone());
     tasks.spawn(async move {
         let recover = async {
             match joiner {
                 Some(joiner) => healer.rejoin(joiner).await,
-                None => healer.run(loss).await,
+                None if has_peers => healer.run(loss, false).await,
+                None => healer.run_after_call(loss, &callers).await,
             }
         };
         tokio::select! {
@@ -112,8 +114,8 @@ enum Failure {
 
 impl Healer {
     /// Returns when the node must restart.
-    async fn run(&self, mut loss: Loss) {
-        let (mut is_approved, mut is_writable, mut dispute, mut backoff) = (false, false, None, BACKOFF_MIN);
+    async fn run(&self, mut loss: Loss, mut is_approved: bool) {
+        let (mut is_writable, mut dispute, mut backoff) = (false, None, BACKOFF_MIN);
         self.report("registering a store with the controller");
         loop {
             if !is_approved && let Some(why) = dispute.take().or_else(|| self.needs_approval(loss)) {
@@ -149,6 +151,21 @@ impl Healer {
         }
     }
 
+    /// Heals a node that knows no peer, once a member has connected. If it has a store, it has created a second cluster.
+    async fn run_after_call(&self, loss: Loss, callers: &Callers) {
+        while callers.members().is_empty() {
+            tokio::time::sleep(BACKOFF_MIN).await;
+        }
+        self.transport.update_members(|members| members.merge(&callers.members()));
+        if matches!(loss, Loss::Unregistered { .. }) {
+            let why = "this node has created a second cluster while its own existed, and healing deletes the records that \
+                       were written to it";
+            self.wait_for_approval(why).await;
+            return self.run(Loss::Unusable, true).await;
+        }
+        self.run(loss, false).await;
+    }
+
     /// Requests to join until the removed node is approved. Returns when the node must restart.
     async fn rejoin(&self, mut joiner: Joiner) {
         let (node, mut is_writable, mut backoff) = (self.expected.node, false, BACKOFF_MIN);
@@ -171,7 +188,7 @@ impl Healer {
                 // An earlier process was approved and joined, but stopped before it saved the registration.
                 JoinResponse::Member { .. } if is_own_address => {
                     self.transport.sync_links();
-                    return self.run(Loss::Unusable).await;
+                    return self.run(Loss::Unusable, false).await;
                 }
                 JoinResponse::Member { .. } => {
                     format!("node {node} has joined again at another address: stop this node")

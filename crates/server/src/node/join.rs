@@ -12,7 +12,7 @@ use super::error::StartError;
 use super::heal::journal::{self, Journal};
 use super::heal::request::{BACKOFF_MAX, BACKOFF_MIN};
 use super::quarantine::Quarantine;
-use super::storage::Startup;
+use super::startup::Startup;
 use crate::config::Config;
 use crate::http::Readiness;
 use crate::identity::{Exclusion, Members, files, registration};
@@ -78,7 +78,8 @@ pub(super) async fn prepare(
     if config.join.is_empty() {
         return Ok(startup);
     }
-    let may_create = matches!(startup, Startup::InitAll | Startup::InitMajority) && config.listed().is_some();
+    let may_create = matches!(startup, Startup::InitAll | Startup::InitMajority | Startup::Dev)
+        && config.listed().is_some();
     if is_empty && !may_create && !matches!(startup, Startup::Quarantined(_)) {
         return tokio::select! {
             joined = join(context, discovery, own) => joined,

@@ -32,7 +32,7 @@ impl Peers {
             .enable_all()
             .build()
             .map_err(StartError::system)?;
-        let service = PeerService::default();
+        let service = PeerService::recording(context.callers.clone());
         let discovery = DiscoveryService::new(config.cluster_id, config.node_id, Handle::current());
         let routes =
             Routes::new(service.clone().into_server()).add_service(DiscoveryServer::new(discovery.clone()));

@@ -6,6 +6,7 @@ use super::context::Context;
 use super::error::StartError;
 use super::heal::journal;
 use super::quarantine::{Loss, Quarantine};
+use super::startup::Startup;
 use crate::config::Config;
 use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry, RemovalScope, registration};
 use crate::peer::PeerTransport;
@@ -19,39 +20,6 @@ use flotilla_broker::store::{
 use flotilla_types::{Clock, FeatureLevel, Generation, LevelRange, LogIndex, ShardId, StoreId};
 use std::path::Path;
 use std::sync::Arc;
-
-/// What a node does with its data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Startup {
-    /// Opens its store, and refuses an empty directory unless a peer knows this node with another store.
-    Existing,
-    /// In an empty directory, creates a store once all initial nodes have confirmed that this is safe.
-    InitAll,
-    /// The same, but a majority is enough when the other nodes have been unreachable for 30 s.
-    InitMajority,
-    /// Does not open the store, and stays quarantined until it can heal.
-    Quarantined(Quarantine),
-}
-
-impl From<OpenMode> for Startup {
-    fn from(mode: OpenMode) -> Self {
-        match mode {
-            OpenMode::Existing => Self::Existing,
-            OpenMode::Init => Self::InitAll,
-        }
-    }
-}
-
-impl Startup {
-    /// The store that the data directory must contain.
-    pub(super) fn expected(&self, config: &Config) -> Expected {
-        let mode = match self {
-            Self::InitAll | Self::InitMajority => OpenMode::Init,
-            Self::Existing | Self::Quarantined(_) => OpenMode::Existing,
-        };
-        Expected { path: config.data_dir.clone(), cluster: config.cluster_id, node: config.node_id, mode }
-    }
-}
 
 /// A store that may be used.
 pub(super) struct OpenStore {
@@ -70,7 +38,6 @@ pub(super) async fn open(
     startup: Startup,
 ) -> Result<Storage, StartError> {
     let mut expected = startup.expected(&context.config);
-    let needs_all = startup == Startup::InitAll;
     if let Startup::Quarantined(quarantine) = startup {
         return Ok(Err(quarantine));
     }
@@ -78,7 +45,7 @@ pub(super) async fn open(
     if blocking(move || journal::resume(&directory)).await? {
         expected.mode = OpenMode::Init;
     } else if expected.makes_store()
-        && let Some(quarantine) = admission.before_creating(&expected, needs_all).await?
+        && let Some(quarantine) = admission.before_creating(&expected, &startup).await?
     {
         return Ok(Err(quarantine));
     }

@@ -2,6 +2,7 @@
 
 use crate::config::is_advertisable;
 use crate::identity::{Refused, Synced};
+use crate::peer::callers::Callers;
 use crate::peer::link::PACKET_MAX_BYTES;
 use crate::peer::{PeerTransport, REMOVED_AT, frames};
 use bytes::Bytes;
@@ -14,7 +15,11 @@ use flotilla_types::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
+
+/// How long a node without a transport waits for the handshake that it will refuse.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Carries out what another node passed on.
 pub trait Answer: Send + Sync + 'static {
@@ -35,6 +40,7 @@ pub struct PeerService {
     transport: Arc<OnceLock<Arc<PeerTransport>>>,
     /// Carries out forwarded calls; set once the broker runs.
     answer: Arc<OnceLock<Arc<dyn Answer>>>,
+    callers: Callers,
 }
 
 impl std::fmt::Debug for PeerService {
@@ -49,6 +55,11 @@ impl PeerService {
         let service = Self::default();
         service.attach(transport);
         service
+    }
+
+    /// A service without a transport, which records the members whose streams it refuses.
+    pub(crate) fn recording(callers: Callers) -> Self {
+        Self { callers, ..Self::default() }
     }
 
     /// Starts to accept peers. Once.
@@ -102,13 +113,17 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<wire::Packet>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let transport = self.transport()?;
-        let shared = Arc::clone(&transport.shared);
         let mut packets = request.into_inner();
-        let first = tokio::time::timeout(shared.settings.connect_timeout, packets.message())
+        let timeout =
+            self.transport.get().map_or(HELLO_TIMEOUT, |transport| transport.shared.settings.connect_timeout);
+        let first = tokio::time::timeout(timeout, packets.message())
             .await
             .map_err(|_| Status::deadline_exceeded("handshake timed out"))??;
         let hello = first.as_ref().and_then(|packet| packet.hello.as_ref());
+        let transport = self
+            .transport()
+            .inspect_err(|_| hello.into_iter().for_each(|hello| self.callers.record(hello)))?;
+        let shared = Arc::clone(&transport.shared);
         let from = self.greet(hello)?;
         let lane = match hello.map(wire::Hello::lane) {
             Some(wire::Lane::Control) => Lane::Control,

@@ -133,3 +133,43 @@ async fn an_initial_node_joins_an_existing_cluster_instead_of_creating_one() {
     node.stop().await;
     dev.node.stop().await;
 }
+
+/// Node 1 created the cluster alone, so its configuration lists no other node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_founder_heals_from_the_members_that_connect_to_it() {
+    let (home, context) = (tempfile::tempdir().unwrap(), flotilla_broker::Context::internal());
+    let mut founder = config(&home.path().join("1"));
+    founder.broker.plan_interval = Duration::from_millis(100);
+    let mut first = start_ready(&founder, Startup::InitAll).await;
+    founder.listen.peer = first.addresses.peer.to_string();
+    let mut members = Vec::new();
+    for name in ["2", "3"] {
+        let mut config = joining(&home.path().join(name), &first);
+        config.broker = founder.broker.clone();
+        members.push(start_ready(&config, Startup::Existing).await);
+    }
+    let member = &members[0].broker;
+    // `Dev` does not wait for the members, like a start while they are down.
+    for startup in [Startup::Existing, Startup::InitAll, Startup::Dev] {
+        let is_healthy = async || {
+            member.health(&context).await.unwrap().status == flotilla_broker::health::Status::Healthy
+        };
+        until("three voters", is_healthy).await;
+        first.stop().await;
+        founder.data_dir = home.path().join(format!("{startup:?}"));
+        let mut wiped = Node::start(founder.clone(), startup.clone()).await.unwrap();
+        if startup == Startup::Dev {
+            wiped = Node::start(founder.clone(), stop_for_restart(wiped).await).await.unwrap();
+            let names_it =
+                async || format!("{:?}", member.health(&context).await).contains("created a second cluster");
+            until("the health check", names_it).await;
+            members[0].transport.request_heal(NodeId(1)).await.unwrap();
+        }
+        assert!(wiped.quarantined.is_some(), "{startup:?}");
+        first = start_ready(&founder, stop_for_restart(wiped).await).await;
+        assert_eq!(first.broker.routes().nodes.len(), 3, "{startup:?}");
+    }
+    for node in members.into_iter().chain([first]) {
+        node.stop().await;
+    }
+}
