@@ -3,6 +3,7 @@
 use flotilla_tests::conformance::Fault::{
     KillCluster, KillConsumers, KillNode, PauseConsumers, PauseNode, StopConsumers, StopNode,
 };
+use flotilla_tests::conformance::endings::{self, Subject};
 use flotilla_tests::conformance::{Driver, Fault, run};
 use flotilla_tests::{provided, settings};
 
@@ -13,8 +14,15 @@ const ROUND: [Fault; 7] =
 
 /// Defines the tests of a package.
 macro_rules! package {
-    ($(#[$attribute:meta])* $name:ident, $driver:expr) => {
+    ($(#[$attribute:meta])* $name:ident, $driver:expr $(, $subject:expr)?) => {
         mod $name {
+            $(
+                #[tokio::test(flavor = "multi_thread")]
+                async fn endings() {
+                    super::endings::run(&[$subject]).await;
+                }
+            )?
+
             #[tokio::test(flavor = "multi_thread")]
             $(#[$attribute])*
             async fn short() {
@@ -30,28 +38,37 @@ macro_rules! package {
     };
 }
 
-package!(python, super::python_driver());
-package!(typescript, super::typescript_driver());
+package!(python, super::python_driver("driver"), super::Subject::Python(super::python_driver("endings")));
+package!(
+    typescript,
+    super::typescript_driver("driver"),
+    super::Subject::TypeScript(super::typescript_driver("endings"))
+);
 package!(
     #[ignore = "requires FLOTILLA_TEST_DRIVER"]
     custom,
     super::custom_driver()
 );
 
-fn python_driver() -> Driver {
-    let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python());
-    python.arg("tests/interop/driver.py")
+#[tokio::test(flavor = "multi_thread")]
+async fn endings_of_rust_and_the_cli() {
+    endings::run(&[Subject::Rust, Subject::Cli]).await;
 }
 
-fn typescript_driver() -> Driver {
-    const DRIVER: &str = "proto/clients/typescript/dist/tests/driver.js";
-    if !flotilla_tests::root().join(DRIVER).is_file() {
+fn python_driver(program: &str) -> Driver {
+    let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python());
+    python.arg(format!("tests/interop/{program}.py"))
+}
+
+fn typescript_driver(program: &str) -> Driver {
+    let path = format!("proto/clients/typescript/dist/tests/{program}.js");
+    if !flotilla_tests::root().join(&path).is_file() {
         provided::missing(
             "the TypeScript driver",
             "run `npm ci && npm run build` in proto/clients/typescript",
         );
     }
-    Driver::new("node").arg(DRIVER)
+    Driver::new("node").arg(path)
 }
 
 fn custom_driver() -> Driver {

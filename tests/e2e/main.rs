@@ -10,6 +10,7 @@ mod client_defaults;
 mod clocks;
 mod command_table;
 mod commands;
+mod compacted_end;
 mod compaction;
 mod compose;
 mod conformance;

@@ -1,6 +1,7 @@
 //! The conformance suite for client packages. `docs/internals/testing.md` defines the contract of their drivers.
 
 mod driver;
+pub mod endings;
 mod exchange;
 mod faults;
 mod fleet;

@@ -213,6 +213,7 @@ impl Member {
         let manner = manner.clone();
         let task = tokio::spawn(async move {
             read(&mut consumer, &manner, &*notes, stopped).await;
+            consumer.mark_processed();
             if let Err(error) = consumer.close().await {
                 eprintln!("member {process} did not leave in order: {error}");
             }

@@ -7,11 +7,12 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from itertools import count, groupby
 from pathlib import Path
 from typing import Literal
 
-from flotilla_client import Client, Consumer, Delivery, FlotillaError, Job, Reader, Retry, TopicPartition, connect
+from flotilla_client import Client, Consumer, Delivery, FencedError, FlotillaError, Job, Reader, Retry, TopicPartition, connect
 
 Stage = Literal["invoke", "ok", "fail", "unknown"]
 
@@ -65,6 +66,9 @@ def poll(source: Reader | Consumer, op: str, **fields: object) -> None:
             for partition, records in groupby(source.poll(0.1), lambda record: record.partition):
                 pairs = [(record.offset, number(record.value)) for record in records]
                 emit(op, "ok", partition=partition, records=pairs, **fields)
+        if isinstance(source, Consumer):
+            with suppress(FencedError):
+                source.commit()
 
 
 def read(client: Client, topic: str, partitions: int) -> None:

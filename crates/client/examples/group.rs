@@ -21,6 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             left -= 1;
         }
     }
+    consumer.mark_processed();
     consumer.close().await?;
     Ok(())
 }

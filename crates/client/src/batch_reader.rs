@@ -20,6 +20,15 @@ pub(crate) struct Read {
     pub(crate) epoch: Option<Term>,
     /// Bytes of the bodies, unpacked.
     pub(crate) bytes: usize,
+    /// Set if compaction may have removed records. Those that replace them are below this offset.
+    pub(crate) compacted_end: Option<Offset>,
+}
+
+impl Read {
+    /// A result without records.
+    pub(crate) fn empty(next: Offset, epoch: Option<Term>) -> Self {
+        Self { records: Vec::new(), next, epoch, bytes: 0, compacted_end: None }
+    }
 }
 
 /// Whether a response may have gaps in its offsets.
@@ -39,7 +48,7 @@ pub(crate) fn read(
     density: Density,
     batches: Vec<v1::RecordBatch>,
 ) -> Result<Read> {
-    let mut read = Read { records: Vec::new(), next: position, epoch: None, bytes: 0 };
+    let mut read = Read::empty(position, None);
     for wire in batches {
         let broken_at = wire.base_offset;
         let corrupt = |why: String| {

@@ -1,6 +1,7 @@
 //! Records gather here until they are a batch: one batcher per partition, bounded by the producer's buffer.
 
 use crate::error::{Error, Result};
+use crate::outcomes::BatchOutcome;
 use crate::record::Encodable;
 use crate::traces::SendTrace;
 use bytes::{Bytes, BytesMut};
@@ -11,6 +12,7 @@ use futures::FutureExt;
 use futures::future::Shared;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -81,7 +83,7 @@ pub(crate) struct PendingBatch {
     pub(crate) done: oneshot::Sender<Settled>,
     /// Its trace, if it is sampled.
     pub(crate) trace: Option<Box<SendTrace>>,
-    later: SettledLater,
+    outcome: Arc<BatchOutcome>,
 }
 
 /// Lets a record join the trace of its batch, and returns the record's creation context. The flag is true for the first
@@ -94,9 +96,8 @@ pub(crate) trait JoinTrace:
 impl<W: FnMut(&mut Option<Box<SendTrace>>, bool, &mut Encodable) -> Option<TraceContext>> JoinTrace for W {}
 
 impl PendingBatch {
-    fn new(id: u64, base_timestamp: TimestampMs, since: Monotonic) -> Self {
+    fn new(id: u64, base_timestamp: TimestampMs, since: Monotonic, atomic: bool) -> Self {
         let (done, later) = oneshot::channel();
-        let later = later.shared();
         Self {
             id,
             body: BytesMut::new(),
@@ -106,17 +107,18 @@ impl PendingBatch {
             schema_id: None,
             since,
             held: 0,
-            atomic: false,
+            atomic,
             expected_offset: None,
             done,
             trace: None,
-            later,
+            outcome: Arc::new(BatchOutcome::new(later.shared(), atomic)),
         }
     }
 
     fn add(&mut self, record: Encodable) {
         self.held += record.max_len();
         self.count += 1;
+        self.outcome.count.store(self.count, Ordering::Release);
         self.schema_id = record.schema_id;
         self.with_id += u32::from(record.has_message_id());
         record.put(&mut self.body, self.base_timestamp);
@@ -140,7 +142,7 @@ pub(crate) fn pack(wanted: Compression, body: Bytes) -> (Compression, Bytes) {
 
 /// Where a record went.
 pub(crate) struct Added {
-    pub(crate) later: SettledLater,
+    pub(crate) outcome: Arc<BatchOutcome>,
     /// The record's place in its batch.
     pub(crate) index: u32,
     /// What it was created in, if that is sampled.
@@ -196,16 +198,16 @@ impl Batcher {
             filled = true;
         }
         let began = self.open.is_none();
-        let open = self.open.get_or_insert_with(|| PendingBatch::new(id(), record.timestamp(), now));
+        let open = self.open.get_or_insert_with(|| PendingBatch::new(id(), record.timestamp(), now, false));
         let index = open.count;
-        let later = open.later.clone();
+        let outcome = Arc::clone(&open.outcome);
         let context = join_trace(&mut open.trace, began, &mut record);
         open.add(record);
         if open.count >= bounds.records || open.body.len() >= bounds.bytes {
             self.full.extend(self.open.take());
             filled = true;
         }
-        Added { later, index, context, began, filled }
+        Added { outcome, index, context, began, filled }
     }
 
     /// Adds records as one batch of their own, whatever the bounds say. Also gives their creation contexts, as far as
@@ -217,11 +219,10 @@ impl Batcher {
         now: Monotonic,
         id: u64,
         mut join_trace: impl JoinTrace,
-    ) -> (SettledLater, Vec<Option<TraceContext>>) {
+    ) -> (Arc<BatchOutcome>, Vec<Option<TraceContext>>) {
         self.full.extend(self.open.take());
         let base = records.first().map_or(0, Encodable::timestamp);
-        let mut batch = PendingBatch::new(id, base, now);
-        batch.atomic = true;
+        let mut batch = PendingBatch::new(id, base, now, true);
         batch.expected_offset = expected_offset;
         let mut contexts = Vec::new();
         for (index, mut record) in records.into_iter().enumerate() {
@@ -231,9 +232,9 @@ impl Batcher {
             }
             batch.add(record);
         }
-        let later = batch.later.clone();
+        let outcome = Arc::clone(&batch.outcome);
         self.full.push_back(batch);
-        (later, contexts)
+        (outcome, contexts)
     }
 
     /// Lets batches up to `id` go without lingering.

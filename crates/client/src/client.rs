@@ -6,6 +6,7 @@ use crate::connection::Pool;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::metadata::Metadata;
+use crate::outcomes::Outcomes;
 use crate::producer::Producer;
 use crate::retry::{Backoff, RETRIES};
 use crate::task::Owned;
@@ -34,6 +35,7 @@ pub(crate) struct Inner {
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) tracing: Tracing,
+    pub(crate) outcomes: Arc<Outcomes>,
     _keeper: Owned,
 }
 
@@ -123,7 +125,8 @@ impl Client {
         }
         metadata.check_endpoints().await?;
         let keeper = Owned::spawn(Arc::clone(&metadata).keep());
-        Ok(Self { inner: Arc::new(Inner { options, pool, metadata, tracing, _keeper: keeper }) })
+        let inner = Inner { options, pool, metadata, tracing, outcomes: Arc::default(), _keeper: keeper };
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Returns the cluster ID.

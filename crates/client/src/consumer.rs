@@ -117,6 +117,8 @@ struct Assigned {
     position: Option<Offset>,
     /// The leader epoch of the last chunk since the last seek.
     epoch: Option<Term>,
+    /// The highest `compacted_end` of the chunks since the last seek.
+    compacted_end: Option<Offset>,
     _fetcher: Owned,
 }
 
@@ -192,7 +194,14 @@ impl Consumer {
             filter: Arc::clone(&self.filter),
         };
         let fetcher = Owned::spawn(fetcher.run(orders_seen));
-        let assigned = Assigned { orders, progress, position: None, epoch: None, _fetcher: fetcher };
+        let assigned = Assigned {
+            orders,
+            progress,
+            position: None,
+            epoch: None,
+            compacted_end: None,
+            _fetcher: fetcher,
+        };
         self.partitions.insert((topic, partition), assigned);
     }
 
@@ -261,7 +270,7 @@ impl Consumer {
                 _ => None,
             };
             order.position = position;
-            (assigned.epoch, order.epoch) = (None, None);
+            (assigned.epoch, order.epoch, assigned.compacted_end) = (None, None, None);
             order.chosen = order.number;
         })
     }
@@ -333,6 +342,18 @@ impl Consumer {
     pub fn end(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         let assigned = self.partitions.get(&key(topic, partition).ok()?)?;
         assigned.progress.lock().end
+    }
+
+    /// Returns the offset to which a partition must be read to see every live key, or `None` if compaction has not
+    /// affected the records that were read since the last seek.
+    ///
+    /// Compaction can replace records below an end offset that you have listed earlier with records beyond it. After
+    /// each poll, raise such an end to this offset. A reader that continues to [`Self::end`] needs no adjustment.
+    pub fn compacted_end(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
+        let assigned = self.partitions.get(&key(topic, partition).ok()?)?;
+        let (required, log_end) = (assigned.compacted_end?, assigned.progress.lock().end);
+        // A forced recovery can move the end back.
+        Some(log_end.map_or(required, |log_end| required.min(log_end)))
     }
 
     /// Returns the partitions that currently cannot be fetched, with their errors. The consumer keeps
@@ -434,9 +455,10 @@ impl Consumer {
             // The consumer holds a sender itself, so the channel stays open.
             let Some(arrival) = arrival else { return std::future::pending().await };
             let key = (arrival.topic, arrival.partition);
-            let wanted = self.partitions.get(&key).is_some_and(|p| p.orders.borrow().number == arrival.order);
-            if wanted {
+            let wanted = self.partitions.get_mut(&key).filter(|p| p.orders.borrow().number == arrival.order);
+            if let Some(assigned) = wanted {
                 let chunk = arrival.outcome?;
+                assigned.compacted_end = assigned.compacted_end.max(chunk.compacted_end);
                 if let Some(truncation) = &chunk.truncation {
                     let known = self.truncations.entry(key.clone()).or_insert_with(|| truncation.clone());
                     known.offset = known.offset.min(truncation.offset);

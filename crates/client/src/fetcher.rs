@@ -66,6 +66,8 @@ pub(crate) struct Chunk {
     pub(crate) epoch: Option<Term>,
     /// Set if the position moves back to `next`. The chunk then has no records.
     pub(crate) truncation: Option<Truncation>,
+    /// See [`crate::Consumer::compacted_end`].
+    pub(crate) compacted_end: Option<Offset>,
     _permits: [OwnedSemaphorePermit; 2],
 }
 
@@ -388,7 +390,7 @@ impl Fetcher {
     /// Moves the application's position forward over deleted records, because no further record may follow. A group
     /// member's position moves only with records and gaps, because it is committed.
     async fn skip(&self, order: Order, position: Offset, offset: Offset) {
-        let read = batch_reader::Read { records: Vec::new(), next: offset, epoch: None, bytes: 0 };
+        let read = batch_reader::Read::empty(offset, None);
         if !self.in_group && offset > position && self.keep(order, read, None).await.is_err() {
             std::future::pending::<()>().await; // the consumer is gone and stops this task
         }
@@ -402,7 +404,7 @@ impl Fetcher {
         );
         let truncation =
             Truncation { topic: self.topic.clone(), partition: self.partition, offset, position };
-        let read = batch_reader::Read { records: Vec::new(), next: offset, epoch, bytes: 0 };
+        let read = batch_reader::Read::empty(offset, epoch);
         if self.keep(order, read, Some(truncation)).await.is_err() {
             std::future::pending::<()>().await; // the consumer is gone and stops this task
         }
@@ -576,6 +578,8 @@ impl Fetcher {
             read.next = Offset(next);
         }
         read.epoch = epoch;
+        read.compacted_end =
+            u64::try_from(fetched.last_stable_offset).ok().filter(|_| fetched.compacted).map(Offset);
         self.note(order, |progress| {
             progress.trouble = None;
             progress.start_epoch = progress.start_epoch.or(epoch);
@@ -595,9 +599,10 @@ impl Fetcher {
         read: batch_reader::Read,
         truncation: Option<Truncation>,
     ) -> std::result::Result<(), ()> {
-        let batch_reader::Read { records, next, epoch, bytes } = read;
+        let batch_reader::Read { records, next, epoch, bytes, compacted_end } = read;
         let permits = self.prefetch.take(records.len(), bytes).await;
-        self.bring(order, Ok(Chunk { records, next, epoch, truncation, _permits: permits })).await
+        self.bring(order, Ok(Chunk { records, next, epoch, truncation, compacted_end, _permits: permits }))
+            .await
     }
 
     /// Reports an error to the application, and goes on. Dropped if the application has stopped reading.

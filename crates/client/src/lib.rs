@@ -61,6 +61,7 @@ pub mod groups;
 mod identity;
 mod metadata;
 pub mod offsets;
+mod outcomes;
 pub mod partitioner;
 mod pipeline;
 mod produce_stream;

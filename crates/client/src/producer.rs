@@ -7,6 +7,8 @@
 //! - The producer's own retries never create duplicates, unless [`ProducerOptions::idempotence`] is disabled.
 //! - Every [`Delivery`] completes with an offset, with an error that guarantees that the record was not
 //!   stored, or with an error whose class indicates an unknown outcome.
+//! - A failure that the application does not receive from its [`Delivery`] is returned by [`Producer::try_flush`],
+//!   fails the queue handler that sent the record, and suspends the client's [offset commits](crate::groups).
 //! - In a topic with a deduplication window, a record with a repeated message ID is reported as a duplicate,
 //!   even if the original is in the same batch or still in flight.
 //! - A record that does not match the topic's schema fails with `INVALID_RECORD`, and with the path of its field in the
@@ -25,6 +27,7 @@ use crate::client::Inner;
 use crate::config::ProducerOptions;
 use crate::error::{Error, Result};
 use crate::identity::Identities;
+use crate::outcomes::{self, BatchOutcome, SentBatch};
 use crate::pipeline::{PartitionQueue, Pipeline};
 use crate::produce_stream::ProduceStreams;
 use crate::record::{Encodable, InvalidRecord, ProducerRecord, Record};
@@ -48,6 +51,8 @@ use warning::{Destination, Warnings};
 /// Sends records to topics. Created by [`crate::Client::producer`]. Share it by reference or in an `Arc`.
 #[derive(Debug)]
 pub struct Producer {
+    /// Identifies its batches in the client's outcomes.
+    key: u64,
     shared: Arc<Shared>,
     topics: RwLock<HashMap<TopicName, Arc<Topic>>>,
     /// The settings of topics that are being added to `topics`. Concurrent first sends share one request.
@@ -139,9 +144,19 @@ pub struct Delivery {
     index: u32,
     context: Option<TraceContext>,
     later: SettledLater,
+    batch: Arc<BatchOutcome>,
 }
 
 impl Delivery {
+    fn new(
+        partition: PartitionId,
+        index: u32,
+        context: Option<TraceContext>,
+        batch: Arc<BatchOutcome>,
+    ) -> Self {
+        Self { partition, index, context, later: batch.later.clone(), batch }
+    }
+
     /// Returns the partition that the record is sent to.
     pub fn partition(&self) -> PartitionId {
         self.partition
@@ -160,10 +175,14 @@ impl Future for Delivery {
         let Self { partition, index, .. } = *self;
         let trace = self.context.map(|context| context.trace);
         Pin::new(&mut self.later).poll(context).map(|settled| {
-            let settled = settled.map_err(|_| {
-                Error::outcome_unknown("producer was dropped before the record was acknowledged")
-            })?;
-            let stored = settled.record(index).map_err(|error| error.traced(trace))?;
+            let stored = match settled {
+                Ok(settled) => settled.record(index).map_err(|error| error.traced(trace)),
+                Err(_) => Err(outcomes::dropped()),
+            };
+            if stored.is_err() {
+                self.batch.observe(index);
+            }
+            let stored = stored?;
             Ok(Delivered {
                 partition,
                 offset: stored.base_offset,
@@ -190,6 +209,7 @@ impl Producer {
             options,
         });
         Self {
+            key: outcomes::tick(),
             shared,
             topics: RwLock::new(HashMap::new()),
             loading: Mutex::default(),
@@ -285,12 +305,15 @@ impl Producer {
             let join_trace = self.shared.join_trace(queue.parent, now);
             let bytes = topic.batch_bytes.load(Ordering::Relaxed);
             let bounds = Bounds { bytes, records: self.shared.options.batch_records };
-            batcher.add(record, now, bounds, || self.shared.begin_batch(), join_trace)
+            let added = batcher.add(record, now, bounds, || self.shared.begin_batch(), join_trace);
+            // Under the lock, so that no other send joins the batch before it is tracked.
+            self.track(&topic, &added.outcome, added.index);
+            added
         };
         if added.began || added.filled {
             queue.wake.notify_one();
         }
-        Ok(Delivery { partition, index: added.index, context: added.context, later: added.later })
+        Ok(Delivery::new(partition, added.index, added.context, added.outcome))
     }
 
     /// Queues records as one atomic batch. With `expected_offset`, the batch is stored only if its first
@@ -347,7 +370,7 @@ impl Producer {
         let queue = self.queue(&topic, partition);
         let count = records.len() as u32;
         let now = self.shared.client.options.clock.monotonic();
-        let (later, contexts) = {
+        let (outcome, contexts) = {
             let mut batcher = queue.batcher.lock();
             if batcher.closed {
                 self.shared.buffer.add_permits(held);
@@ -356,16 +379,17 @@ impl Producer {
             let join_trace = self.shared.join_trace(queue.parent, now);
             batcher.add_batch(records, expected_offset, now, self.shared.begin_batch(), join_trace)
         };
+        self.track(&topic, &outcome, 0);
         queue.wake.notify_one();
         let delivery = |index| {
             let context = contexts.get(index as usize).copied().flatten();
-            Delivery { partition, index, context, later: later.clone() }
+            Delivery::new(partition, index, context, Arc::clone(&outcome))
         };
         Ok((0..count).map(delivery).collect())
     }
 
     /// Sends all buffered records without lingering, and waits until every record queued before this call has
-    /// succeeded or failed. Each [`Delivery`] reports its own outcome.
+    /// succeeded or failed. Each [`Delivery`] reports its own outcome. If you drop deliveries, use [`Self::try_flush`].
     pub async fn flush(&self) {
         let last = self.shared.next_batch.load(Ordering::Relaxed);
         self.each_queue(|queue| queue.batcher.lock().flush(last));
@@ -380,7 +404,14 @@ impl Producer {
         }
     }
 
-    /// Stops accepting records, sends the buffered ones and waits until all have succeeded or failed.
+    /// Like [`Self::flush`], and returns the first failure that no [`Delivery`] or earlier call has returned.
+    pub async fn try_flush(&self) -> Result<()> {
+        self.flush().await;
+        self.shared.client.outcomes.flush(self.key).await
+    }
+
+    /// Stops accepting records, sends the buffered ones and waits until all have succeeded or failed. If you drop
+    /// deliveries, call [`Self::try_flush`] first.
     pub async fn close(self) {
         self.closed.store(true, Ordering::Release);
         self.each_queue(|queue| queue.batcher.lock().closed = true);
@@ -391,6 +422,17 @@ impl Producer {
     /// and is also logged with `tracing` at the level `WARN`.
     pub fn take_warnings(&self) -> Vec<Warning> {
         self.warnings.take()
+    }
+
+    /// Registers a record with its client and its queue handler. A transaction tracks its own records.
+    fn track(&self, topic: &Topic, outcome: &Arc<BatchOutcome>, index: u32) {
+        let is_tracked = || self.scope.read().is_none();
+        if index == 0 && is_tracked() {
+            let batch =
+                SentBatch { producer: self.key, topic: topic.name.clone(), outcome: Arc::clone(outcome) };
+            self.shared.client.outcomes.add(batch);
+        }
+        outcomes::handler::add(outcome, index, is_tracked);
     }
 
     /// Raises the warnings that apply to a record.

@@ -95,6 +95,18 @@ async fn every_position_yields_the_remaining_records_and_reaches_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_of_compacted_records_reports_the_end_that_has_every_key() {
+    let (mock, client) = start(&[1, 3, 5, 7, 9, 11]).await;
+    mock.with_partition(0, |partition| partition.compacted_below = 4);
+    let mut consumer = consumer(&client, Isolation::ReadCommitted);
+    for (from, expected) in [(0, Some(Offset(END))), (4, None)] {
+        consumer.seek(TOPIC, P0, Position::Offset(Offset(from))).unwrap();
+        assert!(read_to_end(&mut consumer).await.1.is_none());
+        assert_eq!(consumer.compacted_end(TOPIC, P0), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gap_that_is_not_negotiated_fails_after_the_records_before_it() {
     // A node that receives no `sparse` rejects the gap. One that predates the field can only have lost the records.
     for (declares_gaps, reason) in [(true, Reason::UnsupportedVersion), (false, Reason::CorruptBatch)] {

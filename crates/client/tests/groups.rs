@@ -90,6 +90,7 @@ impl Worker {
                     }
                     seen.lock().extend(records.iter().map(|r| (r.partition.get(), r.offset.get())));
                 }
+                consumer.mark_processed();
                 consumer.close().await
             }
         });
@@ -138,6 +139,7 @@ async fn what_was_processed_is_committed_and_the_next_member_goes_on_there() {
     let mut second = member(&client).start().unwrap();
     let seen = read(&mut second, 20).await;
     assert!(seen.iter().all(|(_, offset)| *offset >= 50), "{seen:?}");
+    second.mark_processed();
     second.close().await.unwrap();
     assert_eq!(mock.with_group(|g| (g.offsets.values().sum::<i64>(), g.members.len())), (120, 0));
     mock.with_group(|g| g.assert_forward());
@@ -395,6 +397,7 @@ async fn a_lost_answer_of_a_heartbeat_loses_no_assignment_and_no_seek() {
     let seen = read(&mut consumer, 23).await;
     assert_eq!(seen[0], (1, 7));
     mock.with_group(|g| g.heartbeat_faults.push_back(GroupFault::Lose));
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets[&1]), 30);
 }
@@ -411,6 +414,7 @@ async fn a_seek_on_a_live_group_moves_the_reader_and_refuses_what_was_read_befor
     let seen = read(&mut consumer, 25).await;
     assert_eq!(seen[0], (0, 5));
     assert!(mock.with_group(|g| g.history.iter().all(|(_, offset)| *offset <= 30)));
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets[&0]), 30);
 }
@@ -596,6 +600,7 @@ async fn a_member_that_stops_polling_leaves_and_joins_again() {
         .collect()
         .await;
     assert_eq!(kinds, ["assigned", "lost", "assigned"]);
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets[&0]), 10);
 }
@@ -638,6 +643,7 @@ async fn a_leave_does_not_wait_for_the_heartbeat_that_is_held() {
     let mut consumer = member(&client).start().unwrap();
     read(&mut consumer, 20).await;
     mock.with_group(|g| g.epoch += 1);
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     mock.with_group(|g| {
         assert!(g.members.is_empty());
@@ -675,6 +681,7 @@ async fn a_close_drains_and_commits_before_it_leaves() {
         let refusal = GroupFault::Refuse(Failure::new(Reason::CoordinatorLoading, "by script"));
         g.commit_faults.extend([refusal, GroupFault::Lose]);
     });
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets[&0]), 10);
 }
@@ -778,6 +785,7 @@ async fn pause_resume_and_seek_do_what_they_say() {
     until("the place it went back to is committed", || mock.with_group(|g| g.offsets[&0]) == 4).await;
     assert_eq!(read(&mut consumer, 26).await[0], (0, 4));
     assert!(consumer.seek(TOPIC, PartitionId(9), Position::Start).is_err());
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets[&0]), 30);
 }
@@ -876,6 +884,7 @@ async fn a_poll_that_is_given_up_loses_nothing() {
     }
     producing.await.unwrap();
     assert_once_in_order(&seen, 2, 150);
+    consumer.mark_processed();
     consumer.close().await.unwrap();
     assert_eq!(mock.with_group(|g| g.offsets.values().sum::<i64>()), 300);
 }

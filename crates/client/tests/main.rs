@@ -31,6 +31,7 @@ mod queue_patterns;
 mod queue_timeouts;
 mod queue_transactions;
 mod recovery;
+mod results;
 mod schemas;
 mod tls;
 mod topic_changes;

@@ -23,6 +23,7 @@ pub(super) enum Role {
     Worker { group: &'static str, concurrency: u32, lease_ms: u64, work_ms: u64, fail_every: u64 },
     Import { file: PathBuf, compression: &'static str },
     Export { file: PathBuf, partitions: u32, count: usize },
+    Ending { ending: &'static str, name: String },
 }
 
 impl Driver {

@@ -1,6 +1,7 @@
 """The `member` command for Flotilla's gRPC client, which connects to $FLOTILLA_ENDPOINTS instead of BOOTSTRAP."""
 
 import sys
+from contextlib import suppress
 from functools import partial
 
 import flotilla_client
@@ -21,6 +22,8 @@ def run(topic: str, member: Member) -> None:
         while member.is_running():
             for record in consumer.poll(0.1):
                 member.report("record", record.partition, record.offset, int(record.value or b""))
+        with suppress(flotilla_client.FencedError):
+            consumer.commit()
         consumer.close()
 
 

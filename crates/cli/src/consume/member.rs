@@ -124,7 +124,12 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     };
     printed.prune(&consumer);
     let has_failed = printed.is_incomplete || matches!(ended, Err(Failed::Cluster(_)));
-    let closed = if has_failed { consumer.abandon().await } else { consumer.close().await };
+    let closed = if has_failed {
+        consumer.abandon().await
+    } else {
+        consumer.mark_processed();
+        consumer.close().await
+    };
     if let (Err(Failed::Interrupted | Failed::Io(_)), Err(error)) = (&ended, &closed) {
         warn(&format!("printed records may be delivered again: {error}"));
     }

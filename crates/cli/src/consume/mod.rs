@@ -61,7 +61,8 @@ pub struct Arguments {
     /// Stop after this many records
     #[arg(short = 'n', long, value_name = "COUNT")]
     num: Option<u64>,
-    /// Stop at the end offsets that the partitions had when the command started
+    /// Stop at the end offsets that the partitions had when the command started. In a compacted topic, continue as far as
+    /// needed to print every key
     #[arg(long)]
     until_end: bool,
     /// Stop if no record arrives for this long. The exit code is 6 if --num or an end offset was not reached
@@ -128,6 +129,8 @@ struct Stop {
     is_capped: bool,
     /// First offset that is not printed, by partition.
     ends: Option<BTreeMap<(TopicName, PartitionId), Offset>>,
+    /// The explicit bound of each partition in `ends`, if there is one. Compaction raises an end no further.
+    bounds: BTreeMap<(TopicName, PartitionId), Offset>,
     /// The end offset that each partition in `ends` last reported.
     log_ends: BTreeMap<(TopicName, PartitionId), Offset>,
 }
@@ -230,6 +233,9 @@ async fn assign(
         }
         if let (Some(ends), Some(to)) = (&mut stop.ends, &to) {
             let end = to.get(place).map_or(offset, |(_, end)| *end);
+            if !matches!(span.to, Some(Point::End)) {
+                stop.bounds.insert((name.clone(), partition), end);
+            }
             let end = caps.get(place).map_or(end, |(_, cap)| end.min(*cap));
             if offset >= end {
                 if matches!(span.from, Point::At(_)) {
@@ -291,6 +297,7 @@ async fn follow(
         } else {
             timer.restart(now);
         }
+        raise_ends(consumer, stop);
         records.retain(|record| take(stop, record));
         for record in &records {
             writer.prepare(admin, record).await?;
@@ -318,6 +325,15 @@ async fn follow(
 fn check_ends(remaining: &BTreeMap<(TopicName, PartitionId), Offset>) -> Result<(), Failed> {
     let Some(((topic, partition), end)) = remaining.first_key_value() else { return Ok(()) };
     Err(Failed::Timeout(format!("--idle-timeout expired before {topic}/{partition} reached offset {end}")))
+}
+
+/// Compaction can replace the records of a key with one beyond the end that was listed at the start.
+fn raise_ends(consumer: &Consumer, stop: &mut Stop) {
+    for (key, end) in stop.ends.iter_mut().flatten() {
+        if let Some(required) = consumer.compacted_end(key.0.as_str(), key.1) {
+            *end = stop.bounds.get(key).map_or(required, |bound| required.min(*bound)).max(*end);
+        }
+    }
 }
 
 /// Whether a record is inside what was asked for; counts it.

@@ -81,7 +81,13 @@ pub async fn run_bounded(
     }
     let mut left = arguments.records.unwrap_or(u64::MAX);
     while left > 0 && !ends.is_empty() && arguments.duration.is_none_or(|limit| measure.elapsed() < limit) {
-        for record in consumer.poll(POLL).await? {
+        let records = consumer.poll(POLL).await?;
+        if matches!(span.to, None | Some(Point::End)) {
+            for (partition, end) in &mut ends {
+                *end = consumer.compacted_end(topic, *partition).map_or(*end, |required| required.max(*end));
+            }
+        }
+        for record in records {
             let end = ends.get(&record.partition).copied();
             if left == 0 || (!follows && end.is_none_or(|end| record.offset >= end)) {
                 continue;

@@ -25,6 +25,15 @@ pub(crate) struct Commits {
     lane: tokio::sync::Mutex<i64>,
 }
 
+/// What has started a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    Application,
+    Interval,
+    /// A revocation, a missed poll or closing.
+    Release,
+}
+
 /// The outcome of an attempt.
 struct Attempt {
     session: u64,
@@ -42,6 +51,7 @@ struct Attempt {
 /// were left out because a seek has moved the group.
 pub(crate) async fn store(
     shared: &Shared,
+    trigger: Trigger,
     pick: impl Fn(&SubscriptionState) -> Vec<Pending>,
     within: Duration,
 ) -> Result<Vec<Key>> {
@@ -49,7 +59,7 @@ pub(crate) async fn store(
     let left = || deadline.since(shared.clock().monotonic());
     let mut backoff = Backoff::default();
     loop {
-        let attempt = tokio::time::timeout(left(), attempt(shared, &pick, left())).await;
+        let attempt = tokio::time::timeout(left(), attempt(shared, trigger, &pick, left())).await;
         let attempt = attempt.unwrap_or_else(|_| {
             Err(Error::outcome_unknown(format!("offset commit timed out after {within:?}")))
         })?;
@@ -95,6 +105,7 @@ pub(crate) async fn run(shared: Arc<Shared>, every: Duration) {
         pause = every;
         let ended = attempt(
             &shared,
+            Trigger::Interval,
             &|subscriptions: &SubscriptionState| subscriptions.processed(|_| true),
             ATTEMPT_TIMEOUT,
         )
@@ -131,19 +142,45 @@ pub(crate) async fn epoch_after(shared: &Shared, session: u64, epoch: i64) {
     shared.until(moved).await;
 }
 
+/// Picks offsets, and waits until the records that the client had sent by then are stored.
+async fn prepare(
+    shared: &Shared,
+    trigger: Trigger,
+    pick: &impl Fn(&SubscriptionState) -> Vec<Pending>,
+) -> Result<Vec<Pending>> {
+    let picked = shared.look(|inside| pick(&inside.subscriptions));
+    if picked.is_empty() {
+        return Ok(picked);
+    }
+    let barrier = &shared.barrier;
+    let topics = picked.iter().map(|pending| pending.key.0.clone()).collect();
+    barrier.wait(topics).await;
+    if trigger == Trigger::Interval && shared.look(|inside| inside.polling) {
+        barrier.confirm(); // a poll can wait indefinitely
+    }
+    let checked = if trigger == Trigger::Application { barrier.report() } else { barrier.check() };
+    if let (Trigger::Interval, Err(error)) = (trigger, &checked) {
+        tracing::warn!(group = %shared.group, %error, "auto-commit is suspended until the failure is handled");
+    }
+    checked.map(|()| picked).map_err(|error| error.context("offsets were not committed"))
+}
+
 /// One attempt. Nothing is sent where there is nothing to store.
 async fn attempt(
     shared: &Shared,
+    trigger: Trigger,
     pick: &impl Fn(&SubscriptionState) -> Vec<Pending>,
     left: Duration,
 ) -> Result<Attempt> {
+    let mut prepared = prepare(shared, trigger, pick).await?;
     let mut number = shared.commits.lane.lock().await;
     shared.check_session();
     // Offsets and epoch are of one moment: an epoch heard later may belong to other places.
     let (mut picked, moved, session, epoch, joined) = shared.look(|inside| {
         let member = &inside.member;
+        prepared.retain(|pending| inside.subscriptions.is_due(pending));
         let (moved, picked): (Vec<Pending>, Vec<Pending>) =
-            pick(&inside.subscriptions).into_iter().partition(|pending| inside.was_moved(pending));
+            prepared.into_iter().partition(|pending| inside.was_moved(pending));
         let moved: Vec<Key> = moved.into_iter().map(|pending| pending.key).collect();
         (picked, moved, member.session(), member.epoch(), member.is_joined())
     });

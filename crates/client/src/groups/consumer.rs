@@ -64,6 +64,7 @@ struct Polling<'a>(&'a Shared);
 
 impl<'a> Polling<'a> {
     fn begin(shared: &'a Shared) -> Self {
+        shared.barrier.confirm();
         let awaited = shared.look(|inside| {
             inside.polling = true;
             inside.subscriptions.all_processed()
@@ -166,8 +167,10 @@ impl GroupConsumer {
         }
     }
 
-    /// The application is done with everything it was given.
-    pub(crate) fn done(&self) {
+    /// Marks all records returned so far as processed, as the next poll would. Call it before [`Self::close`] if the
+    /// last records were processed completely.
+    pub fn mark_processed(&self) {
+        self.handle.shared.barrier.confirm();
         self.handle.shared.change(|inside| inside.subscriptions.all_processed());
     }
 
@@ -359,34 +362,42 @@ impl GroupConsumer {
         });
     }
 
-    /// Closes the consumer and leaves the group. All returned records are marked as processed and, with
-    /// auto-commit, committed. The partitions are reassigned immediately, except that a static member keeps
-    /// them until its session expires.
+    /// Closes the consumer and leaves the group. With auto-commit, the processed records are committed. The records
+    /// of the last poll are delivered again, unless you call [`Self::mark_processed`] or [`GroupHandle::commit`]
+    /// first. The partitions are reassigned immediately, except that a static member keeps them until its session
+    /// expires.
     ///
-    /// Takes at most [`GroupOptions::close_timeout`]. An error means that the coordinator did not confirm the
-    /// commit or the leave in time. Records may then be delivered again, or the partitions may stay idle
-    /// until the session expires.
+    /// Takes at most [`GroupOptions::close_timeout`]. An error means that a record which the client had sent was
+    /// not stored, or that the coordinator did not confirm the commit or the leave in time. Records may then be
+    /// delivered again, or the partitions may stay idle until the session expires.
     pub async fn close(self) -> Result<()> {
         let shared = &self.handle.shared;
         let leave = if shared.options.instance_id.is_some() { Leave::Temporarily } else { Leave::Forever };
-        self.end(leave, true).await
+        if shared.options.auto_commit.is_some()
+            && shared.look(|inside| inside.subscriptions.has_outstanding())
+        {
+            tracing::warn!(
+                group = %shared.group,
+                "the records of the last poll will be delivered again; call mark_processed before close if they are processed"
+            );
+        }
+        self.end(leave).await
     }
 
-    /// Leaves the group permanently, even as a static member.
+    /// Like [`Self::close`], but leaves the group permanently, even as a static member.
     pub async fn leave(self) -> Result<()> {
-        self.end(Leave::Forever, true).await
+        self.end(Leave::Forever).await
     }
 
-    /// Leaves the group permanently without marking the records of the last poll as processed, so that
-    /// another member receives them. Use it if the application failed while processing them.
+    /// The same as [`Self::leave`]. Another member receives the records of the last poll.
     pub async fn abandon(self) -> Result<()> {
-        self.end(Leave::Forever, false).await
+        self.leave().await
     }
 
-    async fn end(self, leave: Leave, processed: bool) -> Result<()> {
+    async fn end(self, leave: Leave) -> Result<()> {
         let shared = Arc::clone(&self.handle.shared);
         let within = shared.options.close_timeout;
-        let ended = tokio::time::timeout(within, self.say_goodbye(&shared, leave, processed)).await;
+        let ended = tokio::time::timeout(within, self.say_goodbye(&shared, leave)).await;
         drop(self.tasks);
         ended.unwrap_or_else(|_| {
             Err(Error::outcome_unknown(format!(
@@ -396,13 +407,9 @@ impl GroupConsumer {
         })
     }
 
-    async fn say_goodbye(&self, shared: &Shared, leave: Leave, processed: bool) -> Result<()> {
+    async fn say_goodbye(&self, shared: &Shared, leave: Leave) -> Result<()> {
         let member = shared.change(|inside| {
-            if processed {
-                inside.subscriptions.all_processed();
-            } else {
-                inside.subscriptions.take_back();
-            }
+            inside.subscriptions.take_back();
             inside.subscriptions.drain(|_| true);
             inside.member.prepare_to_leave()
         });
@@ -435,6 +442,7 @@ impl crate::Client {
     /// for record in consumer.poll(Duration::from_secs(1)).await? {
     ///     println!("{}/{} at {}", record.topic, record.partition, record.offset);
     /// }
+    /// consumer.mark_processed();
     /// consumer.close().await
     /// # }
     /// ```

@@ -1,7 +1,7 @@
 //! What may be done with a group's partitions from anywhere: commit, seek, pause, look. Cheap to clone,
 //! and the same in a listener, in another task and beside `poll`.
 
-use super::commits;
+use super::commits::{self, Trigger};
 use super::event::TopicPartition;
 use super::member::{State, Subscription};
 use super::shared::{Shared, named};
@@ -97,10 +97,13 @@ impl GroupHandle {
 
     /// Marks all records returned so far as processed, commits their offsets and waits for the commit to
     /// complete. The offsets include records that the group's filter has skipped, so call it after an empty poll too.
+    ///
+    /// It first waits for the records that the client's producers have sent, and fails without committing if one of them
+    /// has a failure that was not returned yet.
     pub async fn commit(&self) -> Result<()> {
         let within = self.shared.options.commit_timeout;
         let pick = super::subscription_state::SubscriptionState::handed;
-        commits::store(&self.shared, pick, within).await.map(drop)
+        commits::store(&self.shared, Trigger::Application, pick, within).await.map(drop)
     }
 
     /// Commits the given offsets and waits for the commit to complete. An offset at or below the committed
@@ -116,7 +119,9 @@ impl GroupHandle {
             };
             wanted.iter().filter_map(pending).collect()
         };
-        let moved = commits::store(&self.shared, pick, self.shared.options.commit_timeout).await?;
+        let moved =
+            commits::store(&self.shared, Trigger::Application, pick, self.shared.options.commit_timeout)
+                .await?;
         // What was lost meanwhile was left out, and must not look stored.
         let gone = |(key, serial, _): &&(Key, u64, &CommitOffset)| {
             self.shared.look(|inside| inside.subscriptions.serial(key)) != Some(*serial)

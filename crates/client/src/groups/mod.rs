@@ -14,10 +14,14 @@
 //!
 //! *Offsets are committed after processing.* A record is considered processed when the application calls
 //! [`poll`](GroupConsumer::poll) again, requests the next item of [`records`](GroupConsumer::records), or
-//! calls [`close`](GroupConsumer::close). Only processed records are committed: at every
-//! [`auto_commit`](GroupOptions::auto_commit) interval, before a partition is revoked, and on close. If
-//! processing continues after the next poll (in another task or a buffer), disable auto-commit and call
-//! [`commit_offsets`](GroupHandle::commit_offsets) when it completes.
+//! calls [`mark_processed`](GroupConsumer::mark_processed) or [`commit`](GroupHandle::commit). Closing marks nothing.
+//! Only processed records are committed: at every [`auto_commit`](GroupOptions::auto_commit) interval, before a
+//! partition is revoked, and on close. If processing continues after the next poll (in another task or a buffer),
+//! disable auto-commit and call [`commit_offsets`](GroupHandle::commit_offsets) when it completes.
+//!
+//! *Offsets are committed after their results.* A commit waits for the records that the client's producers have sent.
+//! After a failed send, auto-commit is suspended until the application has received the error from the
+//! [`Delivery`](crate::Delivery), [`try_flush`](crate::Producer::try_flush) or `commit`, and has polled again.
 //!
 //! *Committed offsets never decrease*, except after a [`seek`](GroupHandle::seek) or an offset reset by an
 //! administrator.

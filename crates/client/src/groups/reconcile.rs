@@ -3,11 +3,11 @@
 //! rebalance timeout. Partitions that stay are not touched.
 
 use super::GroupHandle;
-use super::commits;
+use super::commits::{self, Trigger};
 use super::event::Event;
 use super::member::{State, Target, Work};
 use super::shared::{Shared, named};
-use super::subscription_state::{Begin, Key};
+use super::subscription_state::{Begin, Key, SubscriptionState};
 use super::{GroupOptions, OffsetReset};
 use crate::consumer::Position;
 use crate::error::Result;
@@ -87,7 +87,8 @@ async fn go_stale(shared: &Shared) {
     );
     shared.change(|inside| inside.subscriptions.drain(|_| true));
     if shared.options.auto_commit.is_some() {
-        let _ = commits::store(shared, |subscriptions| subscriptions.processed(|_| true), STALE_COMMIT).await;
+        let pick = |subscriptions: &SubscriptionState| subscriptions.processed(|_| true);
+        let _ = commits::store(shared, Trigger::Release, pick, STALE_COMMIT).await;
     }
     shared.change(|inside| inside.member.go_stale());
 }
@@ -210,11 +211,11 @@ pub(crate) async fn revoke(group: &GroupHandle, keys: &[Key], begun: Monotonic) 
     }
     let mut stored = Ok(());
     if shared.options.auto_commit.is_some() {
-        let pick = |subscriptions: &super::subscription_state::SubscriptionState| {
+        let pick = |subscriptions: &SubscriptionState| {
             subscriptions.processed(|key| keys.binary_search(key).is_ok())
         };
         let within = left(limits.commit).min(shared.options.commit_timeout);
-        stored = commits::store(shared, pick, within).await.map(drop);
+        stored = commits::store(shared, Trigger::Release, pick, within).await.map(drop);
     }
     shared.change(|inside| keys.iter().for_each(|key| inside.subscriptions.remove(key)));
     if !revoked.is_empty() {

@@ -10,6 +10,7 @@ use super::member::{Leave, Member, Request, Subscription};
 use super::subscription_state::{Key, Pending, SubscriptionState};
 use crate::client::Inner;
 use crate::error::Error;
+use crate::outcomes::CommitBarrier;
 use crate::traces::Trail;
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
@@ -82,6 +83,7 @@ pub(crate) struct Shared {
     pub(crate) member_id: String,
     pub(crate) coordinator: Coordinator,
     pub(crate) commits: Commits,
+    pub(crate) barrier: CommitBarrier,
     /// Where its records are traced.
     pub(crate) trail: Option<Arc<Trail>>,
     pub(crate) listener: Arc<dyn Listener>,
@@ -127,6 +129,7 @@ impl Shared {
         };
         Self {
             coordinator: Coordinator::new(Arc::clone(&client)),
+            barrier: CommitBarrier::new(Arc::clone(&client.outcomes)),
             trail: Trail::new(&client.tracing, Some(&group)),
             client,
             options,

@@ -404,6 +404,19 @@ impl SubscriptionState {
         held.wants(offset).then(|| held.pending(key, offset, epoch, metadata.to_owned()))
     }
 
+    /// Whether an offset that was picked earlier still has to be committed.
+    pub(crate) fn is_due(&self, pending: &Pending) -> bool {
+        self.held.get(&pending.key).is_some_and(|held| {
+            held.serial == pending.serial && held.reading == pending.reading && held.wants(pending.offset)
+        })
+    }
+
+    /// Whether records were returned since they were last marked as processed.
+    pub(crate) fn has_outstanding(&self) -> bool {
+        let is_uncommitted = |key| self.held.get(key).is_some_and(Held::has_uncommitted);
+        self.outstanding.iter().any(is_uncommitted)
+    }
+
     /// The coordinator has stored an offset.
     pub(crate) fn stored(&mut self, pending: &Pending) {
         if let Some(held) = self.held.get_mut(&pending.key)

@@ -125,8 +125,8 @@ impl LeasedRecord {
         self.lease.span()
     }
 
-    /// Acknowledges the record, so that it is not delivered again. To acknowledge it atomically with the records
-    /// that it produces, use [`Transaction::ack`](crate::transactions::Transaction::ack).
+    /// Acknowledges the record, so that it is not delivered again. This call does not wait for producers: await the
+    /// deliveries of any results first, or use [`Transaction::ack`](crate::transactions::Transaction::ack).
     pub fn ack(self) -> Settling {
         self.settle(Ending::new(Outcome::Ack))
     }

@@ -8,6 +8,7 @@ use super::notice::Notice;
 use super::record::LeasedRecord;
 use super::shared::Shared;
 use crate::error::Result;
+use crate::outcomes;
 use crate::task::Group;
 use flotilla_proto::v1::settle_request::Outcome;
 use futures::FutureExt;
@@ -25,6 +26,9 @@ impl QueueConsumer {
     /// record's lease is extended while its handler runs. A handler is cancelled if it exceeds the
     /// [handler timeout](super::QueueBuilder::handler_timeout), but not if it loses its lease; see
     /// [`LeasedRecord::lost`].
+    ///
+    /// The acknowledgement waits for the records that the handler has sent, except from tasks that it has spawned. If one
+    /// of them fails and the handler has not awaited its [`Delivery`](crate::Delivery), the attempt fails.
     ///
     /// Consecutive failures open the circuit breaker; see [`BreakerOptions`](super::BreakerOptions). Returns
     /// on the first topic or partition error.
@@ -152,7 +156,7 @@ where
 {
     let mut processing = record.process();
     // Also what the handler does before its first pause.
-    let handled = AssertUnwindSafe(async { handler(record).await }).catch_unwind();
+    let handled = AssertUnwindSafe(outcomes::handler::run(async { handler(record).await })).catch_unwind();
     let handled = match timeout {
         Some(limit) => tokio::time::timeout(limit, handled)
             .await

@@ -195,7 +195,7 @@ impl Processor {
         };
         match self.transact(first, work).await {
             Ok(count) => {
-                self.consumer.done();
+                self.consumer.mark_processed();
                 Ok(if count == 0 { Step::Idle } else { Step::Committed(count) })
             }
             Err(ProcessError::Transaction(error)) if !error.is_fatal() => self.go_back(error).await,
@@ -245,7 +245,7 @@ impl Processor {
         loop {
             match self.producer.outcome().await {
                 Ok(Ended::Committed) if error.is_retriable() => {
-                    self.consumer.done();
+                    self.consumer.mark_processed();
                     return Ok(Step::Committed(0));
                 }
                 Ok(_) => {

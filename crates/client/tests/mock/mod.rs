@@ -86,6 +86,10 @@ pub struct Partition {
     pub declares_gaps: bool,
     /// Whether the node treats every fetch as if `sparse` were unset.
     pub ignores_sparse: bool,
+    /// A fetch that starts below this offset is reported as compacted.
+    pub compacted_below: u64,
+    /// The end that `ListOffsets` returns instead of the current one.
+    pub listed_end: Option<u64>,
 }
 
 /// A span that a node keeps.
@@ -469,6 +473,7 @@ impl Cluster {
             answer.error = Some(to_wire(&Failure::new(Reason::OffsetOutOfRange, message)));
         } else {
             let mut bytes = 0;
+            answer.compacted = offset < partition.compacted_below;
             answer.sparse = partition.declares_gaps && request.sparse && !partition.ignores_sparse;
             let stops_at_gap = partition.declares_gaps && !answer.sparse;
             for (base, term, batch) in &partition.batches {

@@ -150,7 +150,7 @@ impl Log for Node {
                     .iter()
                     .find(|(_, _, batch)| batch.header.base_timestamp >= time)
                     .map_or(-1, |(base, ..)| *base as i64),
-                _ => partition.next_offset as i64,
+                _ => partition.listed_end.unwrap_or(partition.next_offset) as i64,
             };
             let error = (partition.leader != Some(self.node))
                 .then(|| flotilla_proto::convert::errors::to_wire(&self.cluster.not_leader(partition)));

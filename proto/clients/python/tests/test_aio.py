@@ -62,6 +62,7 @@ def test_a_cancelled_poll_consumes_nothing(node: FakeNode) -> None:
                 await asyncio.wait_for(consumer.poll(), 0.02)
             node.log[0] = [batch(0, 2)]
             assert len(await asyncio.create_task(consumer.poll())) == 2
+            await consumer.commit()
 
     asyncio.run(main())
     assert node.commits() == [2]

@@ -102,6 +102,7 @@ def test_rebalance_callbacks(node: FakeNode, api: Api, target: str, cause: str, 
         callbacks = {name: closing(name) for name in ("on_assign", "on_revoke", "on_lost")}
         consumer = client.consumer("t", group="g", auto_commit_interval=3600, **callbacks)
         await done(consumer.poll())
+        await done(consumer.poll(0))
         objects.update(consumer=consumer, client=client)
         if cause in objects:
             await done(objects[cause].close())

@@ -28,7 +28,7 @@ def join(node: FakeNode, client: fc.Client, events: list[str], **options: Any) -
     return consumer
 
 
-@pytest.mark.parametrize(("fails", "auto_commit", "commits"), [(False, True, [2]), (True, True, [1]), (False, False, [])])
+@pytest.mark.parametrize(("fails", "auto_commit", "commits"), [(False, True, [1]), (True, True, [1]), (False, False, [])])
 def test_closing_commits_only_processed_records(
     node: FakeNode, client: fc.Client, events: list[str], fails: bool, auto_commit: bool, commits: list[int]
 ) -> None:
@@ -41,6 +41,23 @@ def test_closing_commits_only_processed_records(
             consumer.close()
     assert (node.commits(), events) == (commits, ["assign", "revoke"])
     assert any(request.leave for request in node.requests["Heartbeat"])
+
+
+def test_a_commit_in_a_callback_of_close_excludes_the_last_records(node: FakeNode, client: fc.Client) -> None:
+    node.log[0] = [batch(0, 5)]
+    node.assign(0)
+    consumer: fc.Consumer = client.consumer("t", group="g", auto_commit=False, on_revoke=lambda _: consumer.commit())
+    assert [next(consumer).offset, next(consumer).offset] == [0, 1]
+    consumer.close()
+    assert node.commits() == [1]
+
+
+def test_closing_after_the_only_poll_warns(node: FakeNode, client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
+    node.log[0] = [batch(0, 5)]
+    node.assign(0)
+    with client.consumer("t", group="g") as consumer:
+        assert len(consumer.poll()) == 5
+    assert (node.commits(), "call commit()" in caplog.text) == ([], True)
 
 
 def test_periodic_commits_exclude_the_record_in_use(node: FakeNode, client: fc.Client, events: list[str]) -> None:

@@ -3,9 +3,10 @@
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
-from fake import FakeNode, wait_for
+from fake import FakeNode, error, wait_for
 
 # A shell starts background commands with SIGINT ignored.
 PRELUDE = "import asyncio, os, signal, flotilla_client as fc\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
@@ -31,6 +32,32 @@ import multiprocessing
 multiprocessing.get_context("fork").Process(target=lambda: fc.connect().producer().send('t', 'v')).start()
 """,
 }
+SEND = "fc.connect().producer().send('t', 'v')"
+REFUSED = {
+    "unclosed": (SEND, 1),
+    "sys.exit": ("with fc.connect() as client:\n    client.producer().send('t', 'v')\n    raise SystemExit", 1),
+    "own exit code": ("with fc.connect() as client:\n    client.producer().send('t', 'v')\n    raise SystemExit(3)", 3),
+    "handled": (f"try:\n    {SEND}.result()\nexcept fc.FlotillaError:\n    pass", 0),
+    "multiprocessing": (
+        f"import multiprocessing\nchild = multiprocessing.get_context('fork').Process(target=lambda: {SEND})\n"
+        "child.start()\nchild.join()\nraise SystemExit(child.exitcode)",
+        1,
+    ),
+}
+TERMINATED = """
+import multiprocessing, time
+def send():
+    producer = fc.connect().producer()
+    for value in "ab":
+        producer.send_batch("t", [value], partition=0)
+    os.kill(os.getpid(), signal.SIGTERM)
+    print("terminated", flush=True)
+    time.sleep(3600)
+child = multiprocessing.get_context("fork").Process(target=send, daemon=True)
+child.start()
+child.join()
+print(child.exitcode)
+"""
 FORK = """
 client = fc.connect()
 producer, reader = client.producer(), client.reader("t")
@@ -82,6 +109,23 @@ def test_a_signal_that_another_thread_receives_ends_a_wait(node: FakeNode, wait:
 def test_buffered_records_are_flushed_at_exit(node: FakeNode, api: str) -> None:
     with start(UNFLUSHED[api]) as child:
         assert (child.wait(), node.values()) == (0, [b"v"])
+
+
+@pytest.mark.parametrize("ending", REFUSED)
+def test_an_unseen_failure_fails_the_process_after_its_cleanup(node: FakeNode, tmp_path: Path, ending: str) -> None:
+    program, status = REFUSED[ending]
+    node.script["Produce"].append({"error": error("PERMISSION_DENIED")})
+    cleanup = f"import atexit\nfile = open({str(tmp_path / 'file')!r}, 'w')\natexit.register(lambda: file.write('done'))\n"
+    with start(cleanup + program) as child:
+        assert (child.wait(), (tmp_path / "file").read_text()) == (status, "done")
+
+
+def test_a_daemonic_process_flushes_when_it_is_terminated(node: FakeNode) -> None:
+    held = node.hold("Produce")
+    with start(TERMINATED) as child:
+        assert child.stdout and child.stdout.readline() == "terminated\n"
+        held.set()
+        assert (child.stdout.readline(), node.values()) == ("143\n", [b"a", b"b"])
 
 
 def test_a_forked_child_raises_and_the_parent_continues(node: FakeNode, capfd: pytest.CaptureFixture[str]) -> None:

@@ -64,6 +64,22 @@ def test_a_lost_position_follows_the_policy(node: FakeNode, client: fc.Client, p
         assert request.partitions[0].last_fetched_epoch == (request.partitions[0].fetch_offset == 3)
 
 
+@pytest.mark.parametrize(("compacted", "expected"), [(False, [0, 1]), (True, [0, 1, 2, 3, 4])])
+def test_a_read_to_the_end_follows_compaction(node: FakeNode, client: fc.Client, compacted: bool, expected: list[int]) -> None:
+    node.log[0] = [batch(0, 1), batch(1, 5)]
+    node.script["ListOffsets"] += [{"results": [{"offset": offset}]} for offset in (0, 2)]
+    first = {"batches": node.log[0][:1], "next_offset": 1, "last_stable_offset": 5, "compacted": compacted}
+    node.script["Fetch"].append({"partitions": [first]})
+    reader = client.reader("t", until_end=True)
+    assert not reader.at_end()
+    assert [record.offset for record in reader] == expected
+    assert (reader.at_end(), reader.poll(), reader.positions()) == (True, [], {0: len(expected)})
+
+
+def test_a_read_to_the_end_of_an_empty_topic_does_not_wait(client: fc.Client) -> None:
+    assert list(client.reader("t", until_end=True)) == []
+
+
 def test_added_partitions_are_read_from_the_start(node: FakeNode, client: fc.Client) -> None:
     node.log[0] = node.log[1] = [batch(0, 1)]
     reader = client.reader("t", start="latest")

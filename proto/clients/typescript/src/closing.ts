@@ -33,6 +33,10 @@ export class Closer {
     }
   }
 
+  isInCallback(): boolean {
+    return invocations.getStore()?.some((invocation) => this.#running.has(invocation)) ?? false;
+  }
+
   /**
    * Starts `close` on the first call, and waits for it. Its failure is thrown once. In a callback, this waits only for
    * the other callbacks and for `flush`.

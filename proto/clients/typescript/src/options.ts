@@ -95,6 +95,11 @@ export interface ReaderOptions extends FetchOptions {
   partitions?: readonly number[] | undefined;
   /** Default `earliest`, which also applies to the partitions that a Map omits. */
   start?: (Position | ReadonlyMap<number, Position>) | undefined;
+  /**
+   * Whether to stop at the current end of the partitions instead of waiting for new records. In a compacted topic, the
+   * reader continues as far as needed to return every key. Default false.
+   */
+  untilEnd?: boolean | undefined;
 }
 
 export interface PollOptions extends CallOptions {
@@ -109,7 +114,7 @@ export interface ConsumerOptions extends FetchOptions {
   group: string;
   /** Where a partition without a committed offset starts. Default `earliest`. */
   start?: ("earliest" | "latest") | undefined;
-  /** Whether to commit periodically, before a revocation and on close. Default true. */
+  /** Whether to commit processed records periodically, before a revocation and on close. Default true. */
   autoCommit?: boolean | undefined;
   /** Default 5 s. */
   autoCommitIntervalMs?: number | undefined;
@@ -130,7 +135,8 @@ export interface ConsumerOptions extends FetchOptions {
 export interface WorkerOptions {
   group: string;
   /**
-   * Returning acknowledges the job. An exception is logged, and the job is retried after the group's backoff. Throw
+   * Returning acknowledges the job, once the records that the handler has sent are stored. An exception, or a failed
+   * send whose promise the handler has ignored, is logged, and the job is retried after the group's backoff. Throw
    * `Retry`, `Reject` or `Release` to select an outcome.
    */
   handler: (job: Job) => unknown;

@@ -6,6 +6,7 @@ import { Routes } from "./net/routes.js";
 import type { Settings } from "./net/settings.js";
 import { Transport } from "./net/transport.js";
 import type { CallOptions } from "./options.js";
+import { Outcomes } from "./produce/outcomes.js";
 
 /** The timeout of final commits and settlements. */
 export const CLOSE_TIMEOUT_MS = 10_000;
@@ -18,7 +19,8 @@ export class Session {
   readonly transport: Transport;
   readonly routes: Routes;
   readonly closer: Closer;
-  /** Open readers, consumers and workers. They close first, because their callbacks may still send. */
+  readonly outcomes: Outcomes;
+  /** Open readers, consumers and workers. They close first, because their callbacks may still send. A consumer waits for the producers. */
   readonly receivers = new Set<Resource>();
   /** The producers that have unacknowledged records or unreported failures. */
   readonly producers = new Set<Resource & { flush(options: CallOptions): Promise<void> }>();
@@ -30,6 +32,7 @@ export class Session {
     this.transport = new Transport(settings, warn);
     this.routes = new Routes(this.transport);
     this.closer = new Closer(warn);
+    this.outcomes = new Outcomes(warn);
   }
 
   async flush(options: CallOptions): Promise<void> {
@@ -47,6 +50,7 @@ export class Session {
       results.push(...(await Promise.allSettled(closing.map((resource) => resource.close(options)))));
     }
     this.transport.close();
+    this.outcomes.releaseIfFinished();
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 }

@@ -14,7 +14,7 @@ import {
 import { Condition, sleep } from "../src/waiting.js";
 import { batchAt, failure, type FakeNode, setUp } from "./fake.js";
 
-const { fetch } = Log.method;
+const { fetch, produce } = Log.method;
 const { heartbeat, commitOffsets } = Groups.method;
 const offsetsOf = (records: ConsumedRecord[]) => records.map(({ offset }) => offset);
 const fetchAt = (node: FakeNode, offset: bigint) =>
@@ -94,11 +94,29 @@ test("a reader follows added partitions, beyond the streams of one connection", 
   assert.equal((await reader.poll())[0]?.partition, 269);
 });
 
+test("a read to the end continues as far as compaction has moved the keys", async (t) => {
+  for (const compacted of [false, true]) {
+    const { node, client } = await setUp(t);
+    node.on(Log.method.listOffsets, (call) => call.reply({ results: [{ offset: 2n }] }));
+    const reader = await client.reader("t", { start: 0n, untilEnd: true });
+    (await fetchAt(node, 0n)).reply({
+      partitions: [{ batches: [batchAt(0n)], nextOffset: 1n, lastStableOffset: 4n, compacted }],
+    });
+    (await fetchAt(node, 1n)).reply({ partitions: [{ batches: [batchAt(1n, 3n, 4n)], nextOffset: 5n }] });
+    assert.equal(reader.atEnd(), false);
+    const offsets = [];
+    for await (const { offset } of reader) offsets.push(offset);
+    assert.deepEqual(offsets, compacted ? [0n, 1n, 3n] : [0n, 1n]);
+    assert.deepEqual([reader.atEnd(), await reader.poll(), reader.positions().get(0)], [true, [], compacted ? 4n : 2n]);
+    assert.deepEqual(await (await client.reader("t", { start: 2n, untilEnd: true })).poll(), []);
+  }
+});
+
 const entry = { topic: "t", topicId: "first", assignmentEpoch: 1n, committedOffset: 10n };
 
 /** Returns a member that has received offset 10, while 11 is buffered. Tests change `group` to control the coordinator. */
 async function joined(t: TestContext, options: Partial<ConsumerOptions> = {}) {
-  const { node, client } = await setUp(t);
+  const { node, client, warnings } = await setUp(t);
   const events: string[] = [];
   const group = {
     memberEpoch: 1n,
@@ -135,7 +153,7 @@ async function joined(t: TestContext, options: Partial<ConsumerOptions> = {}) {
   const callbacks = { onRevoke: () => events.push("revoke"), onLost: () => events.push("lost") };
   const consumer = await client.consumer("t", { group: "g", autoCommitIntervalMs: 600_000, ...callbacks, ...options });
   assert.deepEqual(offsetsOf(await consumer.poll({ maxRecords: 1 })), [10n]);
-  return { client, consumer, group, events, synchronize };
+  return { node, client, consumer, group, events, warnings, synchronize };
 }
 
 test("a partition is released only after its records are processed and committed", async (t) => {
@@ -161,6 +179,53 @@ test("close commits the last record only if the loop has completed it", async (t
     await (throws ? assert.rejects(loop, /cannot process 11/) : loop());
     await consumer.close();
     assert.deepEqual(events, ["revoke", throws ? "commit 11" : "commit 12", "leave"]);
+  }
+});
+
+test("a commit in a callback of close excludes the last records", async (t) => {
+  const member = await joined(t, { autoCommit: false, onRevoke: (): Promise<void> => member.consumer.commit() });
+  assert.deepEqual(offsetsOf(await member.consumer.poll()), [11n]);
+  await member.consumer.close();
+  assert.deepEqual(member.events, ["commit 11", "leave"]);
+});
+
+test("closing after the only poll commits nothing, and warns", async (t) => {
+  const { consumer, events, warnings } = await joined(t);
+  await consumer.close();
+  assert.deepEqual(events, ["revoke", "leave"]);
+  assert.match(warnings.join(), /call commit\(\)/);
+});
+
+test("a commit waits for sent records, but only briefly for a topic that the client consumes", async (t) => {
+  const { node, client, consumer, events, synchronize } = await joined(t);
+  const producer = client.producer();
+  for (const topic of ["t", "results"]) void producer.send(topic, "v");
+  const committing = consumer.commit();
+  const result = await node.next(produce, ({ topic }) => topic === "results");
+  await sleep(1100);
+  await synchronize();
+  assert.deepEqual(events, []);
+  result.reply({});
+  await committing;
+  assert.deepEqual(events, ["commit 11"]);
+  (await node.next(produce)).reply({});
+  await producer.flush();
+});
+
+test("automatic commits stop after a failed send, until the application has seen it and has continued", async (t) => {
+  for (const continues of [true, false]) {
+    const { node, client, consumer, events, warnings } = await joined(t, { autoCommitIntervalMs: 10 });
+    node.on(produce, (call) => call.reply({ error: failure("PERMISSION_DENIED") }));
+    const producer = client.producer();
+    void producer.send("results", "v");
+    await consumer.poll();
+    while (!warnings.join().includes("not committing")) await sleep(10);
+    await assert.rejects(producer.flush(), { reason: "PERMISSION_DENIED" });
+    assert.equal(events.length, 0);
+    if (continues) await consumer.poll({ timeoutMs: 0 });
+    await client.close();
+    assert.deepEqual(events.includes("commit 12"), continues);
+    assert.deepEqual(events.join().includes("commit"), continues);
   }
 });
 

@@ -100,6 +100,29 @@ test("worker", async (t) => {
     assert.equal(process.listenerCount("SIGTERM"), 0);
   });
 
+  await t.test(
+    "a job depends on the records of its handler, unless the handler has received their failure",
+    async () => {
+      const producer = client.producer();
+      const denied = failure("PERMISSION_DENIED");
+      const cases = [
+        [undefined, () => void producer.send("t", "v"), Outcome.ACK],
+        [denied, () => void producer.send("t", "v"), Outcome.RETRY],
+        [denied, () => producer.send("t", "v").catch(succeed), Outcome.ACK],
+      ] as const;
+      for (const [error, handler, outcome] of cases) {
+        const events: string[] = [];
+        node.on(Log.method.produce, (call) => {
+          events.push("send");
+          call.reply({ error });
+        });
+        await run({ handler }, (settled) => void events.push(Outcome[settled]));
+        assert.deepEqual(events, ["send", Outcome[outcome]]);
+      }
+      await producer.flush();
+    },
+  );
+
   await t.test("a new stream keeps the lease, and a retried settlement reports what is known", async () => {
     const cases = [
       [{ applied: "true" }, undefined],

@@ -67,6 +67,8 @@ class ReaderOptions(FetchOptions, total=False):
         partitions: Default: all, including those that are added later.
         start: "earliest" (the default), "latest", an offset, a datetime with a time zone, or a mapping from
             partitions to these. Partitions that the mapping omits start at their earliest record.
+        until_end: Whether to stop at the current end of the partitions instead of waiting for new records. In a compacted
+            topic, the reader continues as far as needed to return every key. Default False.
         filter: An expression such as `route("eu.#") && headers.tier == "gold"`.
         isolation: Default "read_committed", which hides open and aborted transactions.
         out_of_range: Where to continue, with a warning, if the position is not in the log. With "fail", the default,
@@ -75,6 +77,7 @@ class ReaderOptions(FetchOptions, total=False):
 
     partitions: Iterable[int] | None
     start: Position | Mapping[int, Position]
+    until_end: bool
 
 
 class ConsumerOptions(FetchOptions, total=False):
@@ -85,7 +88,7 @@ class ConsumerOptions(FetchOptions, total=False):
     Attributes:
         start: Where a partition without a committed offset starts. Default "earliest".
         filter: The filter of a new group. An existing group must have the same one. Default: the group's.
-        auto_commit: Whether to commit periodically, before a revocation and on close. Default True.
+        auto_commit: Whether to commit processed records periodically, before a revocation and on close. Default True.
         auto_commit_interval: Default 5 s.
         instance_id: Enables static membership, in which a member keeps its partitions across a restart.
         rebalance_timeout: How long the group waits for this member to poll and release partitions. Default 30 s.

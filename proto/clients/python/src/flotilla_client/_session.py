@@ -1,22 +1,23 @@
 """A client's connections, and the lifetime of everything that uses them."""
 
-import atexit
+import asyncio
 import functools
-import multiprocessing.util
 import sys
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
 from typing import Any, ClassVar, TypeVar, TypeVarTuple
 
-from . import _runtime
+from . import _exit, _runtime
 from ._errors import ClosedError
 from ._modes import BLOCKING, Mode, Signal, complete
 from ._net.routes import Routes
 from ._net.settings import Settings
 from ._net.transport import Transport
 from ._options import ClientOptions
+from ._produce.outcomes import Outcomes
 from ._runtime import Tasks, log
 
 T = TypeVar("T")
@@ -26,6 +27,11 @@ Arguments = TypeVarTuple("Arguments")
 CLOSE_TIMEOUT = 10.0
 # The client whose `close` has invoked the current code.
 _CLOSING: ContextVar[object] = ContextVar("flotilla_closing", default=None)
+
+
+def flush_timeout(cause: BaseException | None) -> float | None:
+    """How long closing waits for sent records. Their delivery timeout also applies."""
+    return CLOSE_TIMEOUT if isinstance(cause, KeyboardInterrupt | asyncio.CancelledError) else None
 
 
 class Resource(ABC):
@@ -62,6 +68,7 @@ class Resource(ABC):
         """`cause` is the exception that is propagating. A failure to close is then logged, so that it does not hide it."""
         if self.closed or _runtime.forked:
             return
+        self.session.check_not_interrupted()
         try:
             await self._close(cause)
         except Exception as error:
@@ -71,6 +78,10 @@ class Resource(ABC):
         finally:
             self.closed = True
             self.session.resources.discard(self)
+
+    def is_interrupted(self) -> bool:
+        """Whether the caller is a signal handler that has interrupted code with a lock that the I/O thread needs."""
+        return False
 
     def prepare_close(self) -> None:  # noqa: B027
         """Called on all resources of a closing client, before it waits for any of them."""
@@ -91,6 +102,7 @@ class Session(Resource):
         self.mode = mode
         self.transport = Transport(Settings(endpoints, options))
         self.routes = Routes(self.transport)
+        self.outcomes = Outcomes()
         self.resources: set[Resource] = set()
         # The workers that can still settle jobs. A closed client stays connected for them.
         self.settling: set[Resource] = set()
@@ -105,6 +117,12 @@ class Session(Resource):
         """Calls a coroutine function on the I/O thread."""
         self.check()
         return await self.mode.run(function(*arguments))
+
+    def check_not_interrupted(self) -> None:
+        if any(resource.is_interrupted() for resource in list(self.resources)):
+            raise RuntimeError(
+                "a signal handler that has interrupted send cannot close, flush or commit; call sys.exit() or set a flag"
+            )
 
     async def _open(self) -> None:
         await self.routes.bootstrap()
@@ -131,7 +149,7 @@ class Session(Resource):
             except BaseException as error:
                 failure = failure or error
         with _runtime.bound(_CLOSING, self):
-            # Handlers and rebalance callbacks can still send, so producers are last.
+            # Handlers and rebalance callbacks can still send, so producers are last. A consumer waits for them.
             for kind in ("reader", "consumer", "producer"):
                 await close_all(kind)
         self.closed = True
@@ -152,10 +170,7 @@ class Session(Resource):
 
 @functools.cache
 def _open_sessions() -> set[Session]:
-    atexit.register(_close_at_exit)
-    if multiprocessing.parent_process():
-        # Such a process can end without running atexit handlers.
-        multiprocessing.util.Finalize(None, _close_at_exit, exitpriority=0)
+    _exit.install(_close_at_exit, _flush_before_termination)
     return set()
 
 
@@ -163,3 +178,11 @@ def _close_at_exit() -> None:
     for session in list(_open_sessions()):
         session.mode = BLOCKING  # The application's event loop has ended.
         complete(session.close(getattr(sys, "last_value", None) or SystemExit()))
+
+
+def _flush_before_termination() -> None:
+    deadline = time.monotonic() + CLOSE_TIMEOUT
+    for session in list(_open_sessions()):
+        for batch in session.outcomes.pending.copy():
+            if not complete(BLOCKING.until(batch.finished, batch.is_done, deadline - time.monotonic())):
+                log.error("the process was terminated before the records for %s were acknowledged", batch.target)

@@ -64,6 +64,7 @@ class Client(_Closeable[Session]):
     """A connection to a cluster, from `connect`. Tasks can share it.
 
     Closing it stops its workers, and closes its readers, consumers and producers. This also happens at interpreter exit.
+    If a send has failed and no call has raised its error, the process exits with code 1.
     """
 
     def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
@@ -216,7 +217,7 @@ class _Records(_Closeable[_P]):
 
 
 class Reader(_Records[ReaderCore]):
-    """Reads each partition of a topic in order. Iteration waits for new records until the reader is closed."""
+    """Reads each partition of a topic in order. Iteration waits for new records until it is closed, unless `until_end`."""
 
     async def seek(self, partition: int, to: Position) -> None:
         """Continues a partition at an offset, at a datetime, at "earliest" or at "latest"."""
@@ -226,17 +227,22 @@ class Reader(_Records[ReaderCore]):
         """Returns the next offset of each partition, which can be the `start` of a later reader."""
         return self._core.positions()
 
+    def at_end(self) -> bool:
+        """Returns whether a reader with `until_end` has returned all its records. `poll` then no longer waits."""
+        return self._core.at_end()
+
 
 class Consumer(_Records[ConsumerCore]):
     """A member of a consumer group, for one thread or task. Iteration waits for new records until it is closed.
 
-    Delivery is at least once. Automatic commits cover a record once you request the next records, or close the consumer
-    in the same thread or task. If an exception ends the `async with` block, the last records are delivered again.
+    Delivery is at least once. A record counts as processed once you request the next records or call `commit`, so call it
+    before closing if the last records are processed. Commits wait for the records that the client's producers have sent.
     """
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commits all records returned so far, or else the given offsets of the next records to read.
 
+        It first waits for the client's producers, and raises their failures as `Producer.flush` does, without committing.
         Raises `FencedError` if the partitions were lost or reset. You can continue to poll.
         """
         await self._core.commit(offsets)
@@ -253,8 +259,9 @@ class Consumer(_Records[ConsumerCore]):
 class Worker:
     """Calls a handler for each job, and extends the job's lease meanwhile. Delivery is at least once.
 
-    Returning from the handler acknowledges the job. An exception is logged, and the job is retried after the group's
-    backoff. Raise `Retry`, `Reject` or `Release` to select an outcome.
+    Returning from the handler acknowledges the job, once the records that the handler has sent are stored. An exception,
+    or a failed send whose result the handler has not read, is logged, and the job is retried after the group's backoff.
+    Raise `Retry`, `Reject` or `Release` to select an outcome.
     """
 
     def __init__(self, core: WorkerCore) -> None:

@@ -28,6 +28,7 @@ export class FetchBuffer implements FetchContext {
   readonly cursors = new Map<string, Cursor>();
   /** The cursors whose position may have changed since the consumer last cleared this set. */
   readonly advanced = new Set<Cursor>();
+  readonly ends = new Map<string, bigint>();
   /** Notified whenever a waiting poll has something to check. */
   readonly changed = new Condition();
   readonly #readable = new Set<Cursor>();

@@ -3,6 +3,7 @@
 import { amend, createError, type FlotillaError, NotFoundError } from "../errors.js";
 import { type Assignment_Entry, Groups } from "../generated/flotilla/v1/groups_pb.js";
 import { fromWire } from "../net/status.js";
+import type { CommitBarrier } from "../produce/outcomes.js";
 import { nameOf } from "../records.js";
 import type { Checkpoint } from "./cursor.js";
 import { isSameOwnership, type Member, type Membership } from "./member.js";
@@ -15,23 +16,49 @@ const COMMIT_ATTEMPT_MS = 4000;
 export interface Progress {
   readonly entry: Assignment_Entry;
   processed: Checkpoint;
+  /** The latest processed position whose results are stored, and the number of the commit that has waited for them. */
+  committable?: { position: Checkpoint; number: number };
   /** Unset if the outcome of the last commit is unknown. */
   committed?: Checkpoint["offset"];
   /** The number of the last commit that included the partition. */
   commitNumber?: bigint;
 }
 
-/** Commits may overlap: each attempt sends the latest positions, and the coordinator orders them by their number. */
+/** How a commit waits for the records that the client has sent. */
+export interface Precondition {
+  timeoutMs: number;
+  signal: AbortSignal | undefined;
+  /** Called after the wait. Returns whether to commit. */
+  check(): boolean;
+}
+
+/** Commits may overlap: each attempt sends the latest committable positions, and the coordinator orders them by their number. */
 export class Committer {
   #number = 0n;
+  #waits = 0;
 
   constructor(
     private readonly member: Member,
+    private readonly barrier: CommitBarrier,
     private readonly signal: AbortSignal,
   ) {}
 
-  /** Commits the processed positions that have changed. */
-  async commit(membership: Membership, partitions: Progress[], timeoutMs: number): Promise<void> {
+  /** Commits the processed positions that have changed, once the records that were sent so far are stored. */
+  async commit(
+    membership: Membership,
+    partitions: Progress[],
+    timeoutMs: number,
+    results: Precondition,
+  ): Promise<void> {
+    const number = ++this.#waits;
+    const positions = partitions.map((progress) => [progress, progress.processed] as const);
+    if (positions.some(([{ committed }, { offset }]) => typeof offset === "bigint" && offset !== committed)) {
+      await this.barrier.wait(results.timeoutMs, results.signal);
+      if (!results.check()) return;
+    }
+    for (const [progress, position] of positions) {
+      if (number > (progress.committable?.number ?? 0)) progress.committable = { position, number };
+    }
     const { member, signal } = this;
     const shouldRetry = (error: FlotillaError) => {
       if (error.action === "REJOIN") member.fence(membership, error.message);
@@ -59,10 +86,8 @@ export class Committer {
     const offsets = [];
     const errors = [];
     for (const progress of partitions) {
-      const {
-        entry,
-        processed: { offset, leaderEpoch },
-      } = progress;
+      const { entry } = progress;
+      const { offset, leaderEpoch } = progress.committable?.position ?? {};
       if (offset === progress.committed || typeof offset !== "bigint") continue;
       if (!isSameOwnership(entry, membership.owned.get(nameOf(entry)))) {
         errors.push(createError("STALE_MEMBER_EPOCH", `${nameOf(entry)} was reset or reassigned: poll to continue`));

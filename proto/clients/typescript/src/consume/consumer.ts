@@ -5,7 +5,8 @@ import { Closer } from "../closing.js";
 import { closed, describe, invalid, NotFoundError, unavailable } from "../errors.js";
 import type { Assignment, Assignment_Entry } from "../generated/flotilla/v1/groups_pb.js";
 import { REFRESH_INTERVAL_MS } from "../net/routes.js";
-import type { ConsumerOptions } from "../options.js";
+import type { CallOptions, ConsumerOptions } from "../options.js";
+import { CommitBarrier } from "../produce/outcomes.js";
 import {
   type ConsumedRecord,
   nameOf,
@@ -37,8 +38,9 @@ const RULES: check.Rules<ConsumerOptions> = {
 /**
  * A member of a consumer group, for one loop at a time. Delivery is at least once.
  *
- * Automatic commits cover a record once you request the next records. After an exception or `break`, the last records
- * are therefore delivered again, unless you call {@link commit}. To stop without repeats, use `records({ signal })`.
+ * A record counts as processed once you request the next records or call {@link commit}. After an exception, `break` or
+ * `close`, the last records are therefore delivered again. To stop without repeats, use `records({ signal })`. Commits
+ * wait for the records that the client's producers have sent.
  */
 export class Consumer extends Poller {
   readonly #session: Session;
@@ -46,6 +48,7 @@ export class Consumer extends Poller {
   readonly #autoCommit: boolean;
   readonly #buffer: FetchBuffer;
   readonly #member: Member;
+  readonly #barrier: CommitBarrier;
   readonly #committer: Committer;
   readonly #closer: Closer;
   // What the application has seen, which can be behind the member.
@@ -53,6 +56,9 @@ export class Consumer extends Poller {
   #membership: Membership;
   #applied: Assignment | undefined;
   #isRebalancing = false;
+  /** The number of polls that have returned records. */
+  #polls = 0;
+  #hasCommitted = false;
 
   private constructor(session: Session, topics: string[], options: ConsumerOptions) {
     super();
@@ -62,7 +68,8 @@ export class Consumer extends Poller {
     this.#autoCommit = options.autoCommit ?? true;
     this.#buffer = new FetchBuffer(session.routes, options, options.group);
     this.#member = new Member(session.transport, topics, options, this.#buffer.changed);
-    this.#committer = new Committer(this.#member, this.#buffer.signal);
+    this.#barrier = new CommitBarrier(session.outcomes, topics);
+    this.#committer = new Committer(this.#member, this.#barrier, this.#buffer.signal);
     this.#membership = this.#member.current;
     session.receivers.add(this);
   }
@@ -89,19 +96,29 @@ export class Consumer extends Poller {
   /**
    * Commits all records returned so far, or else the given offsets of the next records to read. Rejects with
    * `FencedError` if the partitions were lost or reset. You can then continue to poll.
+   *
+   * It first waits for the client's producers, and rejects with their failures as `flush` does, without committing.
    */
   async commit(offsets?: readonly TopicPartitionOffset[]): Promise<void> {
     this.#buffer.signal.throwIfAborted();
+    this.#hasCommitted = true;
     if (offsets === undefined) {
-      for (const progress of this.#owned.values()) progress.processed = this.#buffer.cursorOf(progress.entry).position;
+      // A callback of `close` cannot know whether the last records were processed.
+      if (!this.isClosed || !this.#closer.isInCallback()) this.#markProcessed();
+      for (const progress of this.#owned.values()) progress.processed = this.#buffer.cursorOf(progress.entry).processed;
     } else {
       this.#setOffsets(offsets);
     }
-    await this.#committer.commit(
-      this.#membership,
-      [...this.#owned.values()],
-      this.#session.transport.settings.timeoutMs,
-    );
+    const { timeoutMs } = this.#session.transport.settings;
+    await this.#committer.commit(this.#membership, [...this.#owned.values()], timeoutMs, {
+      timeoutMs,
+      signal: this.#buffer.signal,
+      check: () => {
+        const error = this.#barrier.report();
+        if (error) throw error;
+        return true;
+      },
+    });
   }
 
   /** Continues an assigned partition at another position. */
@@ -112,11 +129,12 @@ export class Consumer extends Poller {
   }
 
   /**
-   * Ends iterations and waiting polls, revokes the partitions, commits if `autoCommit` is set, and leaves the group. In
-   * a callback of this consumer, it resolves early, and these steps follow when the callback returns.
+   * Ends iterations and waiting polls, revokes the partitions, and leaves the group. If `autoCommit` is set, it first
+   * waits for the client's producers, and commits the processed records unless a send has failed or `signal` ends the
+   * wait. In a callback of this consumer, it resolves early, and these steps follow when the callback returns.
    */
-  close(): Promise<void> {
-    return this.#closer.close(() => this.#close());
+  close(options: CallOptions = {}): Promise<void> {
+    return this.#closer.close(() => this.#close(options.signal));
   }
 
   /** @internal */
@@ -135,7 +153,10 @@ export class Consumer extends Poller {
         }
         if (member.failure) throw member.failure;
         const records = this.#buffer.take(limit);
-        if (records.length > 0) return records;
+        if (records.length > 0) {
+          this.#polls++;
+          return records;
+        }
         // The positions also advance over filtered and aborted records.
         this.#markProcessed();
         if (now() >= deadline) break;
@@ -178,10 +199,11 @@ export class Consumer extends Poller {
   }
 
   #markProcessed(): void {
-    if (!this.#autoCommit) return;
-    for (const { source, position } of this.#buffer.advanced) {
-      const progress = this.#owned.get(nameOf(source));
-      if (progress) progress.processed = position;
+    this.#barrier.confirm();
+    for (const cursor of this.#buffer.advanced) {
+      cursor.processed = cursor.position;
+      const progress = this.#autoCommit && this.#owned.get(nameOf(cursor.source));
+      if (progress) progress.processed = cursor.processed;
     }
     this.#buffer.advanced.clear();
   }
@@ -247,12 +269,12 @@ export class Consumer extends Poller {
     return progress;
   }
 
-  async #revoke(partitions: Progress[]): Promise<void> {
+  async #revoke(partitions: Progress[], signal?: AbortSignal): Promise<void> {
     try {
       await this.#notify("onRevoke", partitions);
       if (!this.#autoCommit) return;
-      if (this.#isRebalancing) await this.#tryCommit(partitions);
-      else await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS);
+      if (this.#isRebalancing) await this.#tryCommit(partitions, CLOSE_TIMEOUT_MS);
+      else await this.#commitOnClose(partitions, signal);
     } finally {
       this.#drop(partitions);
     }
@@ -277,9 +299,40 @@ export class Consumer extends Poller {
     }
   }
 
-  async #tryCommit(partitions: Progress[]): Promise<void> {
+  #commitOnClose(partitions: Progress[], signal: AbortSignal | undefined): Promise<void> {
+    return this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS, {
+      timeoutMs: Infinity,
+      signal,
+      check: () => {
+        const error = this.#barrier.unseen();
+        if (error) throw error;
+        return this.#hasNoFailure();
+      },
+    });
+  }
+
+  #hasNoFailure(): boolean {
+    const failed = this.#barrier.unhandled();
+    if (failed) {
+      this.#session.warn(
+        `not committing to group ${this.#options.group} until the application handles the failure of a record for topic ${failed.topic}: ${describe(failed.error)}`,
+      );
+    }
+    return !failed;
+  }
+
+  /** `waitMs` limits the wait for the client's producers. */
+  async #tryCommit(partitions: Progress[], waitMs: number): Promise<void> {
     try {
-      await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS);
+      await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS, {
+        timeoutMs: waitMs,
+        signal: this.#buffer.signal,
+        check: () => {
+          // A poll can wait indefinitely.
+          if (this.#member.polledAt === Infinity) this.#barrier.confirm();
+          return this.#hasNoFailure();
+        },
+      });
     } catch (error) {
       if (this.#buffer.signal.aborted) return;
       this.#session.warn(`a commit failed, so records may be delivered again: ${describe(error)}`);
@@ -307,20 +360,27 @@ export class Consumer extends Poller {
 
   async #runAutoCommit(): Promise<void> {
     while (!this.isClosed) {
-      if (!this.#membership.hasEnded()) await this.#tryCommit([...this.#owned.values()]);
+      if (!this.#membership.hasEnded()) await this.#tryCommit([...this.#owned.values()], Infinity);
       await sleep(this.#options.autoCommitIntervalMs ?? 5000, this.#buffer.signal);
     }
   }
 
-  async #close(): Promise<void> {
+  async #close(signal: AbortSignal | undefined): Promise<void> {
     this.isClosed = true;
+    // A program that polls once and exits would receive the same records on every run.
+    if (this.#autoCommit && this.#polls === 1 && this.#buffer.advanced.size > 0 && !this.#hasCommitted) {
+      this.#session.warn(
+        `group ${this.#options.group} will deliver the records of the only poll again; call commit() after processing them`,
+      );
+    }
     this.#buffer.changed.notify();
     try {
       // The wait is limited because a callback may never return.
       await this.#buffer.changed.until(() => !this.#isRebalancing, CLOSE_TIMEOUT_MS);
       if (this.#membership.hasEnded() || this.#isRebalancing) await this.#loseAll();
-      else if (this.#owned.size > 0) await this.#revoke([...this.#owned.values()]);
+      else if (this.#owned.size > 0) await this.#revoke([...this.#owned.values()], signal);
     } finally {
+      this.#barrier.close();
       this.#buffer.close(closed("consumer"));
       await this.#member.close();
       this.#session.receivers.delete(this);

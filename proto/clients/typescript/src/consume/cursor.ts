@@ -36,12 +36,16 @@ export interface FetchContext {
   readonly outOfRange: "fail" | "earliest" | "latest";
   readonly filter: string | undefined;
   readonly partitionBytes: number;
+  /** The offsets at which partitions stop, by name, if there are any. Compaction can raise them. */
+  readonly ends: Map<string, bigint>;
   onReadable(cursor: Cursor): void;
 }
 
 export class Cursor {
   /** Set after the last record before a permanent error has been taken. */
   error: FlotillaError | undefined;
+  /** The position when the application last requested records or committed. */
+  processed: Checkpoint;
   readonly #closing = new AbortController();
   readonly #drained = new Condition();
   /** The response that the application is reading. One more is fetched meanwhile. */
@@ -55,7 +59,7 @@ export class Cursor {
     readonly source: TopicPartition,
     public position: Checkpoint,
   ) {
-    this.#fetchFrom = position;
+    this.#fetchFrom = this.processed = position;
     void this.#run();
   }
 
@@ -76,6 +80,12 @@ export class Cursor {
     this.#closing.abort();
   }
 
+  /** Whether the partition has an end that `position` has reached. */
+  hasEnded({ offset }: Checkpoint = this.position): boolean {
+    const end = this.context.ends.get(nameOf(this.source));
+    return end !== undefined && typeof offset === "bigint" && offset >= end;
+  }
+
   async #run(): Promise<void> {
     const { signal } = this.#closing;
     const { routes, group } = this.context;
@@ -84,7 +94,7 @@ export class Cursor {
       error instanceof OffsetOutOfRangeError
         ? this.#reset(error)
         : error.retriable || (group !== undefined && error instanceof NotFoundError);
-    while (!this.error) {
+    while (!this.error && !this.hasEnded(this.#fetchFrom)) {
       let records, error;
       try {
         records = await routes.transport.retry(
@@ -113,7 +123,13 @@ export class Cursor {
     );
     if (fetched.batches.some((batch) => batch.compression === Compression.ZSTD)) await loadZstd();
     this.#fetchFrom = { ...this.#fetchFrom, offset: fetched.nextOffset, leaderEpoch: fetched.leaderEpoch };
-    return this.#decode(fetched, offset, this.#fetchFrom);
+    const { ends } = this.context;
+    const until = ends.get(nameOf(this.source));
+    // The records that replace the removed ones can be beyond the end.
+    if (until !== undefined && fetched.compacted && fetched.lastStableOffset > until) {
+      ends.set(nameOf(this.source), fetched.lastStableOffset);
+    }
+    return this.#decode(fetched, offset, this.#fetchFrom, ends.get(nameOf(this.source)));
   }
 
   async #attempt(
@@ -161,7 +177,12 @@ export class Cursor {
   }
 
   /** Decodes one batch at a time, which bounds the memory for decompressed records. */
-  *#decode(fetched: FetchedPartition, from: bigint, end: Checkpoint): Generator<ConsumedRecord, undefined> {
+  *#decode(
+    fetched: FetchedPartition,
+    from: bigint,
+    end: Checkpoint,
+    until?: bigint,
+  ): Generator<ConsumedRecord, undefined> {
     const { topic, partition } = this.source;
     const allowsGaps = fetched.sparse || this.context.isolation === IsolationLevel.READ_COMMITTED;
     let next = from;
@@ -174,6 +195,10 @@ export class Cursor {
         const offset = batch.baseOffset + (record.offsetDelta ?? BigInt(index));
         if (offset < next) continue;
         checkGap(offset);
+        if (until !== undefined && offset >= until) {
+          this.position = { ...end, offset: next > until ? next : until };
+          return;
+        }
         next = offset + 1n;
         this.position = { ...end, offset: next };
         const timestampMs = batch.baseTimestamp + record.timestampDelta;

@@ -28,7 +28,7 @@ export abstract class Poller implements AsyncIterable<ConsumedRecord> {
     return records;
   }
 
-  /** Iterates over the records. The iteration waits for new ones, and ends without an error on `close` or `signal`. */
+  /** Iterates over the records. The iteration waits for new ones, and ends without an error on `close`, `signal` or `untilEnd`. */
   async *records(options: { signal?: AbortSignal | undefined } = {}): AsyncIterableIterator<ConsumedRecord> {
     check.options(options, { signal: check.signal });
     for (;;) {

@@ -4,7 +4,7 @@ import { types } from "node:util";
 import * as check from "../check.js";
 import { closed, invalid } from "../errors.js";
 import type { ReaderOptions } from "../options.js";
-import type { ConsumedRecord, Position } from "../records.js";
+import { type ConsumedRecord, nameOf, type Position } from "../records.js";
 import type { Session } from "../session.js";
 import { now } from "../waiting.js";
 import { FETCH_RULES, FetchBuffer } from "./buffer.js";
@@ -19,6 +19,7 @@ const RULES: check.Rules<ReaderOptions> = {
       checkPosition(name, position);
     }
   },
+  untilEnd: check.boolean,
   ...FETCH_RULES,
 };
 
@@ -65,6 +66,12 @@ export class Reader extends Poller {
     );
   }
 
+  /** Returns whether a reader with `untilEnd` has returned all its records. `poll` then no longer waits. */
+  atEnd(): boolean {
+    const { ends, cursors } = this.#buffer;
+    return ends.size > 0 && [...cursors.values()].every((cursor) => cursor.hasEnded());
+  }
+
   /** Stops fetching, and ends iterations and waiting polls. */
   close(): Promise<void> {
     this.isClosed = true;
@@ -77,13 +84,13 @@ export class Reader extends Poller {
   protected async take(limit: number, deadline: number, signal?: AbortSignal): Promise<ConsumedRecord[]> {
     while (!this.isClosed && !signal?.aborted) {
       const records = this.#buffer.take(limit);
-      if (records.length > 0 || now() >= deadline) return records;
+      if (records.length > 0 || now() >= deadline || this.atEnd()) return records;
       await this.#buffer.changed.wait(deadline - now(), signal);
     }
     return [];
   }
 
-  async #start({ partitions, start = "earliest" }: ReaderOptions): Promise<void> {
+  async #start({ partitions, start = "earliest", untilEnd }: ReaderOptions): Promise<void> {
     const topic = this.#topic;
     const { routes, isolation, signal } = this.#buffer;
     const isMap = typeof start === "object" && "get" in start;
@@ -97,13 +104,15 @@ export class Reader extends Poller {
     });
     const starting = Array.from(new Set(partitions ?? Array(count).keys()), async (partition) => {
       const at = isMap ? (start.get(partition) ?? "earliest") : start;
-      this.#buffer.start(
-        { topic, partition },
-        { offset: await resolveOffset(routes, { topic, partition }, at, isolation, signal) },
-      );
+      const source = { topic, partition };
+      const offset = await resolveOffset(routes, source, at, isolation, signal);
+      if (untilEnd) {
+        this.#buffer.ends.set(nameOf(source), await resolveOffset(routes, source, "latest", isolation, signal));
+      }
+      this.#buffer.start(source, { offset });
     });
     await Promise.all(starting);
-    if (!partitions) void this.#followPartitions(count);
+    if (!partitions && !untilEnd) void this.#followPartitions(count);
   }
 
   async #followPartitions(known: number): Promise<void> {

@@ -9,12 +9,12 @@ import type { Data, Receipt } from "../records.js";
 import type { Session } from "../session.js";
 import { Condition, now, sharedController } from "../waiting.js";
 import { Delivery, type Outcome } from "./delivery.js";
+import { Failures } from "./outcomes.js";
 import { checkPartitioner, type Partitioner, partitionFor } from "./partitioner.js";
 import { checkValue, prepare, type Prepared, RECORD_RULES } from "./record.js";
 import { BATCH_MAX_RECORDS, DEADLINE_SPREAD_MS, type Entry, Sender, type Shared } from "./sender.js";
 
 const BATCH_MAX_BYTES = 8 << 20;
-const UNREPORTED_MAX = 1000;
 const WARNING_INTERVAL_MS = 10_000;
 const CODECS = { none: Compression.UNSPECIFIED, lz4: Compression.LZ4, zstd: Compression.ZSTD };
 
@@ -49,9 +49,10 @@ export class Producer {
   readonly #topics = new Map<string, TopicState>();
   readonly #abandoned = sharedController();
   readonly #progressed = new Condition();
-  /** The numbers of the calls without an outcome, in ascending order. */
-  readonly #pending = new Set<number>();
-  #unreported: { delivery: Delivery; error: FlotillaError }[] = [];
+  /** The deliveries without an outcome, by the number of their call, in ascending order. */
+  readonly #pending = new Map<number, Delivery>();
+  /** The failures whose promises were ignored. */
+  readonly #failures = new Failures();
   #calls = 0;
   #pendingBytes = 0;
   #warnedAt = -Infinity;
@@ -79,7 +80,7 @@ export class Producer {
    * tombstone. The record carries the caller's OpenTelemetry context. Invalid arguments throw synchronously.
    *
    * For high throughput, await {@link ready} instead of each record. If you ignore the promise, {@link flush} or
-   * {@link close} reports its failure.
+   * {@link close} reports its failure, or else the process exits with code 1.
    */
   send(topic: string, value: Data | null, options: SendOptions = {}): Promise<Receipt> {
     check.name("topic", topic);
@@ -111,10 +112,10 @@ export class Producer {
   /** Waits for all records sent so far, and rejects with the first failure whose promise was ignored. */
   async flush(options: CallOptions = {}): Promise<void> {
     const last = this.#calls;
-    await this.#until(() => (this.#pending.values().next().value ?? Infinity) > last, options);
-    const failure = this.#unreported.splice(0).find(({ delivery }) => !delivery.isObserved);
+    await this.#until(() => (this.#pending.keys().next().value ?? Infinity) > last, options);
+    const error = this.#failures.report();
     this.#unregisterIfIdle();
-    if (failure) throw failure.error;
+    if (error) throw error;
   }
 
   /** Flushes the producer and rejects further records. If `signal` is aborted, the remaining records fail. */
@@ -123,6 +124,11 @@ export class Producer {
     this.#isClosed = true;
     try {
       await this.flush(options);
+    } catch (error) {
+      // The caller receives this error for all the records.
+      this.#failures.report();
+      for (const delivery of this.#pending.values()) delivery.markReported();
+      throw error;
     } finally {
       this.#abandoned.abort(createError("CLOSED", "the producer was closed before the record was acknowledged"));
       this.#session.producers.delete(this);
@@ -152,15 +158,17 @@ export class Producer {
         `the batch has about ${size} bytes and the limit is ${BATCH_MAX_BYTES}: split it`,
       );
     }
-    const delivery = new Delivery();
+    const delivery = new Delivery(topic);
     const number = ++this.#calls;
-    this.#pending.add(number);
+    this.#pending.set(number, delivery);
+    this.#session.outcomes.add(delivery);
     this.#pendingBytes += size;
     this.#session.producers.add(this);
     const settle = (outcome: Outcome) => {
       this.#pending.delete(number);
       this.#pendingBytes -= size;
       delivery.settle(outcome);
+      this.#session.outcomes.settled(delivery);
       if (outcome instanceof FlotillaError && !delivery.isObserved) this.#keepFailure(delivery, outcome);
       this.#unregisterIfIdle();
       this.#progressed.notify();
@@ -209,10 +217,7 @@ export class Producer {
   }
 
   #keepFailure(delivery: Delivery, error: FlotillaError): void {
-    if (this.#unreported[0]?.delivery.isObserved) {
-      this.#unreported = this.#unreported.filter((failure) => !failure.delivery.isObserved);
-    }
-    if (this.#unreported.length < UNREPORTED_MAX) this.#unreported.push({ delivery, error });
+    this.#failures.add(delivery);
     if (now() < this.#warnedAt + WARNING_INTERVAL_MS) return;
     this.#warnedAt = now();
     this.#session.warn(`a send that is not awaited yet has failed: ${error.message}`);
@@ -220,6 +225,6 @@ export class Producer {
 
   /** Allows an unclosed producer to be garbage collected. */
   #unregisterIfIdle(): void {
-    if (this.#pending.size === 0 && this.#unreported.length === 0) this.#session.producers.delete(this);
+    if (this.#pending.size === 0 && !this.#failures.unseen()) this.#session.producers.delete(this);
   }
 }

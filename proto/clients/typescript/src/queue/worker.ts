@@ -6,6 +6,7 @@ import * as check from "../check.js";
 import { closed, createError, describe, type FlotillaError, fromData } from "../errors.js";
 import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { CallOptions, WorkerOptions } from "../options.js";
+import { HandlerSends } from "../produce/outcomes.js";
 import { nameOf } from "../records.js";
 import type { Session } from "../session.js";
 import { Condition, now, onAbort, sleep, TIME_SLICE_MS } from "../waiting.js";
@@ -216,9 +217,11 @@ export class Worker {
   async #handle(job: Job): Promise<Settlement> {
     try {
       await job.withSpan(async () => {
-        const result = await this.session.closer.invoke(() => this.#options.handler(job));
+        const sends = new HandlerSends();
+        const result = await sends.collect(() => this.session.closer.invoke(() => this.#options.handler(job)));
         // An outcome that is returned instead of thrown must not acknowledge the job.
         if (result instanceof Retry || result instanceof Reject || result instanceof Release) throw result;
+        await sends.wait();
       });
       return { outcome: ACK };
     } catch (error) {

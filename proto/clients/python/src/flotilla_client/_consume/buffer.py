@@ -29,7 +29,11 @@ class _Cursor:
     source: TopicPartition
     # Follows the last record that the application has received.
     position: Checkpoint
-    responses: int = 0
+    # The position when the application last requested records or committed.
+    processed: Checkpoint
+    # The number of responses. Each has one writer, so the I/O thread needs no lock that a signal handler may hold.
+    added: int = 0
+    taken: int = 0
     consumed: Signal = field(default_factory=Signal)
     task: asyncio.Task[None] | None = None
 
@@ -48,15 +52,17 @@ class Buffer:
         self.changed = Signal()
         self.ready: deque[_Response] = deque()
         self.cursors: dict[TopicPartition, _Cursor] = {}
-        # The positions that have changed since the owner last cleared this.
-        self.advanced: dict[TopicPartition, Checkpoint] = {}
+        # The cursors whose positions have changed since the owner last cleared this.
+        self.advanced: dict[TopicPartition, _Cursor] = {}
+        # The offsets at which partitions stop, if there are any. Compaction can raise them.
+        self.ends: dict[TopicPartition, int] = {}
         self._session = session
         self._tasks = Tasks()
         self._lock = threading.RLock()
 
     def seek(self, source: TopicPartition, position: Checkpoint) -> None:
         """Starts to fetch a partition, and discards what was prefetched for it."""
-        cursor = _Cursor(source, position)
+        cursor = _Cursor(source, position, position)
 
         def start() -> None:
             cursor.task = self._tasks.spawn(self._run(cursor))
@@ -75,6 +81,9 @@ class Buffer:
     def close(self) -> None:
         _runtime.post(self._tasks.cancel)
         self.changed.notify()
+
+    def has_ended(self, source: TopicPartition, position: Checkpoint) -> bool:
+        return source in self.ends and isinstance(position.offset, int) and position.offset >= self.ends[source]
 
     def take(self, limit: int) -> list[Record]:
         """Returns records without waiting. After an error or Ctrl-C, the partitions involved are fetched again."""
@@ -106,7 +115,7 @@ class Buffer:
         return taken
 
     def _advance(self, cursor: _Cursor, position: Checkpoint) -> None:
-        cursor.position = self.advanced[cursor.source] = position
+        cursor.position, self.advanced[cursor.source] = position, cursor
 
     def _decode_next(self, response: _Response, batches: Iterator[list[Record]]) -> None:
         cursor = response.cursor
@@ -115,7 +124,7 @@ class Buffer:
         except StopIteration:
             self.ready.popleft()
             self._advance(cursor, response.end)
-            cursor.responses -= 1
+            cursor.taken += 1
             cursor.consumed.notify()
         except Exception as error:
             response.batches = error
@@ -134,15 +143,29 @@ class Buffer:
     async def _run(self, cursor: _Cursor) -> None:
         fetcher = Fetcher(self._session, self.settings, cursor.source, cursor.position)
         try:
-            while True:
-                await IO.until(cursor.consumed, lambda: cursor.responses < _RESPONSES_PER_PARTITION)
+            while not self.has_ended(cursor.source, fetcher.next):
+                await IO.until(cursor.consumed, lambda: cursor.added - cursor.taken < _RESPONSES_PER_PARTITION)
                 offset, fetched = await fetcher.fetch(min(_PARTITION_BYTES_MAX, _FETCH_BYTES // max(1, len(self.cursors))))
-                self._add(_Response(cursor, fetcher.next, self._decode(cursor.source, offset, fetched)))
+                response = _Response(cursor, fetcher.next, batches := self._decode(cursor.source, offset, fetched))
+                if (end := self.ends.get(cursor.source)) is not None:
+                    if fetched.compacted:
+                        # The records that replace the removed ones can be beyond the end.
+                        end = self.ends[cursor.source] = max(end, fetched.last_stable_offset)
+                    response.end = fetcher.next._replace(offset=max(offset, min(end, fetched.next_offset)))
+                    response.batches = _below(end, batches)
+                self._add(response)
         except Exception as error:
             self._add(_Response(cursor, fetcher.next, error))
 
     def _add(self, response: _Response) -> None:
-        with self._lock:
-            response.cursor.responses += 1
-            self.ready.append(response)
+        response.cursor.added += 1
+        self.ready.append(response)
         self.changed.notify()
+
+
+def _below(end: int, batches: Iterator[list[Record]]) -> Iterator[list[Record]]:
+    for records in batches:
+        if wanted := [record for record in records if record.offset < end]:
+            yield wanted
+        if records[-1].offset >= end - 1:
+            return

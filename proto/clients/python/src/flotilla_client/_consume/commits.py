@@ -1,15 +1,18 @@
 """Offset commits of a group member. Runs on the I/O thread."""
 
 import asyncio
-from collections.abc import Mapping
+import math
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from .._errors import FencedError, FlotillaError
 from .._net import status
 from .._net.retry import Backoff
 from .._net.transport import Transport
+from .._produce.outcomes import CommitBarrier
 from .._proto import groups_pb2 as pb
 from .._runtime import log
+from .._session import CLOSE_TIMEOUT
 from .._types import TopicPartition
 from .fetcher import Checkpoint
 from .member import Member, Membership, is_same_ownership
@@ -27,17 +30,77 @@ class Progress:
     committed: Checkpoint | None
     # Whether on_revoke has completed.
     is_revoked: bool = False
+    # The latest processed position whose results are stored, and the number of the commit that has waited for them.
+    committable: Checkpoint | None = None
+    committable_number: int = 0
+
+
+Partitions = Mapping[TopicPartition, Progress]
 
 
 class Committer:
-    def __init__(self, transport: Transport, member: Member) -> None:
+    def __init__(self, transport: Transport, member: Member, barrier: CommitBarrier) -> None:
         self._transport = transport
+        self._barrier = barrier
+        self._waits = 0
         self._member = member
         self._number = 0
         self._lock = asyncio.Lock()
 
-    async def commit(self, membership: Membership, partitions: Mapping[TopicPartition, Progress], timeout: float) -> None:
-        """Commits the processed positions that have changed."""
+    async def commit(self, membership: Membership, partitions: Partitions, timeout: float) -> None:
+        """Commits for the application, which receives any failure of a send that it has not seen."""
+
+        def check() -> bool:
+            self._barrier.report()
+            return True
+
+        await self._await_results(partitions, timeout, check)
+        await self._store(membership, partitions, timeout)
+
+    async def commit_on_close(self, membership: Membership, partitions: Partitions, wait: float | None) -> None:
+        def check() -> bool:
+            if error := self._barrier.unseen():
+                raise error.with_traceback(None)
+            return self._has_no_failure()
+
+        if await self._await_results(partitions, wait, check):
+            await self._store(membership, partitions, CLOSE_TIMEOUT)
+
+    async def try_commit(self, membership: Membership, partitions: Partitions, wait: float | None) -> None:
+        """Commits while the consumer is running, and logs any failure."""
+
+        def check() -> bool:
+            if self._member.polled_at == math.inf:  # A poll can wait indefinitely.
+                self._barrier.confirm()
+            return self._has_no_failure()
+
+        try:
+            if await self._await_results(partitions, wait, check):
+                await self._store(membership, partitions, CLOSE_TIMEOUT)
+        except FlotillaError as error:
+            log.warning("failed to commit to group %s, so records may be delivered again: %s", self._member.group, error)
+
+    def _has_no_failure(self) -> bool:
+        if batch := self._barrier.unhandled():
+            message = "not committing to group %s until the application handles the failure of a record for %s: %s"
+            log.warning(message, self._member.group, batch.target, batch.error(0))
+        return not batch
+
+    async def _await_results(self, partitions: Partitions, timeout: float | None, check: Callable[[], bool]) -> bool:
+        """Makes the processed positions committable once the records sent so far are stored, if `check` then passes."""
+        number = self._waits = self._waits + 1
+        positions = {progress: progress.processed for progress in partitions.values()}
+        if any(position != progress.committed for progress, position in positions.items()):
+            await self._barrier.wait(timeout)
+            if not check():
+                return False
+        for progress, position in positions.items():
+            if number > progress.committable_number:
+                progress.committable, progress.committable_number = position, number
+        return True
+
+    async def _store(self, membership: Membership, partitions: Partitions, timeout: float) -> None:
+        """Commits the committable positions that have changed."""
         backoff = Backoff(f"commit to group {self._member.group}", timeout)
         items = list(partitions.items())
         while items:
@@ -50,12 +113,6 @@ class Committer:
                     self._member.fence(membership, error.message)
                 await (backoff.wait if error.action == "REFRESH_MEMBER" else backoff.retry)(error)
 
-    async def try_commit(self, membership: Membership, partitions: Mapping[TopicPartition, Progress], timeout: float) -> None:
-        try:
-            await self.commit(membership, partitions, timeout)
-        except FlotillaError as error:
-            log.warning("failed to commit to group %s, so records may be delivered again: %s", self._member.group, error)
-
     async def _attempt(self, membership: Membership, partitions: dict[TopicPartition, Progress], timeout: float) -> None:
         member, transport = self._member, self._transport
         if membership.has_ended():
@@ -67,8 +124,8 @@ class Committer:
         sent: dict[TopicPartition, Checkpoint] = {}
         errors: list[FlotillaError] = []
         for source, progress in partitions.items():
-            position = progress.processed
-            if position == progress.committed or not isinstance(position.offset, int):
+            position = progress.committable
+            if not position or position == progress.committed or not isinstance(position.offset, int):
                 continue
             if not is_same_ownership(progress.entry, membership.owned.get(source)):
                 errors.append(FencedError(f"{source} was reset or reassigned; poll to continue", reason="STALE_MEMBER_EPOCH"))

@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import sys
 import time
 from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
@@ -12,9 +11,10 @@ from .._errors import FlotillaError, NotFoundError, UnavailableError
 from .._modes import IO
 from .._net import routes
 from .._options import ConsumerOptions
+from .._produce.outcomes import CommitBarrier
 from .._proto.groups_pb2 import Assignment
 from .._runtime import log
-from .._session import CLOSE_TIMEOUT, Session
+from .._session import CLOSE_TIMEOUT, Session, flush_timeout
 from .._types import Position, Record, TopicPartition
 from .commits import Committer, Progress
 from .fetcher import Checkpoint, FetchSettings
@@ -45,10 +45,13 @@ class ConsumerCore(Poller):
             if callback is not None:
                 session.mode.check_callback(name, callback, "partitions")
         self._member = Member(session.transport, group, self._topics, options, self._buffer.changed)
-        self._committer = Committer(session.transport, self._member)
+        self._barrier = CommitBarrier(session.outcomes, self._topics)
+        self._committer = Committer(session.transport, self._member, self._barrier)
         self._has_started = self._is_closing = self._has_left = False
-        # The thread or task that has received the last records.
-        self._poller: object = None
+        # The exception that was propagating when closing started.
+        self._close_cause: BaseException | None = None
+        # The number of polls that have returned records, and whether the application has committed.
+        self._polls, self._has_committed = 0, False
         # What the application has seen, which can be behind the member.
         self._membership = self._member.current
         self._applied: Assignment | None = None
@@ -60,10 +63,15 @@ class ConsumerCore(Poller):
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None) -> None:
         self.check()
+        self.session.check_not_interrupted()
+        self._has_committed = True
         if offsets is None:
+            # A callback of `close` cannot know whether the last records were processed.
+            if _CALLBACK.get()[0] is not self or not self._is_closing:
+                self._mark_processed()
             partitions = self._owned.copy()
             for source, progress in partitions.items():
-                progress.processed = self._buffer.cursors[source].position
+                progress.processed = self._buffer.cursors[source].processed
         else:
             partitions = self._with_offsets(offsets)
         await self.session.call(self._committer.commit, self._membership, partitions, self.session.transport.settings.timeout)
@@ -97,18 +105,22 @@ class ConsumerCore(Poller):
             raise RuntimeError("the consumer is already in a poll; create one consumer for each thread or task")
         self._mark_processed()
         try:
-            member.polled_at, self._poller = math.inf, self.session.mode.caller()
+            member.polled_at = math.inf
             member.polling.notify()
-            return await super()._poll(timeout, limit)
+            if records := await super()._poll(timeout, limit):
+                self._polls += 1
+            return records
         finally:
             member.polled_at = time.monotonic()
 
     def _mark_processed(self) -> None:
+        self._barrier.confirm()
         advanced = self._buffer.advanced
-        while self._auto_commit and advanced:
-            source, position = advanced.popitem()
-            if progress := self._owned.get(source):
-                progress.processed = position
+        for source, cursor in advanced.copy().items():
+            advanced.pop(source, None)
+            cursor.processed = cursor.position
+            if self._auto_commit and (progress := self._owned.get(source)):
+                progress.processed = cursor.processed
 
     def _must_rebalance(self) -> bool:
         if self._is_closing:
@@ -162,8 +174,9 @@ class ConsumerCore(Poller):
             for progress in partitions.values():
                 progress.is_revoked = True
             if self._auto_commit and not self._has_left:
-                commit = self._committer.commit if self._is_closing else self._committer.try_commit
-                await self.session.call(commit, self._membership, partitions, CLOSE_TIMEOUT)
+                commit = self._committer.commit_on_close if self._is_closing else self._committer.try_commit
+                wait = flush_timeout(self._close_cause) if self._is_closing else CLOSE_TIMEOUT
+                await self.session.call(commit, self._membership, partitions, wait)
         except Exception:
             self._drop(sources)
             raise
@@ -181,14 +194,11 @@ class ConsumerCore(Poller):
             with _runtime.bound(_CALLBACK, (self, revoking)):
                 await self.session.mode.resolve(callback(list(sources)))
 
-    def _has_processed_last_poll(self) -> bool:
-        """False while an exception propagates, and if another thread or task may still be using the records."""
-        poller = self._poller
-        if sys.exception():
-            return False
-        if isinstance(poller, asyncio.Task) and poller.done():  # asyncio.wait_for can poll in a task of its own.
-            return not poller.cancelled() and not poller.exception()
-        return poller is self.session.mode.caller()
+    def _warn_if_no_progress(self) -> None:
+        """A program that polls once and exits would receive the same records on every run."""
+        if self._auto_commit and self._polls == 1 and self._buffer.advanced and not self._has_committed:
+            message = "group %s will deliver the records of the only poll again; call commit() after processing them"
+            log.warning(message, self._member.group)
 
     async def _close(self, cause: BaseException | None) -> None:
         invoker, revoking = _CALLBACK.get()
@@ -198,10 +208,10 @@ class ConsumerCore(Poller):
                 progress.is_revoked = True
         elif self._is_closing:
             return
-        was_closing, self._is_closing = self._is_closing, True
+        if not self._is_closing:
+            self._is_closing, self._close_cause = True, cause
+            self._warn_if_no_progress()
         try:
-            if cause is None and not was_closing and self._has_processed_last_poll():
-                self._mark_processed()
             if self._membership.has_ended() or self._failure:
                 await self._notify("on_lost", self._drop(self.assignment()))
             else:
@@ -209,6 +219,7 @@ class ConsumerCore(Poller):
         finally:
             if not self._has_left:
                 self._has_left = True
+                self._barrier.close()
                 await super()._close(cause)
                 await self.session.call(self._member.leave, self._member.current.epoch)
 
@@ -249,4 +260,4 @@ class ConsumerCore(Poller):
         while True:
             await asyncio.sleep(self._interval)
             if not self._membership.has_ended():
-                await self._committer.try_commit(self._membership, self._owned.copy(), CLOSE_TIMEOUT)
+                await self._committer.try_commit(self._membership, self._owned.copy(), None)

@@ -23,9 +23,10 @@ class Poller(Resource):
         return await self._poll(_check.timeout(timeout), _check.integer("max_records", max_records, 1))
 
     async def next(self) -> Record | None:
-        """Returns None once the object is closed."""
+        """Returns None once the object is closed or at its end."""
         try:
-            return (await self._poll(None, 1))[0]
+            records = await self._poll(None, 1)
+            return records[0] if records else None
         except ClosedError:
             if self.closed:
                 return None
@@ -44,13 +45,18 @@ class Poller(Resource):
                 await self._rebalance()
             elif records := buffer.take(limit):
                 return records
+            elif self.at_end():
+                return []
             else:
                 self._mark_processed()
                 if not await mode.until(buffer.changed, self._is_ready, deadline and deadline - time.monotonic()):
                     return []
 
+    def at_end(self) -> bool:
+        return False
+
     def _is_ready(self) -> bool:
-        return bool(self._buffer.ready or self.closed or self._failure or self._must_rebalance())
+        return bool(self._buffer.ready or self.closed or self._failure or self._must_rebalance() or self.at_end())
 
     def _must_rebalance(self) -> bool:
         return False

@@ -24,6 +24,7 @@ class ReaderCore(Poller):
                 raise _check.wrong_type("partitions", partitions, "a list of partition numbers")
             self._partitions = [_check.integer("partition", partition, 0, 9999) for partition in partitions]
             _check.integer("the number of partitions", len(self._partitions), 1, 10_000)
+        self._until_end = _check.flag("until_end", options.get("until_end", False))
         start = options.get("start", "earliest")
         self._starts = dict(start) if isinstance(start, Mapping) else {}
         self._default: Position = "earliest" if isinstance(start, Mapping) else _check.position("start", start)
@@ -40,16 +41,26 @@ class ReaderCore(Poller):
         cursors = sorted(self._buffer.cursors.copy().items())
         return {source.partition: offset for source, cursor in cursors if isinstance(offset := cursor.position.offset, int)}
 
+    def at_end(self) -> bool:
+        buffer = self._buffer
+        if not self._until_end or not self.opened:
+            return False
+        return all(buffer.has_ended(source, cursor.position) for source, cursor in buffer.cursors.copy().items())
+
     async def _open(self) -> None:
         leaders = await self.session.routes.lookup(self._topic, max([0, *self._partitions, *self._starts]), fresh=True)
         starts = {
             partition: self._starts.get(partition, self._default) for partition in self._partitions or range(len(leaders))
         }
-        resolved = await offsets.resolve_all(self.session, self._topic, starts, self._buffer.settings.isolation)
+        isolation = self._buffer.settings.isolation
+        resolved = await offsets.resolve_all(self.session, self._topic, starts, isolation)
+        latest: dict[int, Position] = dict.fromkeys(starts if self._until_end else (), "latest")
+        ends = await offsets.resolve_all(self.session, self._topic, latest, isolation)
         if not self._buffer.cursors:
+            self._buffer.ends = {TopicPartition(self._topic, partition): end for partition, end in ends.items()}
             for partition, offset in resolved.items():
                 self._buffer.seek(TopicPartition(self._topic, partition), Checkpoint(offset, None, leaders[0].topic_id))
-            if not self._partitions:
+            if not self._partitions and not self._until_end:
                 self._tasks.spawn(self._follow_partitions(len(resolved)))
 
     async def _follow_partitions(self, known: int) -> None:

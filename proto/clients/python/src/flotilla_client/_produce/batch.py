@@ -1,5 +1,7 @@
 """Records that are sent together, and their outcomes. Deliveries share their batch instead of having a future each."""
 
+import itertools
+import math
 from collections.abc import Sequence
 
 from .. import _tracing
@@ -10,6 +12,8 @@ from .._types import Receipt, TopicPartition
 from .record import Prepared
 
 RECORDS_MAX = 10_000
+# A logical clock that orders failures, their observation and the polls of consumers.
+tick = itertools.count(1).__next__
 
 
 class Batch:
@@ -32,6 +36,18 @@ class Batch:
         self.repeats: dict[int, int] = {}
         self.done = False
         self.finished = Signal()
+        # The failed records whose deliveries have not raised their errors.
+        self.unobserved: set[int] = set()
+        # When the batch failed, and when the application had seen all its failures from deliveries, a flush or a commit.
+        self.failed_at = 0
+        self.seen_at = math.inf
+
+    def is_done(self) -> bool:
+        return self.done
+
+    @property
+    def unseen(self) -> bool:
+        return bool(self.errors) and self.seen_at == math.inf
 
     def add(self, record: Prepared) -> int:
         if record.timestamp != self.timestamp:
@@ -51,6 +67,29 @@ class Batch:
         for index in indexes:
             if index not in self.offsets and index not in self.repeats:
                 self.errors.setdefault(index, error)
+
+    def note_failures(self) -> None:
+        """Called once, before `done` is set. An atomic batch has only one delivery."""
+        repeated = [index for index, first in self.repeats.items() if first in self.errors]
+        self.unobserved = {0} if self.atomic else {*self.errors, *repeated}
+        self.failed_at = tick()
+
+    def observe(self, index: int) -> None:
+        self.unobserved.discard(index)
+        if self.unseen and not self.unobserved:
+            self.seen_at = tick()
+
+    def unseen_error(self) -> FlotillaError | None:
+        return self.error(min(indexes)) if self.unseen and (indexes := self.unobserved.copy()) else None
+
+    def report(self) -> FlotillaError | None:
+        """Marks all failures as seen, and returns the first that had not been."""
+        if error := self.unseen_error():
+            self.seen_at = tick()
+        return error
+
+    def error(self, index: int) -> FlotillaError:
+        return self.errors.get(self.repeats.get(index, index)) or next(iter(self.errors.values()))
 
     def outcome(self, index: int) -> Receipt | FlotillaError:
         first = self.repeats.get(index, index)

@@ -13,14 +13,14 @@ from .._modes import Signal
 from .._net.retry import RANDOM
 from .._options import ProducerOptions
 from .._runtime import Tasks, log
-from .._session import CLOSE_TIMEOUT, Resource, Session
+from .._session import Resource, Session, flush_timeout
 from .._types import Data, Duration, NewRecord, Receipt, TopicPartition
 from .batch import RECORDS_MAX, Batch
+from .outcomes import HANDLER_SENDS, PROCESS_FAILURES, Failures
 from .partitioner import hash_function
 from .record import Prepared, prepare
 from .sender import Sender, Shared
 
-_UNREPORTED_MAX = 1000
 _SETTINGS_TIMEOUT = 2
 
 
@@ -54,8 +54,7 @@ class ProducerCore(Resource):
         # The last batch of each topic that took a record without a key.
         self._sticky: dict[str, Batch] = {}
         self._buffered = 0
-        # Failures that neither a delivery nor a flush has raised, in order.
-        self._unreported: dict[FlotillaError, None] = {}
+        self._failures = Failures()
 
     def try_send(self, topic: str, partition: int | None, record: Prepared) -> tuple[Batch, int] | None:
         """Returns the record's batch and index, or None if the caller must await `ready` first."""
@@ -76,7 +75,10 @@ class ProducerCore(Resource):
             )
             batch.size += record.size
             self._buffered += record.size
-            return batch, batch.add(record)
+            index = batch.add(record)
+        if sends := HANDLER_SENDS.get():
+            sends.add(batch, index, self._observe)
+        return batch, index
 
     async def ready(self, topic: str, partition: int | None) -> None:
         """Waits for the topic's route and for buffer space, which the delivery timeout of earlier records bounds."""
@@ -107,10 +109,12 @@ class ProducerCore(Resource):
             self._enqueue(batch)
             batch.size = size
             self._buffered += size
+        if sends := HANDLER_SENDS.get():
+            sends.add(batch, 0, self._observe)
         return batch, 0
 
     async def wait(self, batch: Batch, timeout: Duration | None) -> None:
-        if not await self.session.mode.until(batch.finished, lambda: batch.done, _check.timeout(timeout)):
+        if not await self.session.mode.until(batch.finished, batch.is_done, _check.timeout(timeout)):
             raise TimeoutError(f"the record for {batch.target} is not acknowledged yet; the producer is still sending it")
 
     def receipt(self, batch: Batch, index: int) -> Receipt:
@@ -118,28 +122,38 @@ class ProducerCore(Resource):
         if isinstance(outcome, Receipt):
             return outcome
         _runtime.check_fork()
-        with self._lock:
-            self._unreported.pop(outcome, None)
-            self._unregister_if_idle()
+        self._observe(batch, index)
         raise outcome.with_traceback(None)
+
+    def _observe(self, batch: Batch, index: int) -> None:
+        with self._lock:
+            batch.observe(index)
+            if not batch.unseen:
+                self._unregister_if_idle()
+
+    def is_interrupted(self) -> bool:
+        return bool(self._lock._is_owned())  # type: ignore[attr-defined]
 
     async def flush(self, timeout: Duration | None) -> None:
         _runtime.check_fork()
+        self.session.check_not_interrupted()
         if not await self._drain(_check.timeout(timeout)):
             raise TimeoutError("some records are not acknowledged yet; the producer is still sending them")
         with self._lock:
-            failures, self._unreported = self._unreported, {}
-            self._unregister_if_idle()
-        if failures:
-            raise next(iter(failures))
+            try:
+                self._failures.report()
+            finally:
+                self._unregister_if_idle()
 
     async def _close(self, cause: BaseException | None) -> None:
         self.closed = True
-        is_interrupted = isinstance(cause, KeyboardInterrupt | asyncio.CancelledError)
         try:
-            await self._drain(CLOSE_TIMEOUT if is_interrupted else None)
+            await self._drain(flush_timeout(cause))
         finally:
             await self.session.mode.run(self._abort())
+        # The error is only logged if there is a cause. Unless that is a failure too, the exit code must report it.
+        if cause and not _is_failure(cause) and (error := self._failures.unseen()):
+            raise error
         await self.flush(None)
 
     async def _drain(self, timeout: float | None) -> bool:
@@ -186,11 +200,12 @@ class ProducerCore(Resource):
         else:
             # Before the append, so that Ctrl-C cannot leave a batch without a task. The task waits for the lock.
             _runtime.post(lambda: self._tasks.spawn(self._run(partition)))
+        self.session.outcomes.pending.add(batch)
         partition.batches.append(batch)
 
     def _unregister_if_idle(self) -> None:
         """Allows an idle producer to be garbage collected."""
-        if not self._buffered and not self._unreported:
+        if not self._buffered and not self._failures.unseen():
             self.session.resources.discard(self)
 
     # The remaining methods run on the I/O thread.
@@ -229,10 +244,13 @@ class ProducerCore(Resource):
         with self._lock:
             partition.batches.popleft()
             self._buffered -= batch.size
-            if len(self._unreported) < _UNREPORTED_MAX:
-                self._unreported.update(dict.fromkeys(errors))
+            if errors:
+                batch.note_failures()
+                for failures in (self._failures, self.session.outcomes.failures, PROCESS_FAILURES):
+                    failures.add(batch)
             self._unregister_if_idle()
             batch.records, batch.done = [], True
+            self.session.outcomes.pending.discard(batch)
         batch.finished.notify()
         self._drained.notify()
 
@@ -242,3 +260,7 @@ class ProducerCore(Resource):
             for batch in list(partition.batches):
                 batch.fail(range(len(batch.records)), ClosedError("the producer was closed before the record was sent"))
                 self._finish(partition)
+
+
+def _is_failure(cause: BaseException) -> bool:
+    return cause.code not in (None, 0) if isinstance(cause, SystemExit) else isinstance(cause, Exception)

@@ -5,18 +5,23 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from .. import _runtime
+from .. import _exit, _runtime
 
 _callbacks: list[Callable[[], None]] = []
+_previous: Callable[[int, object], None] | signal.Handlers = signal.SIG_DFL
 
 
 @contextmanager
 def handled_by(callback: Callable[[], None]) -> Iterator[None]:
     """Does nothing if the application handles or ignores the signal."""
+    global _previous
     is_main = threading.current_thread() is threading.main_thread()
-    if not is_main or signal.getsignal(signal.SIGTERM) not in (signal.SIG_DFL, _handle):
+    current = signal.getsignal(signal.SIGTERM)
+    if not is_main or current not in (signal.SIG_DFL, _exit.on_sigterm, _handle):
         yield
         return
+    if current is not _handle:
+        _previous = _exit.on_sigterm if current is _exit.on_sigterm else signal.SIG_DFL
     _callbacks.append(callback)
     signal.signal(signal.SIGTERM, _handle)
     try:
@@ -24,7 +29,7 @@ def handled_by(callback: Callable[[], None]) -> Iterator[None]:
     finally:
         _callbacks.remove(callback)
         if not _callbacks and signal.getsignal(signal.SIGTERM) is _handle:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.signal(signal.SIGTERM, _previous)
 
 
 def _handle(number: int, _frame: object) -> None:

@@ -11,6 +11,7 @@ from .. import _check, _runtime
 from .._errors import FlotillaError
 from .._modes import Condition, Mode, NotAwaitedError, Signal
 from .._options import WorkerOptions
+from .._produce.outcomes import HANDLER_SENDS, HandlerSends
 from .._proto.queue_pb2 import SettleRequest
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT, Resource, Session
@@ -181,8 +182,7 @@ class WorkerCore(Resource):
         try:
             with job.process_span() if job.headers else _NO_SPAN:
                 try:
-                    if (result := self._handler(job)) is not None:
-                        _raise_if_outcome(await self._mode.resolve(result))
+                    await self._call_handler(job)
                 except Release:
                     return RELEASE
         except Reject as reject:
@@ -196,6 +196,16 @@ class WorkerCore(Resource):
             log.exception("the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt)
             return _failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
         return ACK
+
+    async def _call_handler(self, job: Job) -> None:
+        """Returns once the records that the handler has sent are stored."""
+        HANDLER_SENDS.set(sends := HandlerSends())  # The thread or task runs only handlers.
+        try:
+            if (result := self._handler(job)) is not None:
+                _raise_if_outcome(await self._mode.resolve(result))
+        finally:
+            sends.is_open = False
+        await sends.wait(self._mode)
 
     def _report(self, job: Job, error: FlotillaError | None) -> None:
         if self._on_settled:
