@@ -181,7 +181,7 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
         ..TopicSettings::default()
     };
     let by_time = node.topic("by.time", 1, hour).await;
-    let small = TopicSettings { retention_bytes: Some(2048), ..TopicSettings::default() };
+    let small = TopicSettings { retention_bytes: Some(2000), ..TopicSettings::default() };
     let by_size = node.topic("by.size", 1, small).await;
     let kilobyte = "x".repeat(1000);
     for round in 0..4 {

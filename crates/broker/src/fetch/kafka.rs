@@ -63,7 +63,7 @@ impl Reader {
         };
         response.batches.push(FetchedBatch {
             base_offset: Offset(end.get() - 1),
-            last_offset_delta: (record_count == 0).then_some(0),
+            last_offset_delta: None,
             term: response.leader_epoch,
             append_time: now,
             header: BatchHeader::new(record_count).with_kafka_format().with_checksum(&body),

@@ -117,6 +117,7 @@ impl GroupCoordinator {
             topics: subscribed(groups, group).into_iter().collect(),
             paused_until: group.paused_until(),
             filter: None,
+            committed_topics: Vec::new(),
         }
     }
 

@@ -171,16 +171,17 @@ impl GroupCoordinator {
             groups
                 .iter()
                 .filter(|(name, _)| after.as_ref().is_none_or(|after| *name > after))
-                .map(|(name, group)| (self.summary(groups, name, group), group))
+                .map(|(name, group)| {
+                    let committed: BTreeSet<_> = group.offsets().keys().map(|(id, _)| *id).collect();
+                    let committed_topics =
+                        committed.iter().filter_map(|id| ids.get(id).copied()).cloned().collect();
+                    (Group { committed_topics, ..self.summary(groups, name, group) }, group)
+                })
                 .filter(|(group, _)| filter.state.is_none_or(|state| state == group.state.name()))
-                .filter(|(group, rules)| {
-                    filter.topic.as_ref().is_none_or(|topic| {
-                        group.topics.contains(topic)
-                            || routes
-                                .topics
-                                .get(topic)
-                                .is_some_and(|route| rules.offsets().keys().any(|(id, _)| *id == route.id))
-                    })
+                .filter(|(group, _)| {
+                    let reads =
+                        |topic| group.topics.contains(topic) || group.committed_topics.contains(topic);
+                    filter.topic.as_ref().is_none_or(reads)
                 })
                 .take(most)
                 .map(|(group, rules)| {

@@ -86,7 +86,7 @@ async fn a_leader_that_is_cut_off_from_the_controller_deletes_nothing() {
             replication_factor: 0,
             validate_only: false,
         };
-        controller.update_topic(&context(), update).await.unwrap();
+        third.update_topic(&context(), update).await.unwrap();
         for id in 0..5 {
             append(leader, name, id).await;
         }

@@ -77,8 +77,8 @@ async fn read_committed_skips_aborted_records_and_advances_past_a_final_gap() {
     assert_eq!(offsets(&mut client, 1, 0).await, (vec![0], vec![], 1));
     assert_eq!(offsets(&mut client, 0, 0).await, (vec![0, 1, 2], vec![], 1));
     node.broker.end_transaction(&testing::context(), holder, false).await.unwrap();
-    for (from, data) in [(1, vec![]), (2, vec![]), (0, vec![0])] {
-        assert_eq!(offsets(&mut client, 1, from).await, (data, vec![2], 3), "{from}");
+    for (from, data, control) in [(1, vec![], vec![2]), (2, vec![], vec![2]), (0, vec![0], vec![])] {
+        assert_eq!(offsets(&mut client, 1, from).await, (data, control, 3), "{from}");
     }
     client.produce(&produce_request(0, batch("d"))).await;
     assert_eq!(offsets(&mut client, 1, 0).await, (vec![0, 3], vec![], 4));

@@ -48,6 +48,9 @@ impl Broker {
 
     /// Removes what concerns the topics of other owners. Returns whether a topic remains.
     pub(super) fn reduce_to_owned_consumer(&self, context: &Context, listed: &mut Group) -> bool {
+        listed.topics.append(&mut listed.committed_topics);
+        listed.topics.sort();
+        listed.topics.dedup();
         let count = listed.topics.len();
         listed.topics.retain(|name| self.owns(context, name));
         listed.lag = listed.lag.filter(|_| listed.topics.len() == count);

@@ -89,7 +89,8 @@ pub(crate) fn consume(response: &FetchedPartition) -> (Vec<u64>, u64) {
             let records = record::locate(&plain, batch.base_offset, batch.last_offset_delta).unwrap();
             offsets.extend(records.iter().map(|record| record.offset.get()));
         }
-        position = batch.end_offset().get();
+        // An empty batch covers one offset.
+        position = batch.end_offset().max(batch.base_offset.next()).get();
     }
     (offsets, position)
 }
@@ -147,8 +148,14 @@ async fn a_consumer_advances_past_every_gap() {
     let node = gap_tests::node().await;
     for (name, offsets) in SHAPES {
         let reader = gap_tests::reader(&node, thinned(offsets, 10), 12);
-        let responses = reader.fetch_kafka(&context(), from(0), |_| None).await;
-        assert_eq!(consume(&responses[0]), (offsets.to_vec(), 12), "{name}");
+        let (mut delivered, mut position) = (Vec::new(), 0);
+        while position < 12 {
+            let (more, next) = consume(&reader.fetch_kafka(&context(), from(position), |_| None).await[0]);
+            assert!(next > position, "{name}: stalled at {position}");
+            delivered.extend(more);
+            position = next;
+        }
+        assert_eq!((delivered, position), (offsets.to_vec(), 12), "{name}");
     }
 }
 

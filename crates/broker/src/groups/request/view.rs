@@ -76,6 +76,9 @@ pub struct Group {
     /// The canonical text of its filter. Not set in a list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
+    /// The topics for which it has committed offsets. Only set in a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub committed_topics: Vec<TopicName>,
 }
 
 /// A member as people see it.

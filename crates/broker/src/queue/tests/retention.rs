@@ -24,7 +24,7 @@ fn by_time() -> TopicSettings {
 }
 
 fn by_size() -> TopicSettings {
-    TopicSettings { retention_bytes: Some(2_500), ..TopicSettings::default() }
+    TopicSettings { retention_bytes: Some(2_000), ..TopicSettings::default() }
 }
 
 fn dead() -> TopicName {

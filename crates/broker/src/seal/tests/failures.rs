@@ -149,7 +149,7 @@ async fn a_concurrent_trim_does_not_fail_compaction() {
             partition: PartitionId(0),
             before: Some(Offset(before)),
         };
-        topic.leader().trim_partition(&context(), &trim).await.unwrap();
+        topic.leader().admin.trim_partition(&context(), &trim).await.unwrap();
         let result = running.await;
         assert!(matches!(result, Ok(()) | Err(Error::Interrupted(_))), "trim to {before}: {result:?}");
         assert_eq!(topic.compact_and_read().await, expected);

@@ -346,6 +346,7 @@ async fn events_are_told_for_as_long_as_their_listener_may_see_them() {
     let (channel, broker) = (&dev.channel, &dev.node.broker);
     let see = || rule("shop", ("describe", "cluster"));
     broker.grant(&administrator(), see()).await.unwrap();
+    broker.grant(&administrator(), rule("shop", ("describe", "topic:*"))).await.unwrap();
     let shop = token(broker, "shop", None).await;
     let watch = authorized(&shop, v1::WatchEventsRequest::default());
     let mut events = ClusterClient::new(channel.clone()).watch_events(watch).await.unwrap().into_inner();

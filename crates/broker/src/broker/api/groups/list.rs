@@ -101,6 +101,7 @@ mod tests {
                     topics: Vec::new(),
                     paused_until: None,
                     filter: None,
+                    committed_topics: Vec::new(),
                 }),
                 GroupType::Queue => ListedGroup::Queue(ListedQueue {
                     group: id,

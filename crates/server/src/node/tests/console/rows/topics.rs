@@ -46,8 +46,8 @@ pub(super) const SECTION: Section = Section {
             query: &[TOPIC],
             kind: Kind::Action {
                 acls: &[("alter", "topic:orders")],
-                fields: &[("retention", "30d"), ("labels", "")],
-                command: "flotilla topic update orders --retention 30d --unset labels",
+                fields: &[("retention", "30d")],
+                command: "flotilla topic update orders --retention 30d",
             },
         },
         Row {
