@@ -23,17 +23,19 @@ async fn the_last_value_of_each_key_keeps_its_offset_through_passes_and_a_crash(
     assert!(keyless.errors.contains("no key"), "{keyless:?}");
 
     let values = r#"2:empty="";3:a="3";5:b="5";"#;
-    compact_to(&cluster, &format!("{values}6:c=null;")).await;
+    let all = format!("{values}6:c=null;");
+    compact_to(&cluster, &all).await;
+    // An expired tombstone is kept while it is the partition's last record.
     run(&cluster, "topic update prices --tombstone-retention 1ms", "");
-    compact_to(&cluster, values).await;
+    compact_to(&cluster, &all).await;
 
-    // The partition now starts and ends with a gap.
+    // The partition now starts with a gap.
     cluster.node(1).kill();
     cluster.start_all().await;
     for (options, expected) in [
-        ("--until-end", values),
-        ("--until-end -o 4", r#"5:b="5";"#),
-        ("--until-end -o 6", ""),
+        ("--until-end", all.as_str()),
+        ("--until-end -o 4", r#"5:b="5";6:c=null;"#),
+        ("--until-end -o 7", ""),
         ("-g cache -n 3", values),
     ] {
         assert_eq!(run(&cluster, &format!("{CONSUME} {options}"), ""), expected, "{options}");

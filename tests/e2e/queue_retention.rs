@@ -61,7 +61,7 @@ async fn a_worker_reports_what_a_size_limit_has_dropped_also_after_a_restart() {
     let mut cluster = Cluster::start(1, SETTINGS).await;
     flotilla(&cluster, "topic create t", "").succeeded();
     flotilla(&cluster, "queue create t -g g", "").succeeded();
-    let update = "topic update t --retention-bytes 2500";
+    let update = "topic update t --retention-bytes 2000";
     warns("dropped even if group g has not settled them", || flotilla(&cluster, update, "")).await;
     flotilla(&cluster, "queue create t -g h --dead-letter-topic letters", "").succeeded();
     let create = "topic create letters --retention 1h --if-not-exists";

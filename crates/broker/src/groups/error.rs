@@ -50,6 +50,7 @@ pub(crate) mod instead {
     pub const OF_JOIN: &str = "receive its records with `flotilla queue receive`, or use another group id";
     pub const OF_COMMIT: &str = "workers settle its records, and `flotilla group seek` moves it";
     pub const OF_FETCH: &str = "`flotilla group lag` shows its first unsettled offsets";
+    pub const OF_DELETE: &str = "detach it from the whole topic, or move it with `flotilla group seek`";
     pub const OF_CREATE: &str = "set its filter without creating it, or use another group id";
     pub const OF_SEEK: &str = "repeat `flotilla group seek` when its partitions have leaders";
 }

@@ -193,12 +193,8 @@ impl QueueManager {
 
     /// Deletes a group's state in one topic, and returns the number of partitions that had it.
     pub async fn detach_queue_group(&self, context: &Context, delete: &DeleteOffsets) -> Result<u32, Error> {
-        let DeleteOffsets { group, topic, partitions } = delete;
+        let DeleteOffsets { group, topic, .. } = delete;
         check_group(group)?;
-        if let Some(partition) = partitions.first() {
-            let expected = "no partition: a queue group is detached from a whole topic, or moved with `flotilla group seek`";
-            return Err(Error::invalid("partitions", partition.to_string(), expected));
-        }
         let stats = self.queue_stats(context, group, Some(topic)).await?;
         check_unused(group, &stats)?;
         let is_affected =

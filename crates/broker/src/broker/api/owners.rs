@@ -7,7 +7,7 @@ use crate::broker::audit::Entry;
 use crate::broker::needs::{Need, group, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::groups::{DeleteOffsets, Error, Group};
+use crate::groups::{DeleteOffsets, Error, Group, instead};
 use crate::queue::ListedQueue;
 use flotilla_types::error::Describe;
 use flotilla_types::{Operation, Resource, TopicName};
@@ -42,6 +42,9 @@ impl Broker {
         };
         if !self.is_queue_group(&delete.group).await {
             return Err(not_found);
+        }
+        if !delete.partitions.is_empty() {
+            return Err(Error::OtherType(delete.group.clone(), instead::OF_DELETE));
         }
         self.queues.detach_queue_group(context, delete).await.map_err(|error| Error::remote(error.describe()))
     }
