@@ -53,13 +53,19 @@ def _abort_one_record(nodes: Nodes, name: str) -> None:
 @pytest.mark.parametrize("client", READERS)
 def test_a_consumer_reads_the_remaining_records_and_then_new_ones(nodes: Nodes, topic: Topic, client: str) -> None:
     name, remaining, end = topic
+    if client == "kafka-go" and remaining[-1].offset + 1 < end:
+        pytest.skip("kafka-go delivers the marker of the aborted transaction as a record, as it does with Kafka")
     added = [row._replace(offset=end, value=b"new") for row in updates()[-PARTITIONS:]]
     with READERS[client].start(nodes.bootstrap, name, "consume", 0, len(remaining + added)) as consumer:
         assert consumer.stdout
         lines = [consumer.stdout.readline() for _ in remaining]
         nodes.write(name, added)
         lines += consumer.stdout
-    assert by_partition(list(map(parse, lines))) == by_partition(remaining + added)
+    expected = remaining + added
+    if client == "kafka-go":
+        # Its Reader returns nil for an empty key or value.
+        expected = [row._replace(key=row.key or None, value=row.value or None) for row in expected]
+    assert by_partition(list(map(parse, lines))) == by_partition(expected)
 
 
 @pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])

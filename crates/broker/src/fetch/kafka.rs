@@ -45,28 +45,25 @@ impl Reader {
     }
 
     /// Kafka's protocol has no `next_offset`: a client advances only past batches that it has received. A response that
-    /// covers only a gap therefore gets the batch that Kafka would have there. That is a marker after aborted records, and
-    /// otherwise an empty batch, because some clients deliver a marker as a record.
+    /// covers only a gap therefore gets a transaction marker. Some clients deliver a marker as a record, so it is sent only
+    /// where Kafka would have one: compaction keeps the last record, so only aborted records leave a gap at the end.
     fn fill_gap(&self, response: &mut FetchedPartition, from: Offset) {
         let (end, now) = (response.next_offset, self.clock.wall());
         if !response.batches.is_empty() || end <= from {
             return;
         }
-        let (body, record_count) = if self.has_aborted_records(response, from) {
-            (kafka::commit_marker(now), 1)
-        } else if end >= response.last_stable || !response.compacted {
-            (kafka::empty_batch(now), 0)
-        } else {
+        if response.compacted && end < response.last_stable && !self.has_aborted_records(response, from) {
             // The next batch did not fit in this response. The client repeats the fetch.
             response.next_offset = from;
             return;
-        };
+        }
+        let body = kafka::commit_marker(now);
         response.batches.push(FetchedBatch {
             base_offset: Offset(end.get() - 1),
             last_offset_delta: None,
             term: response.leader_epoch,
             append_time: now,
-            header: BatchHeader::new(record_count).with_kafka_format().with_checksum(&body),
+            header: BatchHeader::new(1).with_kafka_format().with_checksum(&body),
             body: body.into(),
         });
     }

@@ -84,13 +84,12 @@ pub(crate) fn consume(response: &FetchedPartition) -> (Vec<u64>, u64) {
     let (mut offsets, mut position) = (Vec::new(), 0);
     for batch in &response.batches {
         assert_eq!(batch.header.format(), BatchFormat::Kafka);
-        if batch.header.record_count > 0 && batch.body != kafka::commit_marker(batch.append_time) {
+        if batch.body != kafka::commit_marker(batch.append_time) {
             let plain = kafka::to_records(&batch.body).unwrap();
             let records = record::locate(&plain, batch.base_offset, batch.last_offset_delta).unwrap();
             offsets.extend(records.iter().map(|record| record.offset.get()));
         }
-        // An empty batch covers one offset.
-        position = batch.end_offset().max(batch.base_offset.next()).get();
+        position = batch.end_offset().get();
     }
     (offsets, position)
 }
