@@ -5,20 +5,17 @@ use crate::node::tests::console::site::Site;
 use crate::node::tests::console::trace_data::{add, at, context, span};
 use flotilla_types::trace::CONVERSATION_ID;
 
-const DESCRIBE: Kind = Kind::View { acls: &[("describe", "cluster")], secrets: &["confidential"] };
+/// The secret is the error of a span without a topic, which only an administrator may see.
+const VIEW: Kind = Kind::View { acls: &[("admin", "cluster")], secrets: &["confidential"] };
 const PATH: &str = "/console/traces/trace";
 const ID: &str = "00000000000000000000000000000001";
 
 pub(super) const SECTION: Section = Section {
     prepare: |site| Box::pin(async move { prepare(site) }),
     rows: &[
-        Row { path: "/console/traces", query: &[("view", ""), ("trace", "")], kind: DESCRIBE },
-        Row { path: PATH, query: &[("trace", ID), ("axis", ""), ("page", "")], kind: DESCRIBE },
-        Row {
-            path: PATH,
-            query: &[("trace", "jobs/0@0"), ("created_in", ID), ("group", "")],
-            kind: DESCRIBE,
-        },
+        Row { path: "/console/traces", query: &[("view", ""), ("trace", "")], kind: VIEW },
+        Row { path: PATH, query: &[("trace", ID), ("axis", ""), ("page", "")], kind: VIEW },
+        Row { path: PATH, query: &[("trace", "jobs/0@0"), ("created_in", ID), ("group", "")], kind: VIEW },
     ],
 };
 
