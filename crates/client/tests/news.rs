@@ -138,8 +138,8 @@ async fn a_member_that_is_fenced_again_and_again_makes_no_storm() {
     let mock = Mock::start(1, 2);
     let client = connect(&mock).await;
     mock.with_group(|g| g.interval = Duration::from_millis(50));
-    let slow = Arc::new(SlowToLose);
-    let group = client.group("billing").topics([TOPIC]).listener(slow).start().unwrap();
+    let slow = Arc::new(SlowToLose::default());
+    let group = client.group("billing").topics([TOPIC]).listener(slow.clone()).start().unwrap();
     let mut events = Box::pin(group.events());
     assert!(matches!(events.next().await, Some(Event::Assigned(_))));
     let id = group.member_id().to_owned();
@@ -147,16 +147,16 @@ async fn a_member_that_is_fenced_again_and_again_makes_no_storm() {
         g.throw_out(&id, 2);
         g.heartbeats.clear();
     });
-    let fenced = Instant::now();
     until("it heard", || group.state() == flotilla_client::groups::State::Fenced).await;
-    let heard = mock.with_group(|g| g.heartbeats.len());
-    tokio::time::sleep(SlowToLose::TIME / 2).await;
-    if fenced.elapsed() < SlowToLose::TIME {
-        assert_eq!(mock.with_group(|g| g.heartbeats.len()), heard, "silent while it drops what it had");
-    }
+    // Fencing resets the epoch to 0. A heartbeat with another epoch was sent before, and may still be in transit.
+    let sent_since_fenced =
+        || mock.with_group(|g| g.heartbeats.iter().filter(|(_, epoch, ..)| *epoch == 0).count());
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert_eq!(sent_since_fenced(), 0, "silent while it drops what it had");
     let refusal = GroupFault::Refuse(Failure::new(Reason::FencedMemberEpoch, "by script"));
     mock.with_group(|g| g.heartbeat_faults.extend(std::iter::repeat_n(refusal, 10_000)));
-    until("it joins again", || mock.with_group(|g| g.heartbeats.len()) > heard).await;
+    slow.finish.notify_one();
+    until("it joins again", || sent_since_fenced() > 0).await;
     let before = mock.with_group(|g| g.heartbeats.len());
     tokio::time::sleep(Duration::from_secs(2)).await;
     let asked = mock.with_group(|g| g.heartbeats.len()) - before;
@@ -166,15 +166,15 @@ async fn a_member_that_is_fenced_again_and_again_makes_no_storm() {
     until("it is a member again", || group.assignment().len() == 2).await;
 }
 
-struct SlowToLose;
-
-impl SlowToLose {
-    const TIME: Duration = Duration::from_millis(600);
+/// A listener whose `lost` returns when the test lets it.
+#[derive(Default)]
+struct SlowToLose {
+    finish: tokio::sync::Notify,
 }
 
 impl Listener for SlowToLose {
     fn lost<'a>(&'a self, _: &'a [TopicPartition], _: &'a GroupHandle) -> BoxFuture<'a, ()> {
-        Box::pin(tokio::time::sleep(Self::TIME))
+        Box::pin(self.finish.notified())
     }
 }
 
