@@ -84,7 +84,7 @@ pub struct ProducerOptions {
     pub in_flight: usize,
     /// Maximum total size of the records that are buffered or in flight. `send` waits while the buffer is
     /// full. All partitions share the buffer, so with hundreds of busy partitions a larger buffer gives
-    /// larger batches and higher throughput. Default 32 MiB.
+    /// larger batches and higher throughput. One topic can use seven eighths of it. Default 32 MiB.
     pub buffer_bytes: usize,
     /// Timeout of a single produce attempt. The outcome of an attempt that times out is unknown. Default 10
     /// s.

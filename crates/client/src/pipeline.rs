@@ -49,7 +49,7 @@ const ANSWER_SLACK: Duration = Duration::from_secs(1);
 const OLD_LEADER_GRACE: Duration = Duration::from_millis(300);
 
 /// The records that a producer has taken for one partition. Its pipeline sends them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct PartitionQueue {
     pub(crate) batcher: Mutex<Batcher>,
     pub(crate) wake: Notify,
@@ -57,6 +57,7 @@ pub(crate) struct PartitionQueue {
     pub(crate) parent: BatchParent,
     /// The size at which the topic's batches are closed; shared by its partitions.
     pub(crate) batch_bytes: Arc<AtomicUsize>,
+    pub(crate) buffer: Arc<crate::producer::TopicBuffer>,
 }
 
 /// A batch in the window.
@@ -618,7 +619,7 @@ impl Pipeline {
             self.over(*trace, batch.since, batch.count, None, Err(&error));
         }
         let _ = batch.done.send(Settled::All(Err(error)));
-        self.shared.settled(batch.id, batch.held);
+        self.shared.settled(&self.queue, batch.id, batch.held);
     }
 
     /// A batch that is not stored fails the transaction it belongs to.

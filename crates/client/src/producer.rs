@@ -18,6 +18,7 @@
 //! - Records that the producer batches automatically are not guaranteed to be stored atomically. Use
 //!   [`Producer::send_batch`] for an atomic batch.
 
+mod buffer;
 mod warning;
 
 pub use warning::{Warning, WarningKind};
@@ -35,6 +36,7 @@ use crate::retry::Budget;
 use crate::task::Group;
 use crate::traces::{BatchParent, SendTrace};
 use crate::transactions::Scope;
+pub(crate) use buffer::TopicBuffer;
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::trace::{TraceContext, TraceId};
 use flotilla_types::{Monotonic, Offset, PartitionId, Reason, TimestampMs, TopicName, limits};
@@ -73,7 +75,7 @@ pub(crate) struct Shared {
     pub(crate) budget: Budget,
     pub(crate) identities: Identities,
     /// Bytes that more records may take.
-    buffer: Semaphore,
+    buffer: Arc<Semaphore>,
     /// Batches that have not ended, by id.
     unsettled: Mutex<BTreeSet<u64>>,
     batch_ended: Notify,
@@ -98,8 +100,8 @@ impl Shared {
     }
 
     /// A batch ended: its bytes may be used again.
-    pub(crate) fn settled(&self, batch: u64, held: usize) {
-        self.buffer.add_permits(held);
+    pub(crate) fn settled(&self, queue: &PartitionQueue, batch: u64, held: usize) {
+        queue.buffer.release(held);
         self.unsettled.lock().remove(&batch);
         self.batch_ended.notify_waiters();
     }
@@ -111,6 +113,7 @@ struct Topic {
     name: TopicName,
     /// The size at which batches are closed. Pipelines lower it when the topic's limit was lowered.
     batch_bytes: Arc<AtomicUsize>,
+    buffer: Arc<TopicBuffer>,
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
     sticky: Mutex<Option<PartitionId>>,
@@ -202,7 +205,7 @@ impl Producer {
             client,
             budget: Budget::new(),
             identities: Identities::default(),
-            buffer: Semaphore::new(options.buffer_bytes),
+            buffer: Arc::new(Semaphore::new(options.buffer_bytes)),
             unsettled: Mutex::new(BTreeSet::new()),
             batch_ended: Notify::new(),
             next_batch: AtomicU64::new(0),
@@ -287,7 +290,7 @@ impl Producer {
         let count = self.partition_count(&topic, partition)?;
         self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
-        self.reserve(held).await?;
+        self.reserve(&topic, held).await?;
         let partition = partition.or_else(|| {
             record.routing_key().map(|key| self.shared.options.partitioner.partition_for(key, count))
         });
@@ -299,7 +302,7 @@ impl Producer {
         let added = {
             let mut batcher = queue.batcher.lock();
             if batcher.closed {
-                self.shared.buffer.add_permits(held);
+                topic.buffer.release(held);
                 return Err(closed());
             }
             let join_trace = self.shared.join_trace(queue.parent, now);
@@ -366,14 +369,14 @@ impl Producer {
             );
             return Err(Error::fatal(Reason::BatchTooLarge, message));
         }
-        self.reserve(held).await?;
+        self.reserve(&topic, held).await?;
         let queue = self.queue(&topic, partition);
         let count = records.len() as u32;
         let now = self.shared.client.options.clock.monotonic();
         let (outcome, contexts) = {
             let mut batcher = queue.batcher.lock();
             if batcher.closed {
-                self.shared.buffer.add_permits(held);
+                topic.buffer.release(held);
                 return Err(closed());
             }
             let join_trace = self.shared.join_trace(queue.parent, now);
@@ -464,9 +467,8 @@ impl Producer {
         })
     }
 
-    async fn reserve(&self, bytes: usize) -> Result<()> {
-        if let Ok(permit) = self.shared.buffer.try_acquire_many(bytes as u32) {
-            permit.forget();
+    async fn reserve(&self, topic: &Topic, bytes: usize) -> Result<()> {
+        if topic.buffer.try_reserve(bytes) {
             return Ok(());
         }
         let timeout = self.shared.options.delivery_timeout;
@@ -477,9 +479,8 @@ impl Producer {
             );
             Error::retriable(Reason::Overloaded, message)
         };
-        let room = tokio::time::timeout(timeout, self.shared.buffer.acquire_many(bytes as u32)).await;
-        room.map_err(|_| full())?.map_err(|_| closed())?.forget();
-        Ok(())
+        let room = tokio::time::timeout(timeout, topic.buffer.reserve(bytes)).await;
+        room.map_err(|_| full())?.map_err(|_| closed())
     }
 
     async fn topic(&self, name: &str) -> Result<Arc<Topic>> {
@@ -494,6 +495,7 @@ impl Producer {
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
+            buffer: Arc::new(TopicBuffer::new(self.shared.buffer.clone(), self.shared.options.buffer_bytes)),
             queues: Mutex::new(HashMap::new()),
             sticky: Mutex::new(None),
             deduplicates: config.map(|config| config.resolved().dedup_window.is_some()),
@@ -529,7 +531,13 @@ impl Producer {
             let scope = self.scope.read().clone();
             let parent = scope.as_ref().map_or(BatchParent::Nothing, |scope| scope.batch_parent());
             let batch_bytes = Arc::clone(&topic.batch_bytes);
-            let queue = Arc::new(PartitionQueue { parent, batch_bytes, ..PartitionQueue::default() });
+            let queue = Arc::new(PartitionQueue {
+                parent,
+                batch_bytes,
+                buffer: Arc::clone(&topic.buffer),
+                batcher: Mutex::default(),
+                wake: Notify::new(),
+            });
             queue.batcher.lock().closed = self.closed.load(Ordering::Acquire);
             let shared = Arc::clone(&self.shared);
             let pipeline = Pipeline::new(shared, topic.name.clone(), partition, Arc::clone(&queue), scope);

@@ -213,7 +213,7 @@ impl Pipeline {
         match sent.completion {
             Completion::Whole(done) => {
                 let _ = done.send(Settled::All(outcome));
-                self.shared.settled(sent.id, sent.held);
+                self.shared.settled(&self.queue, sent.id, sent.held);
             }
             Completion::Part { outcomes, indices } => {
                 for (index, original) in indices.into_iter().enumerate() {
@@ -229,7 +229,7 @@ impl Pipeline {
     fn release(&self, outcomes: Arc<Mutex<Outcomes>>, id: u64, held: usize) {
         if let Some(outcomes) = Arc::into_inner(outcomes) {
             outcomes.into_inner().report();
-            self.shared.settled(id, held);
+            self.shared.settled(&self.queue, id, held);
         }
     }
 }

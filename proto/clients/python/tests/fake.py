@@ -56,6 +56,7 @@ class FakeNode:
         # The methods that respond as a node of another cluster.
         self.foreign: set[str] = set()
         self.topic_id, self.partitions, self.leader_epoch = "first", 1, 1
+        self.topics = ["t"]
         self.log: dict[int, list[records_pb2.RecordBatch]] = defaultdict(list)
         self.session_seconds = 600
         self.group: dict[str, Any] = {}
@@ -149,7 +150,7 @@ class FakeNode:
             "cluster_id": "fake",
             "controller_node_id": 1,
             "nodes": [{"node_id": 1, "endpoint": self.leader}],
-            "topics": [{"topic": "t", "topic_id": self.topic_id, "leaders": leaders}],
+            "topics": [{"topic": name, "topic_id": self.topic_id, "leaders": leaders} for name in self.topics],
         }
 
     def _produce(self, request: log_pb2.ProduceRequest) -> dict[str, Any]:

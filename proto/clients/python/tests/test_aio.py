@@ -118,3 +118,18 @@ def test_a_blocked_event_loop_requests_no_jobs_until_it_continues(node: FakeNode
 
     asyncio.run(main())
     assert (node.outcomes(b"waiting"), node.outcomes(b"later")) == (["UNPROCESSED"], ["ACK"])
+
+
+def test_a_topic_that_waits_leaves_room_for_another(node: FakeNode) -> None:
+    async def main() -> None:
+        node.topics.append("other")
+        held = node.hold("Produce")
+        async with aio.connect() as client, client.producer(buffer_bytes=8192) as producer:
+            await producer.send("t", bytes(7200))
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(producer.send("t", "waits"), 0.02)
+            delivery = await producer.send("other", "fits")
+            held.set()
+            assert (await delivery).topic == "other"
+
+    asyncio.run(main())

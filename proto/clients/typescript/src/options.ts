@@ -102,6 +102,11 @@ export interface ReaderOptions extends FetchOptions {
   untilEnd?: boolean | undefined;
 }
 
+export interface ReadyOptions extends CallOptions {
+  /** The topic of the next record. Pass it if the producer has several topics, so that one cannot fill the buffer. */
+  topic?: string | undefined;
+}
+
 export interface PollOptions extends CallOptions {
   /** How long to wait for the first record. Default: no limit. */
   timeoutMs?: number | undefined;

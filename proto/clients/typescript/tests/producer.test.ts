@@ -134,6 +134,18 @@ test("ready waits for buffer space, and an aborted close reports what may be sto
   await assert.rejects(queued, { reason: "CLOSED", outcomeUnknown: false });
 });
 
+test("a topic that waits leaves buffer space for another", async (t) => {
+  const { node, client } = await setUp(t);
+  const producer = client.producer({ bufferBytes: 8192 });
+  const sent = producer.send("t", "a".repeat(7200));
+  const call = await node.next(produce);
+  await assert.rejects(producer.ready({ topic: "t", signal: AbortSignal.abort() }), { name: "AbortError" });
+  await producer.ready({ topic: "other", signal: AbortSignal.abort() });
+  call.reply({});
+  await producer.ready({ topic: "t" });
+  await sent;
+});
+
 test("a throttled producer sends nothing, and reports the quota at its timeout", async (t) => {
   const { node, client } = await setUp(t);
   node.on(produce, (call) => call.reply({ throttleTimeMs: 3_600_000n }));

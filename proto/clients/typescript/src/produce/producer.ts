@@ -4,7 +4,14 @@ import { randomInt } from "node:crypto";
 import * as check from "../check.js";
 import { amend, closed, createError, FlotillaError, invalid } from "../errors.js";
 import { Compression } from "../generated/flotilla/v1/records_pb.js";
-import type { CallOptions, NewRecord, ProducerOptions, SendBatchOptions, SendOptions } from "../options.js";
+import type {
+  CallOptions,
+  NewRecord,
+  ProducerOptions,
+  ReadyOptions,
+  SendBatchOptions,
+  SendOptions,
+} from "../options.js";
 import type { Data, Receipt } from "../records.js";
 import type { Session } from "../session.js";
 import { Condition, now, sharedController } from "../waiting.js";
@@ -15,6 +22,8 @@ import { checkValue, prepare, type Prepared, RECORD_RULES } from "./record.js";
 import { BATCH_MAX_RECORDS, DEADLINE_SPREAD_MS, type Entry, Sender, type Shared } from "./sender.js";
 
 const BATCH_MAX_BYTES = 8 << 20;
+/** The part of the buffer that one topic can use, so that a throttled topic does not block the others. */
+const TOPIC_SHARE = 7 / 8;
 const WARNING_INTERVAL_MS = 10_000;
 const CODECS = { none: Compression.UNSPECIFIED, lz4: Compression.LZ4, zstd: Compression.ZSTD };
 
@@ -37,6 +46,7 @@ interface TopicState {
   /** The partition for records without a key, and the bytes that it has received since it was selected. */
   sticky: number;
   stickyBytes: number;
+  pendingBytes: number;
 }
 
 /** An idempotent producer, which stores the records of each partition once and in the order of the calls. */
@@ -104,9 +114,16 @@ export class Producer {
     return this.#enqueue(topic, prepared, { ...options, isAtomic: true });
   }
 
-  /** Waits until fewer than `bufferBytes` are unacknowledged. As with a writable stream, `send` itself never waits. */
-  async ready(options: CallOptions = {}): Promise<void> {
-    await this.#until(() => this.#pendingBytes < this.#bufferBytes, options);
+  /**
+   * Waits until fewer than `bufferBytes` are unacknowledged, and fewer than seven eighths of them in `topic`. As with a
+   * writable stream, `send` itself never waits.
+   */
+  async ready(options: ReadyOptions = {}): Promise<void> {
+    check.options(options, { topic: check.name, signal: check.signal });
+    const { topic, signal } = options;
+    const topicBytes = () => (topic === undefined ? 0 : (this.#topics.get(topic)?.pendingBytes ?? 0));
+    const hasSpace = () => this.#pendingBytes < this.#bufferBytes && topicBytes() < this.#bufferBytes * TOPIC_SHARE;
+    await this.#until(hasSpace, { signal });
   }
 
   /** Waits for all records sent so far, and rejects with the first failure whose promise was ignored. */
@@ -162,10 +179,13 @@ export class Producer {
     const number = ++this.#calls;
     this.#pending.set(number, delivery);
     this.#session.outcomes.add(delivery);
+    const state = this.#stateOf(topic);
+    state.pendingBytes += size;
     this.#pendingBytes += size;
     this.#session.producers.add(this);
     const settle = (outcome: Outcome) => {
       this.#pending.delete(number);
+      state.pendingBytes -= size;
       this.#pendingBytes -= size;
       delivery.settle(outcome);
       this.#session.outcomes.settled(delivery);
@@ -177,12 +197,17 @@ export class Producer {
     return delivery;
   }
 
-  #route(topic: string, entry: Entry): void {
+  #stateOf(topic: string): TopicState {
     let state = this.#topics.get(topic);
     if (!state) {
-      state = { senders: [], unrouted: [], sticky: randomInt(1 << 30), stickyBytes: 0 };
+      state = { senders: [], unrouted: [], sticky: randomInt(1 << 30), stickyBytes: 0, pendingBytes: 0 };
       this.#topics.set(topic, state);
     }
+    return state;
+  }
+
+  #route(topic: string, entry: Entry): void {
+    const state = this.#stateOf(topic);
     const count = this.#session.routes.partitionCount(topic);
     if (count === 0 || state.unrouted.length > 0) {
       if (state.unrouted.push(entry) === 1) void this.#lookUp(topic, state, entry.deadline);

@@ -54,13 +54,14 @@ class ProducerCore(Resource):
         # The last batch of each topic that took a record without a key.
         self._sticky: dict[str, Batch] = {}
         self._buffered = 0
+        self._buffered_by_topic: dict[str, int] = {}
         self._failures = Failures()
 
     def try_send(self, topic: str, partition: int | None, record: Prepared) -> tuple[Batch, int] | None:
         """Returns the record's batch and index, or None if the caller must await `ready` first."""
         _runtime.check_fork()
         count = len(self.session.routes.topics.get(topic, ()))
-        if not count or self._buffered >= self._buffer_bytes:
+        if not count or not self._has_room(topic):
             return None
         if partition is not None:
             if _check.integer("partition", partition, 0, 9999) >= count:
@@ -74,7 +75,7 @@ class ProducerCore(Resource):
                 self._sticky_batch(topic, count, record) if partition is None else self._open_batch(topic, partition, record)
             )
             batch.size += record.size
-            self._buffered += record.size
+            self._account(topic, record.size)
             index = batch.add(record)
         if sends := HANDLER_SENDS.get():
             sends.add(batch, index, self._observe)
@@ -87,7 +88,15 @@ class ProducerCore(Resource):
         partition = 0 if partition is None else _check.integer("partition", partition, 0, 9999)
         if partition >= len(self.session.routes.topics.get(topic, ())):
             await self.session.call(self.session.routes.lookup, topic, partition)
-        await self.session.mode.until(self._drained, lambda: self._buffered < self._buffer_bytes)
+        await self.session.mode.until(self._drained, lambda: self._has_room(topic))
+
+    def _has_room(self, topic: str) -> bool:
+        """A throttled or unavailable topic leaves an eighth of the buffer to the others."""
+        return self._buffered < self._buffer_bytes and 8 * self._buffered_by_topic.get(topic, 0) < 7 * self._buffer_bytes
+
+    def _account(self, topic: str, size: int) -> None:
+        self._buffered += size
+        self._buffered_by_topic[topic] = self._buffered_by_topic.get(topic, 0) + size
 
     async def send_batch(
         self, topic: str, records: Iterable[NewRecord | Data], partition: int, expected_offset: int | None
@@ -108,7 +117,7 @@ class ProducerCore(Resource):
             self.check()
             self._enqueue(batch)
             batch.size = size
-            self._buffered += size
+            self._account(topic, size)
         if sends := HANDLER_SENDS.get():
             sends.add(batch, 0, self._observe)
         return batch, 0
@@ -243,7 +252,7 @@ class ProducerCore(Resource):
             log.warning("failed to produce %d record(s) to %s: %s", len(errors), batch.target, errors[0])
         with self._lock:
             partition.batches.popleft()
-            self._buffered -= batch.size
+            self._account(batch.target.topic, -batch.size)
             if errors:
                 batch.note_failures()
                 for failures in (self._failures, self.session.outcomes.failures, PROCESS_FAILURES):
