@@ -83,7 +83,7 @@ impl PeerService {
             .max_encoding_message_size(PACKET_MAX_BYTES)
     }
 
-    fn greet(&self, hello: Option<&wire::Hello>) -> Result<NodeId, Status> {
+    pub(super) fn greet(&self, hello: Option<&wire::Hello>) -> Result<NodeId, Status> {
         let transport = self.transport()?;
         let shared = &transport.shared;
         let checked = hello.ok_or(Refused::Missing).and_then(|hello| {
@@ -94,6 +94,10 @@ impl PeerService {
             Ok(peer)
         });
         checked.map_err(|refused| {
+            // A stopped transport has forgotten its peers.
+            if matches!(refused, Refused::Unknown(_)) && *transport.is_stopped.lock() {
+                return Status::unavailable("the node is stopping");
+            }
             shared.metrics.peer_refused.inc();
             tracing::warn!("refused a node: {refused}");
             let mut status = Status::failed_precondition(refused.to_string());

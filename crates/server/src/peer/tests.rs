@@ -345,6 +345,17 @@ async fn a_peer_that_still_sends_is_not_gone_though_it_refuses_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_node_does_not_take_its_peers_for_strangers() {
+    let (one, two) = (end(1), end(2));
+    two.transport.learn(NodeId(1), "127.0.0.1:1");
+    two.transport.stop();
+    let hello = one.transport.registry().hello(TWO, wire::Lane::Control);
+    let status = PeerService::new(two.transport.clone()).greet(Some(&hello)).unwrap_err();
+    assert_eq!(status.message(), "the node is stopping");
+    assert_eq!(two.metrics.peer_refused.get(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_not_who_it_should_be_is_refused() {
     let two = end(2);
     two.transport.learn(NodeId(1), "127.0.0.1:1");
