@@ -47,7 +47,7 @@ pub struct Config {
     /// Share of the oldest payload files from which compaction moves what is still needed, in percent.
     /// Default 25. Higher gives space back sooner and writes more. At most 100.
     pub blob_gc_percent: u8,
-    /// Pause between compactions that give purged space back. Default 10s. At most 1h.
+    /// Interval between two checks for purged space that a compaction can free. Default 10s. At most 1h.
     #[serde(with = "flotilla_types::duration")]
     pub compaction_pause: Duration,
     /// Files the database keeps open; an eighth as many segments, at most 256, stay open too. Default 2048. At least 64.

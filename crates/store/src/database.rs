@@ -51,6 +51,11 @@ pub(crate) fn is_transient(error: &str) -> bool {
     error.starts_with("IO error: ") && !error.contains("No such file or directory")
 }
 
+/// Whether an I/O error of RocksDB, as text, is `EIO` or `EBADMSG`. RocksDB does not expose the error number.
+pub(crate) fn is_media_error(error: &str) -> bool {
+    ["Input/output error", "I/O error", "Bad message"].iter().any(|text| error.ends_with(text))
+}
+
 /// Stops flushing and compacting, so that the handle can be dropped at once.
 pub(crate) fn quiesce(db: &Arc<DB>) {
     db.cancel_all_background_work(true);

@@ -36,18 +36,28 @@ pub enum ReadError {
     /// An I/O error that proves nothing about the data, such as a lack of file descriptors. A retry may succeed.
     #[error("shard {shard}: reading {what} failed: {why}")]
     Io { shard: ShardId, what: &'static str, why: String },
+    /// The device or the file system cannot return a log entry, as with a bad sector. A retry may succeed, and otherwise the
+    /// entry can be [repaired](crate::Write::Repair).
+    #[error("shard {shard}: reading log entry {index} failed: {why}")]
+    Unreadable { shard: ShardId, index: LogIndex, why: String },
 }
 
 impl ReadError {
     /// The `what` of an error in a log entry.
     pub const ENTRY: &'static str = "a log entry";
 
-    /// The index of the log entry that is damaged or missing, if that is the cause.
+    /// The index of the log entry that is damaged, unreadable or missing, if that is the cause.
     pub fn damaged_entry(&self) -> Option<LogIndex> {
         match self {
             Self::Corrupt { index, what, .. } if *what == Self::ENTRY => *index,
+            Self::Unreadable { index, .. } => Some(*index),
             _ => None,
         }
+    }
+
+    /// Whether the read itself failed, so that a retry may succeed.
+    pub const fn is_io(&self) -> bool {
+        matches!(self, Self::Io { .. } | Self::Unreadable { .. })
     }
 }
 

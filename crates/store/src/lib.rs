@@ -32,8 +32,6 @@ mod ballast;
 #[cfg(feature = "rocks")]
 mod checks;
 pub mod chunks;
-#[cfg(feature = "rocks")]
-mod compaction;
 pub mod config;
 #[cfg(feature = "rocks")]
 mod database;
@@ -70,6 +68,8 @@ pub mod quarantine;
 mod queue;
 #[cfg(feature = "rocks")]
 mod reader;
+#[cfg(feature = "rocks")]
+mod reclaim;
 #[cfg(feature = "rocks")]
 mod rocks;
 #[cfg(feature = "rocks")]

@@ -2,6 +2,7 @@
 
 mod parts;
 
+use crate::database;
 use crate::error::ReadError;
 use crate::reader::{self, Reader};
 use crate::rows::{entry, family};
@@ -147,7 +148,10 @@ impl LogRows {
             ReadError::Corrupt { why, .. } => {
                 ReadError::Corrupt { shard, index: Some(next), what: WHAT, why }
             }
-            error @ ReadError::Io { .. } => error,
+            ReadError::Io { why, .. } if database::is_media_error(&why) => {
+                ReadError::Unreadable { shard, index: next, why }
+            }
+            error => error,
         })
     }
 
@@ -162,6 +166,7 @@ impl LogRows {
         let payload = self.segments.read(&extent);
         let payload = payload.map_err(|error| match error {
             PayloadError::Corrupt(why) => self.reader.corrupt(shard, Some(row.id.index), WHAT, why),
+            PayloadError::Unreadable(why) => ReadError::Unreadable { shard, index: row.id.index, why },
             PayloadError::Io(why) => ReadError::Io { shard, what: WHAT, why },
         })?;
         Ok(payload.map(|payload| LogRow { payload, ..row }))
@@ -194,17 +199,5 @@ impl LogRows {
         let first = iterator.key().map(|key| self.index_of(shard, key)).transpose()?;
         iterator.status().map_err(|error| self.reader.failed(shard, WHAT, &error))?;
         Ok(first)
-    }
-
-    /// Frees the space of removed entries. Slow.
-    pub fn reclaim(&self, shard: ShardId, upto: LogIndex) {
-        let log = reader::family(self.db(), family::LOG);
-        let mut options = rocksdb::CompactOptions::default();
-        // Together with automatic compactions, not instead of them.
-        options.set_exclusive_manual_compaction(false);
-        // Deleted ranges in the last level go only if that level is rewritten.
-        options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::ForceOptimized);
-        let (from, to) = (entry::key(shard, LogIndex(0)), entry::key(shard, upto.next()));
-        self.db().compact_range_cf_opt(log, Some(from), Some(to), &options);
     }
 }

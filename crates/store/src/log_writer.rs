@@ -10,7 +10,6 @@
 //! If step 4 fails, nothing is written any more. It is unknown whether the batch is on disk, and after a
 //! failed sync the kernel may report the next one as successful (measured).
 
-use crate::compaction::Reclaimer;
 use crate::error::{ReadError, WriteError};
 use crate::fault::{Faults, Sync};
 use crate::interface::ReplicaRecord;
@@ -21,6 +20,7 @@ use crate::preallocation::Preallocation;
 use crate::presence::Presence;
 use crate::queue::{Job, Queue};
 use crate::reader::{self, family};
+use crate::reclaim::Reclaimer;
 use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, replica, state, vote};
 use crate::segments::Appender;
 use crate::tails::Tails;
@@ -126,7 +126,6 @@ impl LogWriter {
     fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize), String> {
         let taken = self.clock.monotonic();
         let weight: usize = jobs.iter().map(|job| job.write.weight()).sum();
-        let sync = jobs.iter().any(|job| job.write.needs_sync());
         let mut batch = WriteBatch::with_capacity_bytes(weight + weight / 16);
         let payload = jobs.iter().map(|job| segment_bytes(&job.write)).sum::<usize>();
         let in_segment = payload > 0 && payload >= self.segment_from_bytes && self.appender.prepare()?;
@@ -142,6 +141,11 @@ impl LogWriter {
             }
             self.put(&mut batch, &job.write, &mut fresh, in_segment)?;
         }
+        if !in_segment && self.log.segments().table().close_if_sparse() {
+            self.appender.close();
+        }
+        // The file of an emptied segment is removed only after a sync.
+        let sync = jobs.iter().any(|job| job.write.needs_sync()) || self.log.segments().table().has_emptied();
         self.number += 1;
         batch.put_cf(family(&self.db, family::LOG), batch_number::KEY, batch_number::encode(self.number));
         let log_bytes = batch.size_in_bytes();
@@ -332,8 +336,9 @@ impl LogWriter {
     fn reclaim(&self, jobs: &[Job]) {
         for job in jobs {
             match &job.write {
-                Write::Purge { shard, upto, .. } => self.reclaimer.purged(*shard, *upto),
-                Write::Install { shard, applied, .. } => self.reclaimer.purged(*shard, applied.index),
+                Write::Purge { .. } | Write::Install { .. } | Write::Rewrite { .. } => {
+                    self.reclaimer.purged();
+                }
                 Write::Destroy { shard, .. } => self.reclaimer.destroyed(*shard),
                 _ => {}
             }

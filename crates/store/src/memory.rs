@@ -64,6 +64,10 @@ struct Inner {
     stopped: Option<WriteError>,
     /// The I/O error that all reads return.
     read_error: Option<String>,
+    /// Whether damaged entries fail with an I/O error instead of a checksum mismatch.
+    has_bad_sectors: bool,
+    /// The size of the disk, if it is not the default.
+    disk_bytes: Option<u64>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -199,6 +203,16 @@ impl MemoryStore {
         self.inner.lock().read_error = why.map(str::to_owned);
     }
 
+    /// Sets the reported size of the disk. Writes beyond it still succeed.
+    pub fn set_disk_bytes(&self, bytes: u64) {
+        self.inner.lock().disk_bytes = Some(bytes);
+    }
+
+    /// Makes damaged entries fail with [`ReadError::Unreadable`].
+    pub fn use_bad_sectors(&self) {
+        self.inner.lock().has_bad_sectors = true;
+    }
+
     /// Damages rows or restores them. The damage survives a crash, and ends when the rows are repaired or removed.
     pub fn set_damaged(&self, shard: ShardId, damage: Damage, is_damaged: bool) {
         let mut inner = self.inner.lock();
@@ -217,6 +231,9 @@ impl MemoryStore {
             return Ok(());
         }
         let (index, what) = match rows {
+            Damage::Entry(index) if self.inner.lock().has_bad_sectors => {
+                return Err(ReadError::Unreadable { shard, index, why: "Input/output error".to_owned() });
+            }
             Damage::Entry(index) => (Some(index), ReadError::ENTRY),
             Damage::Vote => (None, "the vote"),
             Damage::State => (None, "a state row"),
@@ -344,10 +361,10 @@ impl Store for MemoryStore {
     }
 
     fn disk(&self) -> Result<DiskUsage, String> {
-        const TOTAL: u64 = 1 << 40;
+        let total = self.inner.lock().disk_bytes.unwrap_or(1 << 40);
         let rows = self.read(ShardId(0), Tables::weight).map_err(|error| error.to_string())?;
         let used = rows + self.inner.lock().chunks.weight();
-        Ok(DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used, reserved: 0 })
+        Ok(DiskUsage { total, free: total.saturating_sub(used), used, reserved: 0 })
     }
 
     fn close(&self) -> Result<(), WriteError> {

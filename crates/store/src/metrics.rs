@@ -28,6 +28,8 @@ flotilla_types::metrics! {
     read_errors: Counter = register("read_errors", "Reads that failed with an I/O error");
     markers: Counter = register("markers", "Durable-tail markers written");
     compactions: Counter = register("compactions", "Compactions after purges");
+    reclaimable_bytes: Gauge =
+        register_with_unit("reclaimable", "Estimated size of deleted data that is still on disk", Unit::Bytes);
     self_test_seconds: Gauge<f64, std::sync::atomic::AtomicU64> =
         register_with_unit("self_test", "Slowest fsync of the startup self-test", Unit::Seconds);
 }

@@ -77,7 +77,7 @@ impl Defect {
     pub(crate) fn may_pass(&self) -> bool {
         match self {
             Self::Database(why) => crate::database::is_transient(why),
-            Self::Row(error) => matches!(error, ReadError::Io { .. }),
+            Self::Row(error) => error.is_io(),
             _ => false,
         }
     }

@@ -9,7 +9,6 @@
 
 use crate::chunks::Chunks;
 use crate::chunks::directory::ChunkDirectory;
-use crate::compaction::Reclaimer;
 use crate::config::Config;
 use crate::database;
 use crate::directory::{Directory, io_error};
@@ -28,6 +27,7 @@ use crate::preallocation::Preallocation;
 use crate::presence::Presence;
 use crate::queue::Queue;
 use crate::reader::Reader;
+use crate::reclaim::Reclaimer;
 use crate::segments::{Appender, Segments};
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
@@ -181,9 +181,9 @@ impl RocksStore {
             })?,
             reclaim: spawn("store-reclaim", &breaker, {
                 let (reclaimer, log, metrics) = (Arc::clone(&reclaimer), Arc::clone(&log), metrics.clone());
-                let (pause, breaker) = (config.compaction_pause, breaker.clone());
+                let (reader, config, breaker) = (reader.clone(), config.clone(), breaker.clone());
                 let watchdog = Arc::clone(&watchdog);
-                move || reclaimer.run(&db, &log, pause, &metrics, &breaker, &watchdog)
+                move || reclaimer.run(&reader, &log, &config, &metrics, &breaker, &watchdog)
             })?,
             watchdog: spawn("store-watchdog", &breaker, {
                 let (watchdog, breaker) = (Arc::clone(&watchdog), breaker.clone());
@@ -237,7 +237,7 @@ impl RocksStore {
     }
 
     fn record(&self, error: &ReadError) {
-        if matches!(error, ReadError::Io { .. }) {
+        if error.is_io() {
             self.metrics.read_errors.inc();
             self.disk.record_read_error(error);
         }

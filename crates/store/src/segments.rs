@@ -25,6 +25,7 @@ use bytes::Bytes;
 use flotilla_types::ShardId;
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
@@ -59,6 +60,8 @@ pub(crate) struct Extent {
 pub(crate) enum PayloadError {
     /// The file is missing or too short, or the checksum does not match.
     Corrupt(String),
+    /// The device or the file system has reported an error for these bytes.
+    Unreadable(String),
     /// Any other error: it proves nothing about the data.
     Io(String),
 }
@@ -151,6 +154,9 @@ impl Segments {
         let why = format!("{}: {error}", self.path(segment).display());
         Err(match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::InvalidData => PayloadError::Corrupt(why),
+            _ if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG)) => {
+                PayloadError::Unreadable(why)
+            }
             _ => PayloadError::Io(why),
         })
     }
@@ -164,7 +170,7 @@ impl Segments {
             let offset = at.offset + payload.len() as u64;
             match rustix::io::pread(&file, spare_capacity(&mut payload), offset) {
                 Ok(0) => return Err(invalid(format!("it ends before {}", at.offset + len as u64))),
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Ok(_) | Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
         }

@@ -66,7 +66,7 @@ pub enum Write {
         from: LogIndex,
     },
     /// Removes the beginning of the log, the index rows that point into it, and checkpoints before `upto`,
-    /// and stores the purge point, all in one. Not synced by itself: if it is lost, it is done again. The
+    /// and stores the purge point, all in one. Synced only if it empties a segment: if it is lost, it is done again. The
     /// space is freed later, by a compaction in the background.
     Purge {
         shard: ShardId,

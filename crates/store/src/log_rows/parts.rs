@@ -28,18 +28,24 @@ impl LogRows {
         shard: ShardId,
         upto: LogIndex,
     ) -> Result<(), ReadError> {
-        let mut ended = Vec::new();
+        let (mut ended, mut remaining) = (Vec::new(), None);
         self.reader.parts(shard..=shard, |segment, part| {
             let has_ended = part.last <= upto;
             if has_ended {
                 ended.push((segment, part));
+            } else {
+                remaining = Some((segment, part));
             }
             // The parts of later segments end later. A part that a truncation has left may end later than its successors:
             // a later purge removes them together.
             has_ended
         })?;
-        for segment in self.segments.table().purge(shard, upto, ended) {
-            batch.delete_cf(reader::family(self.db(), family::LOG), part::key(shard, segment));
+        let (log, mut table) = (reader::family(self.db(), family::LOG), self.segments.table());
+        for segment in table.purge(shard, upto, ended) {
+            batch.delete_cf(log, part::key(shard, segment));
+        }
+        if let Some((segment, rest)) = table.cut(shard, upto, remaining) {
+            batch.put_cf(log, part::key(shard, segment), part::encode(shard, segment, &rest));
         }
         Ok(())
     }
@@ -85,7 +91,7 @@ impl LogRows {
                 // The rest is not applied yet.
                 Ok(0) => return,
                 Ok(moved) => bytes += moved,
-                Err(error) if matches!(error.downcast_ref::<ReadError>(), Some(ReadError::Io { .. })) => {
+                Err(error) if error.downcast_ref::<ReadError>().is_some_and(ReadError::is_io) => {
                     return tracing::warn!(segment, %error, "cannot compact a segment; retrying later");
                 }
                 Err(error) => {

@@ -72,6 +72,11 @@ impl Appender {
         Ok(true)
     }
 
+    /// Ends the current segment. No payload may be waiting.
+    pub fn close(&mut self) {
+        self.open = None;
+    }
+
     /// Gives a payload its position in the prepared segment. [`Appender::write`] writes it.
     pub fn place(&mut self, payload: &Bytes, keep_cached: bool) -> Result<Position, String> {
         let Some(open) = &mut self.open else { return Err("there is no segment".to_owned()) };

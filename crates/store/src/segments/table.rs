@@ -1,8 +1,16 @@
 //! How much of each segment is needed.
 
 use super::Position;
+use crate::reclaim::Garbage;
 use flotilla_types::{LogIndex, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A segment is rewritten only if no purge has changed it for this many rounds. Retention often empties it by then.
+const SETTLE_ROUNDS: u64 = 2;
+/// A sweep rewrites the segments in which at least one of this many bytes is garbage.
+const SWEEP_DIVISOR: u64 = 20;
+/// The open segment is closed early only if that frees this much.
+const CLOSE_MIN_BYTES: u64 = 4 << 20;
 
 /// A shard's payloads in one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +20,14 @@ pub(crate) struct Part {
     pub bytes: u64,
     /// The offset after the last one.
     pub end: u64,
+}
+
+impl Part {
+    /// The rest after a purge within the part. Its size is an estimate, which assumes payloads of equal size.
+    fn after(self, upto: LogIndex) -> Self {
+        let (kept, all) = (self.last.get() - upto.get(), self.last.get() - self.first.get() + 1);
+        Self { first: upto.next(), bytes: (self.bytes as f64 * kept as f64 / all as f64) as u64, ..self }
+    }
 }
 
 /// Counts the parts of each segment. The database has the parts themselves, because there can be millions; only those of
@@ -32,6 +48,9 @@ pub(crate) struct Table {
     sparse: u64,
     /// Segments whose payloads could not be moved.
     failed: BTreeSet<u64>,
+    round: u64,
+    /// A sweep covers the segments below this number.
+    sweep_end: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +59,14 @@ struct Usage {
     /// Bytes of the parts that are left.
     bytes: u64,
     end: u64,
+    /// The round from which it may be rewritten.
+    settled_in: u64,
+}
+
+impl Usage {
+    fn garbage(&self) -> u64 {
+        self.end.saturating_sub(self.bytes)
+    }
 }
 
 impl Table {
@@ -80,6 +107,19 @@ impl Table {
         }
     }
 
+    /// Closes the open segment if it is mostly purged, so that it can be removed. Returns whether it did.
+    pub fn close_if_sparse(&mut self) -> bool {
+        let is_sparse = |segment: &mut u64| {
+            self.segments
+                .get(segment)
+                .is_some_and(|usage| usage.garbage() >= usage.bytes.max(CLOSE_MIN_BYTES))
+        };
+        let Some(segment) = self.open.take_if(is_sparse) else { return false };
+        self.open_parts.clear();
+        self.check_empty(segment);
+        true
+    }
+
     /// A shard's log is purged up to `upto`. `ended` are the parts in the database that end there or before. Returns the
     /// segments that have no part of the shard from now on.
     pub fn purge(&mut self, shard: ShardId, upto: LogIndex, ended: Vec<(u64, Part)>) -> Vec<u64> {
@@ -90,10 +130,38 @@ impl Table {
         for (segment, part) in ended {
             if !self.is_removed(segment, shard) || self.open == Some(segment) {
                 self.remove(segment, shard, &part);
+                self.shrink(segment, 0);
                 purged.push(segment);
             }
         }
         purged
+    }
+
+    /// Shortens the part within which a purge ends. `stored` is the shard's first remaining part in the database. Returns the
+    /// row to write.
+    pub fn cut(
+        &mut self,
+        shard: ShardId,
+        upto: LogIndex,
+        stored: Option<(u64, Part)>,
+    ) -> Option<(u64, Part)> {
+        let closed =
+            stored.filter(|(segment, _)| self.open != Some(*segment) && !self.is_removed(*segment, shard));
+        let open = self.open.zip(self.open_parts.get(&shard).copied());
+        let (segment, part) = closed.or(open).filter(|(_, part)| part.first <= upto && upto < part.last)?;
+        let rest = part.after(upto);
+        if self.open == Some(segment) {
+            self.open_parts.insert(shard, rest);
+        }
+        self.shrink(segment, part.bytes - rest.bytes);
+        Some((segment, rest))
+    }
+
+    fn shrink(&mut self, segment: u64, bytes: u64) {
+        if let Some(usage) = self.segments.get_mut(&segment) {
+            usage.bytes = usage.bytes.saturating_sub(bytes);
+            usage.settled_in = self.round + SETTLE_ROUNDS;
+        }
     }
 
     pub fn is_removed(&self, segment: u64, shard: ShardId) -> bool {
@@ -107,7 +175,8 @@ impl Table {
         }
         if let Some(usage) = self.segments.get_mut(&segment) {
             usage.parts -= 1;
-            usage.bytes -= part.bytes;
+            // Two purges in one batch read the same row, so its bytes may be subtracted twice.
+            usage.bytes = usage.bytes.saturating_sub(part.bytes);
         }
         self.check_empty(segment);
     }
@@ -123,6 +192,10 @@ impl Table {
     /// A segment that no row refers to. Rows of a synced batch may, if what removed them is lost.
     pub fn add_emptied(&mut self, segment: u64) {
         self.emptied.push(segment);
+    }
+
+    pub fn has_emptied(&self) -> bool {
+        !self.emptied.is_empty()
     }
 
     /// The batch in progress is written, and everything is synced if `synced` says so.
@@ -142,13 +215,33 @@ impl Table {
         self.segments.contains_key(&segment)
     }
 
-    /// A segment that is mostly purged, each in turn.
+    /// Starts a round of the reclaimer, and returns the garbage in all segments.
+    pub fn start_round(&mut self) -> Garbage {
+        self.round += 1;
+        let all = || self.segments.values();
+        Garbage { bytes: all().map(Usage::garbage).sum(), live_bytes: all().map(|usage| usage.bytes).sum() }
+    }
+
+    /// Makes [`Table::next_sparse`] also return the existing segments with little garbage, until none is left.
+    pub fn start_sweep(&mut self) {
+        self.sweep_end = self.segments.last_key_value().map_or(0, |(last, _)| last + 1);
+    }
+
+    /// The next segment to rewrite, each in turn.
     pub fn next_sparse(&mut self) -> Option<u64> {
         let is_sparse = |(segment, usage): &(&u64, &Usage)| {
-            usage.bytes < usage.end / 2 && self.open != Some(**segment) && !self.failed.contains(segment)
+            let divisor = if **segment < self.sweep_end { SWEEP_DIVISOR } else { 2 };
+            usage.garbage() > usage.end / divisor
+                && self.open != Some(**segment)
+                && !self.failed.contains(segment)
         };
         let later = self.segments.range(self.sparse + 1..);
-        let (next, _) = later.chain(self.segments.range(..=self.sparse)).find(is_sparse)?;
+        let mut sparse = later.chain(self.segments.range(..=self.sparse)).filter(is_sparse).peekable();
+        if sparse.peek().is_none() {
+            self.sweep_end = 0;
+            return None;
+        }
+        let (next, _) = sparse.find(|(_, usage)| usage.settled_in <= self.round)?;
         self.sparse = *next;
         Some(self.sparse)
     }
@@ -222,6 +315,9 @@ mod tests {
         assert_eq!(table.next_sparse(), None);
         let ended = vec![(1, part(1, 1, 100, 100)), (2, part(2, 2, 100, 100))];
         assert_eq!(table.purge(A, LogIndex(3), ended), [1, 2, 3]);
+        assert_eq!(table.start_round(), Garbage { bytes: 300, live_bytes: 30 });
+        assert_eq!(table.next_sparse(), None, "another purge may follow");
+        table.start_round();
         // The third one is still written to.
         assert_eq!(
             [table.next_sparse(), table.next_sparse(), table.next_sparse()],

@@ -19,7 +19,7 @@ fn purging_one_shard_gives_its_space_back_and_the_others_keep_theirs() {
     let home = tempfile::tempdir().unwrap();
     // All payloads in blob files: segments have tests of their own.
     let segment_from_bytes = ByteSize(u64::MAX);
-    let config = Config { segment_from_bytes, blob_gc_percent: 100, ..config() };
+    let config = Config { segment_from_bytes, ..config() };
     let expected = expected(home.path(), OpenMode::Init);
     let clock = Arc::new(SystemClock::new());
     let store = sound(RocksStore::open(&config, &expected, Fatal::default().handler(), clock));
@@ -49,6 +49,97 @@ fn purging_one_shard_gives_its_space_back_and_the_others_keep_theirs() {
     drop(store);
     let store = reopen(home.path());
     write(&store, append(trimmed, 201..=201, 10)).unwrap();
+}
+
+/// The size of all files with entries.
+fn stored_bytes(path: &Path) -> u64 {
+    let files = ["db", "segments"].into_iter().flat_map(|name| std::fs::read_dir(path.join(name)).unwrap());
+    files
+        .flatten()
+        .filter(|file| file.path().extension().is_some())
+        .filter_map(|file| file.metadata().ok())
+        .map(|file| file.len())
+        .sum()
+}
+
+/// Writes 24 MiB, deletes a part, and waits without a further write until 95 % of that part is free.
+fn check_space_returns(entry_bytes: usize, segment_from_bytes: u64, restarts: bool) {
+    const SHARDS: u32 = 12;
+    let home = tempfile::tempdir().unwrap();
+    let open = |mode, compaction_pause| {
+        let (segment_from_bytes, blob_file_bytes) = (ByteSize(segment_from_bytes), ByteSize(8 << 20));
+        let config = Config { segment_from_bytes, blob_file_bytes, compaction_pause, ..config() };
+        let (expected, clock) = (expected(home.path(), mode), Arc::new(SystemClock::new()));
+        sound(RocksStore::open(&config, &expected, Fatal::default().handler(), clock))
+    };
+    let mut store = open(OpenMode::Init, Duration::from_secs(if restarts { 3600 } else { 0 }));
+    let (shards, step) =
+        (|| (0..SHARDS).map(|number| ShardId(2000 + number)), (128 << 10) / entry_bytes as u64);
+    let last = 16 * step;
+    for end in (step..=last).step_by(step as usize) {
+        for shard in shards() {
+            store.submit(append(shard, end - step + 1..=end, entry_bytes), Box::new(drop));
+            store.submit(apply(shard, end), Box::new(drop));
+        }
+        write(&store, Write::Vote { shard: SHARD, vote: Bytes::new() }).unwrap();
+    }
+    store.flush_for_tests();
+    let before = stored_bytes(home.path());
+    // Less than half of each file becomes garbage: two shards are deleted, two are emptied, and one is halved.
+    for (number, shard) in shards().take(5).enumerate() {
+        let deletion = match number {
+            0 | 1 => Write::Destroy { shard, tombstone: None },
+            2 | 3 => purge(shard, last),
+            _ => purge(shard, last / 2),
+        };
+        write(&store, deletion).unwrap();
+    }
+    if restarts {
+        drop(store);
+        store = open(OpenMode::Init, Duration::ZERO);
+    }
+    let deleted = before * 9 / (2 * u64::from(SHARDS));
+    let limit = before - deleted * 95 / 100 + (1 << 20);
+    while stored_bytes(home.path()) > limit {
+        store.wait_for_compactions();
+    }
+    for (number, shard) in shards().enumerate().skip(4) {
+        let rows = store.log(shard, LogIndex(0)..LogIndex(last + 1), usize::MAX).unwrap();
+        assert_eq!(rows.len() as u64, if number == 4 { last / 2 } else { last });
+        assert!(rows.iter().all(|row| row.payload == payload(row.id.index.get(), entry_bytes)));
+    }
+}
+
+#[test]
+fn the_space_of_small_entries_returns() {
+    check_space_returns(256, u64::MAX, false);
+    check_space_returns(256, u64::MAX, true);
+}
+
+#[test]
+fn the_space_of_blobs_returns() {
+    check_space_returns(16 << 10, u64::MAX, false);
+    check_space_returns(16 << 10, u64::MAX, true);
+}
+
+#[test]
+fn the_space_of_segments_returns() {
+    check_space_returns(16 << 10, 0, true);
+}
+
+#[test]
+fn an_idle_store_removes_the_open_segment_once_it_is_purged() {
+    let home = tempfile::tempdir().unwrap();
+    let config = Config { blob_file_bytes: ByteSize(128 << 20), ..config() };
+    let (expected, clock) = (expected(home.path(), OpenMode::Init), Arc::new(SystemClock::new()));
+    let store = sound(RocksStore::open(&config, &expected, Fatal::default().handler(), clock));
+    write(&store, append(SHARD, 1..=80, 64 << 10)).unwrap();
+    write(&store, apply(SHARD, 80)).unwrap();
+    write(&store, purge(SHARD, 80)).unwrap();
+    store.wait_for_compactions();
+    assert_eq!(std::fs::read_dir(home.path().join("segments")).unwrap().count(), 0);
+    write(&store, append(SHARD, 81..=81, 64 << 10)).unwrap();
+    assert_eq!(store.log_row(SHARD, LogIndex(81)).unwrap().unwrap().payload, payload(81, 64 << 10));
 }
 
 #[test]

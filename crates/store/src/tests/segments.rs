@@ -13,11 +13,10 @@ fn segments(root: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Waits until `is_done`. Each try commits something, because a segment is removed after the next sync only.
+/// Waits until `is_done`, without a write.
 fn until(store: &RocksStore, mut is_done: impl FnMut() -> bool) {
     while !is_done() {
-        write(store, Write::Vote { shard: SHARD, vote: Bytes::new() }).unwrap();
-        std::thread::sleep(Duration::from_millis(100));
+        store.wait_for_compactions();
     }
 }
 
