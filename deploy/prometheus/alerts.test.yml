@@ -339,6 +339,52 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
 
+  - name: FlotillaLimitNearlyReached for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_limit_usage_ratio{node="2", limit="groups"}', values: '0.85x10 0.7x10' }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: FlotillaLimitNearlyReached
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2", limit: groups }
+            exp_annotations:
+              summary: "A limit is used by 80 % or more."
+              runbook: docs/operating/alerts.md#flotillalimitnearlyreached
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+
+  - name: FlotillaLinkCut for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_cut_links{node="2"}', values: '1x10 0x10' }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: FlotillaLinkCut
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: "Two running nodes cannot reach each other."
+              runbook: docs/operating/alerts.md#flotillalinkcut
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+
+  - name: FlotillaMemoryHigh for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'process_resident_memory_bytes{node="2"}', values: '900x10 500x10' }
+      - { series: 'flotilla_server_memory_limit_bytes{node="2"}', values: '1000x20' }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: FlotillaMemoryHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: "A node uses more than 85 % of its memory."
+              runbook: docs/operating/alerts.md#flotillamemoryhigh
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
+
   - name: retention waits for the controller for ten minutes
     interval: 1m
     input_series:

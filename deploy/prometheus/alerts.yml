@@ -292,6 +292,30 @@ groups:
         annotations:
           summary: "A shard's log time is ahead of the cluster time."
           runbook: docs/operating/alerts.md#flotillalogtimeahead
+      - alert: FlotillaLimitNearlyReached
+        expr: 'flotilla_limit_usage_ratio >= 0.8'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A limit is used by 80 % or more."
+          runbook: docs/operating/alerts.md#flotillalimitnearlyreached
+      - alert: FlotillaLinkCut
+        expr: 'flotilla_cut_links > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Two running nodes cannot reach each other."
+          runbook: docs/operating/alerts.md#flotillalinkcut
+      - alert: FlotillaMemoryHigh
+        expr: 'process_resident_memory_bytes / (flotilla_server_memory_limit_bytes > 0) > 0.85'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node uses more than 85 % of its memory."
+          runbook: docs/operating/alerts.md#flotillamemoryhigh
       - alert: FlotillaRetentionWaiting
         expr: 'flotilla_retention_waiting_partitions > 0'
         for: 5m

@@ -551,6 +551,10 @@ fn config(params: &Params) -> Config {
         config.moves.large_replica_bytes = ByteSize(1_000);
         config.moves.large_copies_max = 1;
     }
+    if (crate::params::WITH_SETTINGS..crate::params::WITH_LINKS).contains(&params.seed) {
+        // The scenario needs a leader that stays cut off from the controller.
+        config.link_timeout = Duration::ZERO;
+    }
     if params.seed >= WITH_COMPACTION {
         config.compaction = crate::compaction::config(params.seed);
     }

@@ -25,7 +25,11 @@ impl Listener {
     /// Creates the listener and registers its address. Clients connect by node id.
     pub fn start(broker: &Arc<Broker>, clock: Arc<SimClock>) -> Self {
         broker.advertise_kafka(Some(format!("node-{}:9092", broker.node())));
-        let options = Options { auto_create_topics: false, idle_timeout: Duration::from_secs(600) };
+        let options = Options {
+            auto_create_topics: false,
+            idle_timeout: Duration::from_secs(600),
+            buffer_bytes: flotilla_kafka::BUFFER_BYTES,
+        };
         Self(Arc::new(Service::new(broker.clone(), options, clock, Tracer::off(), Metrics::default())))
     }
 }

@@ -34,6 +34,7 @@ mod kafka;
 mod leases;
 mod ledger;
 mod life;
+mod links;
 mod losses;
 mod members;
 mod membership;

@@ -18,6 +18,8 @@ pub const WITH_KAFKA: u64 = WITH_PROCESSORS + WITH_WORKERS;
 pub const WITH_COMPACTION: u64 = WITH_KAFKA + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::settings`].
 pub const WITH_SETTINGS: u64 = WITH_COMPACTION + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::links`].
+pub const WITH_LINKS: u64 = WITH_SETTINGS + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -132,7 +134,7 @@ impl Params {
             healed_for: Duration::from_secs(15),
         };
         if seed >= WITH_SETTINGS {
-            // That scenario chooses its own clients and faults.
+            // These scenarios choose their own clients and faults.
             return Self { retention_bytes: None, faults: Vec::new(), ..params };
         }
         if seed >= WITH_PROCESSORS {

@@ -1,8 +1,8 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
 use crate::params::{
-    WITH_COMPACTION, WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS,
-    WITH_WORKERS,
+    WITH_COMPACTION, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY,
+    WITH_SETTINGS, WITH_WORKERS,
 };
 use crate::{compaction, settings, trace};
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ const FIRST_WITH_KAFKA: u64 = 5;
 const FIRST_WITH_COMPACTION: u64 = 5;
 /// The number of seeds with changing settings in the test.
 const FIRST_WITH_SETTINGS: u64 = 4;
+/// The number of seeds with a cut link in the test.
+const FIRST_WITH_LINKS: u64 = 4;
 /// Of these, so many are run twice and must print the same.
 const TWICE: usize = 23;
 
@@ -76,6 +78,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.insert(0, WITH_COMPACTION + 1);
         seeds.extend((2..=FIRST_WITH_COMPACTION).map(|seed| WITH_COMPACTION + seed));
         seeds.extend((1..=FIRST_WITH_SETTINGS).map(|seed| WITH_SETTINGS + seed));
+        seeds.extend((1..=FIRST_WITH_LINKS).map(|seed| WITH_LINKS + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -92,8 +95,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, again.len(), &differ, &required)
 }
 
-/// Of nine seeds, one each has a forced recovery, processors, Kafka clients, compaction and changing settings. The others
-/// combine workers and node changes.
+/// Of ten seeds, one each has a forced recovery, processors, Kafka clients, compaction, changing settings and a cut link. The
+/// others combine workers and node changes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -112,6 +115,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_KAFKA,
         WITH_COMPACTION,
         WITH_SETTINGS,
+        WITH_LINKS,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

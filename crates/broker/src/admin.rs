@@ -5,14 +5,18 @@ pub(crate) mod access;
 pub(crate) mod assigned;
 pub(crate) mod balancer;
 mod cancel;
+mod capacity;
+mod catch_up;
 pub(crate) mod clocks;
 pub(crate) mod compaction;
 pub(crate) mod controller;
 pub(crate) mod copies;
 pub(crate) mod edit;
 mod error;
+pub(crate) mod full_replicas;
 mod join;
 pub(crate) mod kafka_address;
+mod links;
 pub(crate) mod load;
 pub(crate) mod log_time;
 mod mask;
@@ -91,6 +95,7 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<controller::TransferLeadership>(),
     Handler::of::<controller::PreferLeader>(),
     Handler::of::<reports::GetReport>(),
+    Handler::of::<full_replicas::FindTrims>(),
     Handler::of::<access::Change>(),
     Handler::of::<access::AwaitVersion>(),
     Handler::of::<FeatureUpdate>(),
@@ -125,6 +130,8 @@ pub(crate) struct Admin {
     /// Written by the planner, and empty unless this node leads the controller.
     pub(crate) observed: parking_lot::Mutex<balancer::Observed>,
     pub(crate) registry: schemas::Registry,
+    /// The `replicas_max` that each node has last reported.
+    replica_limits: parking_lot::Mutex<std::collections::BTreeMap<flotilla_types::NodeId, u32>>,
     /// The desired registration of this node. `None` until the server has reported it.
     kafka_address: parking_lot::Mutex<Option<kafka_address::SetKafkaAddress>>,
 }
@@ -148,6 +155,7 @@ impl Admin {
             copies: copies::Copies::default(),
             observed: parking_lot::Mutex::default(),
             kafka_address: parking_lot::Mutex::default(),
+            replica_limits: parking_lot::Mutex::default(),
         }
     }
 

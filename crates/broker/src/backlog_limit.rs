@@ -29,6 +29,8 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Offsets are ignored after this. It covers an election; in a longer outage, groups cannot commit and would block
 /// producers although they consume.
 const OFFSETS_MAX_AGE: Duration = Duration::from_secs(10);
+/// Health reports a group that throttles producers without making progress for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(15);
 /// The maximum number of series of the gauge.
 const SERIES_MAX: usize = 1_000;
 
@@ -38,6 +40,9 @@ pub(crate) struct BacklogLimiter {
     offsets: RwLock<BTreeMap<ShardId, Polled>>,
     rejected: Notify,
 }
+
+/// The backlog of the group that throttles a partition, and when it last decreased.
+type Throttling = BTreeMap<(ShardId, GroupId), (u64, Monotonic)>;
 
 struct Polled {
     at: Monotonic,
@@ -91,6 +96,7 @@ impl BacklogLimiter {
     /// Polls the coordinators for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
         let mut published = self.groups.published.subscribe();
+        let mut throttling = Throttling::new();
         loop {
             let routes = Arc::clone(&published.borrow_and_update());
             let local = self.limited_partitions(&routes);
@@ -99,7 +105,7 @@ impl BacklogLimiter {
             } else {
                 self.poll(&routes, &local).await;
             }
-            self.record_metrics(&local);
+            throttling = self.report(&local, &throttling);
             tokio::time::sleep(POLL_INTERVAL_MIN).await;
             tokio::select! {
                 biased;
@@ -139,13 +145,24 @@ impl BacklogLimiter {
         join_all(queries).await;
     }
 
-    fn record_metrics(&self, local: &[(&TopicRoute, PartitionId, ShardId)]) {
+    /// Updates the gauge and the notices of stalled groups.
+    fn report(&self, local: &[(&TopicRoute, PartitionId, ShardId)], before: &Throttling) -> Throttling {
+        let (now, mut throttling) = (self.groups.clock.monotonic(), Throttling::new());
         let series = local.iter().filter_map(|(topic, partition, shard)| {
             let (backlog, group) = self.excess(topic, *partition, &*self.groups.led(*shard)?)?;
+            let key = (*shard, group.clone());
+            let unmoved = before.get(&key).filter(|(earlier, _)| backlog >= *earlier);
+            throttling.insert(key, (backlog, unmoved.map_or(now, |(_, since)| *since)));
             let (group, topic, partition) = (group.to_string(), topic.name.to_string(), partition.get());
             Some((GroupPartitionLabels { group, topic, partition }, backlog as i64))
         });
-        self.groups.metrics.produce_throttling_backlog.show(series.take(SERIES_MAX));
+        let metrics = &self.groups.metrics;
+        let worst =
+            metrics.highest("flotilla_produce_throttling_backlog_records", series.collect(), SERIES_MAX);
+        metrics.produce_throttling_backlog.show(worst);
+        let stalled = throttling.iter().filter(|(_, (_, since))| now.since(*since) >= STALLED_AFTER);
+        *self.groups.notices.stalled_groups.lock() = stalled.map(|(key, _)| key.clone()).collect();
+        throttling
     }
 }
 

@@ -131,6 +131,11 @@ impl Broker {
             tasks.spawn_on(keep_retention(broker.queues.clone()), on);
             tasks.spawn_on(core.clone().keep_watching_disk(), on);
             tasks.spawn_on(broker.admin.clone().catch_up(), on);
+            tasks.spawn_on(broker.admin.clone().await_catch_up(), on);
+            tasks.spawn_on(broker.admin.clone().observe_followers(), on);
+            tasks.spawn_on(broker.admin.clone().run_link_checks(), on);
+            tasks.spawn_on(broker.admin.clone().run_full_replicas(), on);
+            tasks.spawn_on(core.clone().run_limit_measurements(), on);
             tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
             tasks.spawn_on(broker.admin.clone().run_clock_comparisons(serving.host.clone()), on);
             let clock = || core.cluster_clock.clone();

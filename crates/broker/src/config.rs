@@ -2,9 +2,11 @@
 
 mod compaction;
 mod moves;
+mod transactions;
 
 pub use compaction::CompactionConfig;
 pub use moves::{BalancerConfig, MovesConfig};
+pub use transactions::TransactionsConfig;
 
 use flotilla_machine::producers::IDLE_MS;
 use flotilla_types::ShardId;
@@ -77,9 +79,19 @@ pub struct Config {
     /// than 5m counts as 5m: a batch that is sent again must find the first.
     #[serde(with = "flotilla_types::duration")]
     pub producer_expiry: Duration,
-    /// Most idempotent producers one partition remembers. The idle ones go first; while none has been idle for 5m,
-    /// new producers are refused. Default 10000.
+    /// Idempotent producers that one partition remembers. Beyond it, those that have been idle for 5m are forgotten.
+    /// Default 10000.
     pub producers_max: u32,
+    /// A partition remembers up to this many times `producers_max` while its producers are not idle, and then refuses new
+    /// ones. Default 16.
+    pub producers_burst: u32,
+    /// A topic or partition is not created if a node would have more replicas than this. Default 0: the server derives the
+    /// limit from its memory.
+    pub replicas_max: u32,
+    /// A node hands its leaderships over once it has been unable to reach another node for this long, while other nodes can
+    /// reach both. Default 2s. 0 disables this.
+    #[serde(with = "flotilla_types::duration")]
+    pub link_timeout: Duration,
     /// How long creating a topic waits for its partitions to have leaders. Default 5s.
     #[serde(with = "flotilla_types::duration")]
     pub create_wait: Duration,
@@ -113,6 +125,8 @@ pub struct Config {
     pub groups: GroupsConfig,
     /// Queue groups.
     pub queues: QueuesConfig,
+    /// Transactions.
+    pub transactions: TransactionsConfig,
     /// Compaction by key.
     pub compaction: CompactionConfig,
     /// Background verification of stored data.
@@ -146,6 +160,11 @@ pub struct GroupsConfig {
     /// Shards that share the groups by the hash of their names. Read once, when the cluster is set up.
     /// Default 8.
     pub coordinators: u32,
+    /// Replicas of each coordinator, or all nodes if they are fewer. Default 3. A higher value also adds replicas to an
+    /// existing cluster, and a lower one removes none.
+    pub replication_factor: u32,
+    /// A coordinator refuses new offsets and longer metadata once its committed offsets have this size. Default 256MiB.
+    pub offsets_bytes: ByteSize,
     /// A member that is silent this long has left. Default 45s: longer than a garbage collection or a node's
     /// restart. A heartbeat is held for at most a third of it.
     #[serde(with = "flotilla_types::duration")]
@@ -185,6 +204,8 @@ pub struct QueuesConfig {
     /// worker has named. Default 2s: clients find a new leader sooner.
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
+    /// Memory for the delayed and blocked records that all queue groups of this node track. Default 1GiB.
+    pub table_bytes: ByteSize,
 }
 
 /// The `[broker.disk]` table: produce and topic creation stop at the soft limit, every append at the hard
@@ -233,6 +254,9 @@ impl Default for Config {
             retention_interval: Duration::from_secs(10),
             producer_expiry: Duration::from_secs(7 * 24 * 3600),
             producers_max: 10_000,
+            producers_burst: 16,
+            replicas_max: 0,
+            link_timeout: Duration::from_secs(2),
             create_wait: Duration::from_secs(5),
             forward_timeout: Duration::from_secs(5),
             drain_timeout: Duration::from_secs(5),
@@ -246,6 +270,7 @@ impl Default for Config {
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
+            transactions: TransactionsConfig::default(),
             compaction: CompactionConfig::default(),
             scrub: ScrubConfig::default(),
             rebuild_damaged: true,
@@ -257,6 +282,8 @@ impl Default for GroupsConfig {
     fn default() -> Self {
         Self {
             coordinators: 8,
+            replication_factor: 3,
+            offsets_bytes: ByteSize(256 << 20),
             session_timeout: Duration::from_secs(45),
             reconnect_timeout: Duration::from_secs(3),
             heartbeat_interval: Duration::from_secs(5),
@@ -271,7 +298,7 @@ impl Default for GroupsConfig {
 
 impl Default for QueuesConfig {
     fn default() -> Self {
-        Self { reconnect_grace: Duration::from_secs(2) }
+        Self { reconnect_grace: Duration::from_secs(2), table_bytes: ByteSize(1 << 30) }
     }
 }
 
@@ -327,6 +354,7 @@ impl Config {
             ("pool_threads", self.pool_threads),
             ("pool_queue", self.pool_queue),
             ("producers_max", self.producers_max),
+            ("producers_burst", self.producers_burst),
             ("default_partitions", self.default_partitions),
             ("default_replication", self.default_replication),
             ("balancer.moves_max", self.balancer.moves_max),
@@ -395,6 +423,14 @@ impl Config {
             let value = self.groups.coordinators.to_string();
             return Err(InvalidConfig { key: "groups.coordinators", value, expected: "1 to 1023" });
         }
+        if !(3..=flotilla_types::limits::REPLICATION_MAX).contains(&self.groups.replication_factor) {
+            let value = self.groups.replication_factor.to_string();
+            return Err(InvalidConfig { key: "groups.replication_factor", value, expected: "3 to 7" });
+        }
+        if !(1 << 10..=1 << 30).contains(&self.groups.offsets_bytes.0) {
+            let value = self.groups.offsets_bytes.to_string();
+            return Err(InvalidConfig { key: "groups.offsets_bytes", value, expected: "1KiB to 1GiB" });
+        }
         if self.groups.session_timeout < self.groups.heartbeat_interval * 3 {
             let value = flotilla_types::duration::format(self.groups.session_timeout);
             let expected = "at least three times groups.heartbeat_interval";
@@ -416,6 +452,7 @@ impl Config {
             let value = format!("{} % and {}", disk.hard_free_percent, disk.hard_free_bytes);
             return Err(InvalidConfig { key: "disk.hard_free_*", value, expected });
         }
+        self.transactions.check()?;
         self.compaction.check_sizes()
     }
 }
@@ -443,7 +480,8 @@ mod tests {
             assert_eq!(Config { groups, ..Config::default() }.check().is_ok(), is_sound, "{reconnect_ms} ms");
         }
         for (seconds, is_sound) in [(0, true), (300, true), (301, false)] {
-            let queues = QueuesConfig { reconnect_grace: Duration::from_secs(seconds) };
+            let queues =
+                QueuesConfig { reconnect_grace: Duration::from_secs(seconds), ..QueuesConfig::default() };
             assert_eq!(Config { queues, ..Config::default() }.check().is_ok(), is_sound, "{seconds} s");
         }
     }

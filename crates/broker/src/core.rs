@@ -203,6 +203,11 @@ impl Core {
             && self.rebuilding_replicas() == 0
     }
 
+    /// The number of replicas that have not been in sync since the start. `None` until their leaders were queried.
+    pub fn catching_up(&self) -> Option<usize> {
+        *self.notices.catching_up.lock()
+    }
+
     /// Whether a node can be reached from here.
     pub(crate) fn is_online(&self, node: NodeId) -> bool {
         node == self.info.id || self.transport.state(node) == PeerState::Up

@@ -4,6 +4,7 @@ mod chunks;
 
 pub(crate) use chunks::{Change, ChunkNotices};
 
+use flotilla_raft::BrokenCause;
 use flotilla_types::{LogIndex, Monotonic, ShardId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -123,14 +124,9 @@ fn of_shard(entries: &Entries, shard: ShardId) -> impl Iterator<Item = LogIndex>
     entries.range((shard, LogIndex(0))..=(shard, LogIndex(u64::MAX))).map(|((_, index), _)| *index)
 }
 
-/// Whether a shard broke because a row failed its checksum.
-pub(crate) fn is_corruption(why: &str) -> bool {
-    why.contains(" is corrupt: ")
-}
-
-/// Whether a shard broke because its hash chain differs from the leader's.
-pub(crate) fn is_chain_mismatch(why: &str) -> bool {
-    why.contains("replicas differ at entry ")
+/// Whether a rebuild from the other replicas is the remedy.
+pub(crate) const fn is_damage(cause: BrokenCause) -> bool {
+    matches!(cause, BrokenCause::Corrupt | BrokenCause::Diverged)
 }
 
 /// The remedy for a replica of the controller, which is not rebuilt individually.

@@ -80,6 +80,15 @@ impl Disk {
     }
 }
 
+/// What frees enough space. `resume_free` is the free space from which writes are accepted again.
+pub(crate) const fn remedy(resume_free: u64, total: u64) -> &'static str {
+    if resume_free > total / 2 {
+        "the limits are too high for this volume, so lower broker.disk.soft_free_bytes and hard_free_bytes, or enlarge it"
+    } else {
+        "delete topics or lower their retention"
+    }
+}
+
 impl DiskConfig {
     /// Bytes that must be free for produce and topic creation.
     pub(crate) fn soft(&self, total: u64) -> u64 {

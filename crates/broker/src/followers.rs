@@ -7,8 +7,15 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A voter that has been behind for this long leaves its partition under-replicated.
-const BEHIND: Duration = Duration::from_secs(10);
+/// A replica that has lagged for longer would delay commits noticeably if the majority needed it.
+pub const LAG_MAX: Duration = Duration::from_secs(1);
+/// The same in entries. The time alone is zero for a replica that has not been observed before.
+const LAG_MAX_ENTRIES: u64 = 1024;
+
+/// The definition of "in sync" for health, metrics, readiness and `can-stop`, and for all kinds of shards.
+pub(crate) fn is_in_sync(lag: Duration, lag_entries: u64) -> bool {
+    lag <= LAG_MAX && lag_entries <= LAG_MAX_ENTRIES
+}
 
 /// What one round over all partitions has found.
 #[derive(Debug, Default)]
@@ -37,7 +44,7 @@ impl Followers {
             *most = (most.0.max(replica.lag), most.1.max(behind));
             if replica.voter && !lost.contains(&replica.node) {
                 voters += 1;
-                is_lagging |= behind >= BEHIND;
+                is_lagging |= !is_in_sync(behind, replica.lag);
             }
         }
         // A shard that has just lost its leadership reports no replicas.
@@ -82,8 +89,9 @@ impl LagClock {
         replicas.iter().map(lag).collect()
     }
 
-    pub fn forget(&self, shard: ShardId) {
-        self.0.lock().retain(|(other, _), _| *other != shard);
+    /// Forgets the shards that this node no longer leads.
+    pub fn retain(&self, is_led: impl Fn(ShardId) -> bool) {
+        self.0.lock().retain(|(shard, _), _| is_led(*shard));
     }
 }
 

@@ -24,6 +24,7 @@ pub(crate) mod list;
 mod memory;
 pub(crate) mod names;
 mod offsets;
+pub(crate) mod offsets_budget;
 mod pattern;
 mod peers;
 mod report;

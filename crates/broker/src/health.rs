@@ -2,10 +2,13 @@
 
 mod access;
 mod addresses;
+mod backlog;
 mod clock;
 mod damage;
 mod heal_request;
 mod healing;
+mod limits;
+mod links;
 mod moves;
 mod queues;
 mod redundancy;
@@ -20,7 +23,7 @@ use crate::admin::reports::NodeReport;
 use crate::config::DiskConfig;
 use crate::context::Context;
 use crate::core::Core;
-use crate::disk::DiskState;
+use crate::disk::{self, DiskState};
 use crate::queue::LETTERS_GROUP;
 use crate::routes::{PartitionRoute, Routes};
 use flotilla_types::bytesize::ByteSize;
@@ -55,7 +58,7 @@ pub struct Kind {
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
-    /// `retention`, `redundancy`.
+    /// `retention`, `redundancy`, `limits`, `links`, `backlog`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -159,7 +162,12 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         })),
         addresses::check_addresses(advertised, reports),
         partial(retention::check_retention(routes, reports)),
-        redundancy::check_redundancy(admin),
+        redundancy::check_redundancy(admin, reports),
+        partial(limits::check_limits(routes, reports)),
+        partial(links::check_links(reports)),
+        partial(backlog::check_backlog(routes, reports, |group, topic| {
+            admin.may_see_reader(viewer, group, topic)
+        })),
     ])
 }
 
@@ -381,10 +389,15 @@ fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> C
             let free = format!("node {}: {} of {} free", r.node, mib(r.disk_free), mib(r.disk_total));
             match r.disk {
                 DiskState::Normal => free,
-                DiskState::NearlyFull | DiskState::Full => format!(
-                    "{free}, writes resume at {} free: delete topics or lower their retention",
-                    mib(limits.resume_free(r.disk_total))
-                ),
+                DiskState::NearlyFull | DiskState::Full => {
+                    // Older nodes do not report their limits.
+                    let resume = r.disk_resume_free.unwrap_or_else(|| limits.resume_free(r.disk_total));
+                    format!(
+                        "{free}, writes resume at {} free: {}",
+                        mib(resume),
+                        disk::remedy(resume, r.disk_total)
+                    )
+                }
             }
         })
         .chain(errors)
@@ -517,6 +530,14 @@ mod tests {
             unconfirmed_retention: None,
             version: String::new(),
             incomplete: BTreeSet::new(),
+            disk_resume_free: None,
+            controller: None,
+            near_limits: Vec::new(),
+            stalled_groups: Vec::new(),
+            is_controller_damaged: None,
+            replicas_max: None,
+            unreachable: None,
+            cut_links: BTreeSet::new(),
         };
         BTreeMap::from([(report.node, report)])
     }
@@ -532,6 +553,13 @@ mod tests {
         let nearly = told(DiskState::NearlyFull, 11);
         assert_eq!(nearly.status, Status::Degraded);
         assert!(nearly.detail.contains("11GiB of 100GiB free, writes resume at 12GiB free"), "{nearly:?}");
+        let mut small = report(DiskState::NearlyFull, 1 << 30);
+        small.values_mut().for_each(|of| (of.disk_total, of.disk_resume_free) = (2 << 30, Some(4 << 30)));
+        let detail = check_disks(&small, &DiskConfig::default()).detail;
+        assert!(
+            detail.contains("resume at 4GiB free") && detail.contains("broker.disk.soft_free_bytes"),
+            "{detail}"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -26,6 +26,8 @@ pub(crate) struct Layout {
     /// The coordinators and partitions.
     pub shards: BTreeMap<ShardId, ShardLayout>,
     pub controller: ShardLayout,
+    /// The replicas that each coordinator should have.
+    pub coordinator_replicas: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -143,7 +145,12 @@ impl Layout {
         }
         let set = controller.controller_set();
         let voters = set.target().into_iter().map(|id| id.node).collect();
-        Self { nodes, shards, controller: ShardLayout::of(voters, &set) }
+        Self {
+            nodes,
+            shards,
+            controller: ShardLayout::of(voters, &set),
+            coordinator_replicas: COORDINATOR_REPLICAS,
+        }
     }
 
     /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.

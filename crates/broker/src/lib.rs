@@ -46,6 +46,7 @@ pub mod forward;
 pub mod groups;
 pub mod health;
 mod layout;
+mod limits;
 pub mod metrics;
 pub mod monitor;
 mod moves;

@@ -35,6 +35,20 @@ pub struct PeerLabel {
     pub peer: u32,
 }
 
+/// Label of the usage of limits.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct LimitLabel {
+    /// `groups`, `message_ids` and the like.
+    pub limit: &'static str,
+}
+
+/// Label of the omitted series.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct MetricLabel {
+    /// The name of the capped metric.
+    pub metric: &'static str,
+}
+
 /// Label of the reads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct SourceLabel {
@@ -228,7 +242,7 @@ flotilla_types::metrics! {
     disk_size_bytes: Gauge = register_with_unit("flotilla_disk_size", "Size of the store's file system", Unit::Bytes);
     disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "Disk space used by the store", Unit::Bytes);
     under_replicated_partitions: Gauge =
-        register("flotilla_under_replicated_partitions", "Partitions led by this node with fewer voters than their replication factor, or with a voter that has lagged for ten seconds");
+        register("flotilla_under_replicated_partitions", "Partitions led by this node with fewer voters than their replication factor, or with a voter that is not in sync");
     follower_lag_entries: Newest<PeerLabel, Gauge> =
         register("flotilla_follower_lag_entries", "Maximum replica lag in log entries, by peer, among the partitions led by this node");
     follower_lag_seconds: Newest<PeerLabel, Fraction> =
@@ -242,6 +256,13 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_compaction_written", "Bytes of chunks that this node has written and sealed as a leader", Unit::Bytes);
     compaction_dirty_bytes: Gauge =
         register_with_unit("flotilla_compaction_dirty", "Estimated size of the uncompacted records in compacted partitions led by this node", Unit::Bytes);
+    limit_usage: Newest<LimitLabel, Fraction> =
+        register("flotilla_limit_usage_ratio", "Highest used share of each limit, among the shards led by this node");
+    omitted_series: Family<MetricLabel, Gauge> =
+        register("flotilla_omitted_series", "Groups or partitions that a capped metric omits, because others have higher values");
+    cut_links: Gauge = register("flotilla_cut_links", "Nodes that this node cannot reach, although other nodes can");
+    transactional_ids_evicted: Counter =
+        register("flotilla_transactional_ids_evicted", "Idle transactional ids deleted before their expiry, because their coordinator was full");
     retention_waiting_partitions: Gauge =
         register("flotilla_retention_waiting_partitions", "Partitions led by this node whose retention waits for the controller to confirm the topic's settings");
     compaction_failing_partitions: Gauge =
@@ -358,6 +379,23 @@ impl Metrics {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));
         }
         self.0.register(registry);
+    }
+
+    /// Keeps the `count` items with the highest values for a capped metric, and reports how many it omits.
+    pub(crate) fn highest<T>(
+        &self,
+        metric: &'static str,
+        mut items: Vec<(T, i64)>,
+        count: usize,
+    ) -> Vec<(T, i64)> {
+        self.set_omitted(metric, items.len().saturating_sub(count));
+        items.sort_by_key(|(_, value)| std::cmp::Reverse(*value));
+        items.truncate(count);
+        items
+    }
+
+    pub(crate) fn set_omitted(&self, metric: &'static str, count: usize) {
+        self.omitted_series.get_or_create(&MetricLabel { metric }).set(count as i64);
     }
 
     /// Counts a change of a group.

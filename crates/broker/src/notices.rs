@@ -3,10 +3,11 @@
 use crate::damage::{ChunkNotices, DamagedEntries};
 use crate::events::Events;
 use flotilla_machine::queue::Resolved;
-use flotilla_types::{NodeId, ShardId};
+use flotilla_raft::BrokenCause;
+use flotilla_types::{GroupId, NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
 
 /// The maximum number of queued [`Resolutions`]. If one is dropped, its leases are corrected when they expire.
@@ -19,7 +20,7 @@ pub(crate) struct Notices {
     /// A shard has another leader.
     pub leaders_changed: Notify,
     /// Shards that stopped here, and why.
-    pub broken: Mutex<BTreeMap<ShardId, String>>,
+    pub broken: Mutex<BTreeMap<ShardId, (BrokenCause, String)>>,
     /// Shards in which corrupt data was found before this start, and why.
     pub earlier_damage: Mutex<BTreeMap<ShardId, String>>,
     pub damaged_entries: DamagedEntries,
@@ -35,6 +36,39 @@ pub(crate) struct Notices {
     pub address_error: Mutex<Option<String>>,
     /// Written by each round of retention.
     pub unconfirmed_retention: Mutex<Option<Unconfirmed>>,
+    /// The limits that were nearly reached at the last measurement.
+    pub near_limits: Mutex<Vec<Usage>>,
+    /// The coordinators whose offsets had reached their limit then.
+    pub full_coordinators: Mutex<BTreeSet<ShardId>>,
+    /// The groups that throttle a partition led by this node, and make no progress.
+    pub stalled_groups: Mutex<Vec<(ShardId, GroupId)>>,
+    /// The nodes that this node cannot reach, although others can.
+    pub cut_links: Mutex<BTreeSet<NodeId>>,
+    /// The replicas that have not been in sync since the start. `None` until that is known.
+    pub catching_up: Mutex<Option<usize>>,
+}
+
+impl Notices {
+    /// The shards that stopped here for one of the selected causes, with the messages.
+    pub fn broken_by(&self, is_selected: impl Fn(BrokenCause) -> bool) -> BTreeMap<ShardId, String> {
+        let broken = self.broken.lock();
+        let selected = broken.iter().filter(|(_, (cause, _))| is_selected(*cause));
+        selected.map(|(shard, (_, why))| (*shard, why.clone())).collect()
+    }
+
+    pub fn broken_cause(&self, shard: ShardId) -> Option<BrokenCause> {
+        self.broken.lock().get(&shard).map(|(cause, _)| *cause)
+    }
+}
+
+/// The highest usage of one limit on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    pub limit: String,
+    /// `None` for a limit of the node.
+    pub shard: Option<ShardId>,
+    pub used: u64,
+    pub max: u64,
 }
 
 /// Partitions whose records are due for deletion by settings that the controller has not confirmed.

@@ -11,7 +11,7 @@ use crate::notices::Notices;
 use crate::tail::{FetchedBatch, Tail};
 use crate::{groups, transactions};
 use flotilla_machine::{Command, Outcome};
-use flotilla_raft::{AppliedEntry, Host, Leadership, Observer};
+use flotilla_raft::{AppliedEntry, BrokenCause, Host, Leadership, Observer};
 use flotilla_types::trace::{Journey, Stage, TraceContext, Tracer};
 use flotilla_types::{Clock, IndexRow, LogIndex, NodeId, Offset, ShardId};
 use std::sync::{Arc, OnceLock, Weak};
@@ -163,10 +163,10 @@ impl Observer for BrokerObserver {
         self.notices.chunks.notify(shard, Change::State);
     }
 
-    fn broken(&self, shard: ShardId, why: &str) {
+    fn broken(&self, shard: ShardId, cause: BrokenCause, why: &str) {
         tracing::error!(%shard, why, "shard stopped on this node: its state or log is inconsistent");
         let mut broken = self.notices.broken.lock();
-        broken.insert(shard, why.to_owned());
+        broken.insert(shard, (cause, why.to_owned()));
         self.metrics.broken_shards.set(broken.len() as i64);
     }
 

@@ -11,7 +11,6 @@ use crate::admin::partitions::Role;
 use crate::admin::placement::{self, Candidate};
 use crate::admin::reports::NodeReport;
 use crate::forward::Component;
-use crate::layout::COORDINATOR_REPLICAS;
 use crate::routes::PartitionRoute;
 use balance::{Led, NodeView};
 use flotilla_machine::controller::Command;
@@ -92,7 +91,7 @@ async fn place_coordinators(admin: &Admin) {
             is_online: true,
         })
         .collect::<Vec<_>>();
-    let replication = COORDINATOR_REPLICAS.min(candidates.len()) as u32;
+    let replication = admin.config.groups.replication_factor.min(candidates.len() as u32);
     let count = admin.config.groups.coordinators;
     let Some(placement) = placement::place(&candidates, count, replication) else { return };
     match admin.command(Command::PlaceCoordinators { placement, now: admin.clock.wall() }).await {

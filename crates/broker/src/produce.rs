@@ -76,6 +76,19 @@ impl Writer {
         permit
     }
 
+    /// Rejects a batch that a majority would not accept, which would otherwise wait until its timeout.
+    fn check_replica_space(
+        &self,
+        voters: &std::collections::BTreeSet<flotilla_types::NodeId>,
+    ) -> Result<(), Error> {
+        let mut full = self.serving.as_ref().map(|serving| serving.host.full_peers()).unwrap_or_default();
+        full.retain(|node| voters.contains(node));
+        match full.first() {
+            Some(node) if 2 * full.len() >= voters.len() => Err(Error::ReplicasFull { node: *node }),
+            _ => Ok(()),
+        }
+    }
+
     fn check_node_limit(&self, bytes: usize) -> Result<(), Error> {
         let limit = limits::largest_body(self.core.max_batch_bytes);
         if bytes > limit { Err(Error::TooLargeForNode { bytes, limit }) } else { Ok(()) }
@@ -134,6 +147,7 @@ impl Writer {
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
         }
+        self.check_replica_space(&located.leadership.voters)?;
         let timeout = self.timeout(context, request.timeout, begun)?;
         let now = || self.clock.monotonic();
         let (bytes, left) = (request.body.len(), timeout.saturating_sub(now().since(begun)));

@@ -10,7 +10,7 @@ use crate::forward::Component;
 use crate::groups;
 use crate::tail::Tail;
 use flotilla_machine::controller::{Controller, NodeSpec, ShardFate};
-use flotilla_machine::partitions::Settings;
+use flotilla_machine::partitions::{Partition, Settings};
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Error, Host, Shard};
 use flotilla_store::ReplicaRecord;
@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// Shards started at once.
 const STARTS_AT_ONCE: usize = 16;
+/// A node starts at most this many times `replicas_max`, oldest first, so that it has memory left to delete topics.
+const STARTED_PER_LIMIT: usize = 3;
 /// Shards are removed for so long in one round: each takes a sync, and new topics wait meanwhile.
 const REMOVE_TIME: Duration = Duration::from_secs(1);
 /// Most shards without a topic that one log line names.
@@ -93,7 +95,11 @@ impl Reconciler {
     }
 
     async fn start_missing(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
-        let missing = wanted.iter().filter(|(shard, _)| host.shard(**shard).is_none());
+        let limit = match self.config.replicas_max as usize {
+            0 => usize::MAX,
+            limit => limit * STARTED_PER_LIMIT + self.routes().coordinators.len(),
+        };
+        let missing = wanted.iter().take(limit).filter(|(shard, _)| host.shard(**shard).is_none());
         stream::iter(missing)
             .for_each_concurrent(STARTS_AT_ONCE, |(shard, wanted)| async move {
                 let Some(kind) = Kind::of(*shard) else {
@@ -198,7 +204,7 @@ impl Reconciler {
         }
         self.tail.forget(shard);
         self.admission.forget(shard);
-        self.lags.forget(shard);
+        self.trims.proposed.lock().remove(&shard);
         let mut broken = self.notices.broken.lock();
         broken.remove(&shard);
         self.metrics.broken_shards.set(broken.len() as i64);
@@ -226,16 +232,26 @@ impl Reconciler {
 
     /// Sets the limits of the partitions that this node leads.
     fn configure_led(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
-        let settings = Settings {
-            producer_expiry_ms: self.config.producer_expiry_ms(),
-            producers_max: self.config.producers_max,
-            ..Settings::default()
+        let (config, now) = (&self.config, self.clock.wall());
+        let settings = |partition: &Partition| {
+            // Keeps half of the places free for new producers. Those above the limit are evicted once they are idle.
+            let needed = (2 * partition.producers().active(now)).div_ceil(config.producers_max as usize);
+            Settings {
+                producer_expiry_ms: config.producer_expiry_ms(),
+                producers_max: config
+                    .producers_max
+                    .saturating_mul((needed as u32).clamp(1, config.producers_burst)),
+                ..Settings::default()
+            }
         };
         for shard in
             wanted.keys().filter_map(|id| host.shard(*id)).filter(|shard| shard.leadership().is_leader)
         {
-            if shard.read(|s| s.partition().is_some_and(|p| *p.settings() != settings)) {
-                drop(shard.propose(Command::Configure(settings.clone()), bytes::Bytes::new()));
+            let changed = shard.read(|state| {
+                state.partition().and_then(|of| Some(settings(of)).filter(|wanted| wanted != of.settings()))
+            });
+            if let Some(settings) = changed {
+                drop(shard.propose(Command::Configure(settings), bytes::Bytes::new()));
             }
         }
     }

@@ -143,13 +143,13 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
     let mut confirmation = Confirmation::new(&queues.admin);
     for (topic, shard, records) in due {
         let memory = memories.entry(shard.id()).or_default();
-        if !delete(queues, &shard, topic, records, memory, &mut confirmation).await {
-            maintain(&queues.reader, &shard, &topic.resolved);
-        }
+        delete(queues, &shard, topic, records, memory, &mut confirmation).await;
+        maintain(&queues.reader, &shard, &topic.resolved);
     }
     confirmation.report();
     queues.expired.lock().retain(|shard, _| memories.contains_key(shard));
-    queues.metrics.queue_past_retention.show(past_retention.into_iter().take(SHOWN_MAX));
+    let worst = queues.metrics.highest("flotilla_queue_past_retention_records", past_retention, SHOWN_MAX);
+    queues.metrics.queue_past_retention.show(worst);
     followers.show(&queues.metrics);
 }
 
@@ -183,7 +183,7 @@ async fn find_due(
     Ok((by_time.max(forced) > standing.log_start).then_some(Due { if_settled: by_time, forced, cause, now }))
 }
 
-/// Returns whether a later log start was proposed.
+/// Proposes a later log start, if the settings are confirmed and the queue groups allow it.
 async fn delete(
     queues: &QueueManager,
     shard: &Arc<Shard>,
@@ -191,11 +191,11 @@ async fn delete(
     due: Due,
     memory: &mut Memory,
     confirmation: &mut Confirmation<'_>,
-) -> bool {
+) {
     let Due { mut if_settled, forced, cause, now } = due;
     memory.groups = check_groups(queues, shard, topic, memory.groups).await;
     match memory.groups {
-        GroupsCheck::Missing => return false,
+        GroupsCheck::Missing => return,
         GroupsCheck::Failing(since) if queues.clock.monotonic().since(since) < GROUPS_CHECK_TIMEOUT => {
             if_settled = Offset(0);
         }
@@ -203,18 +203,15 @@ async fn delete(
     }
     // The next two steps settle records, which is irreversible too.
     if !confirmation.confirm(topic, shard.id()).await {
-        return false;
+        return;
     }
     if let Err(error) = queues.skip_to_first_letter(shard, if_settled).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot prepare queue groups for retention");
     }
     let forced = queues.save_dead_letters(shard, forced, cause).await;
-    let is_proposed =
-        confirmation.confirm(topic, shard.id()).await && queues.propose_trim(shard, if_settled, forced, now);
-    if is_proposed {
+    if confirmation.confirm(topic, shard.id()).await && queues.propose_trim(shard, if_settled, forced, now) {
         queues.metrics.trims.inc();
     }
-    is_proposed
 }
 
 /// Proposes the maintenance that appends would otherwise cause. It deletes no record.
@@ -415,6 +412,7 @@ fn checkpoint_due(standing: &Standing, config: &ResolvedSettings, now: Timestamp
     });
     match standing.checkpoint {
         Some((offset, time)) => offset < standing.next_offset && now.saturating_sub(time) >= every,
+        None if standing.log_start > Offset(0) => true,
         None => standing.next_offset > Offset(0) && now.saturating_sub(standing.last_append) >= every,
     }
 }

@@ -12,6 +12,7 @@ mod ask;
 mod cause;
 mod drive;
 mod error;
+pub(crate) mod eviction;
 mod hanging;
 mod housekeeping;
 mod join;

@@ -134,7 +134,7 @@ fn row(status: &TransactionStatus, details: &TransactionDetails, now: TimestampM
     json!({
         "transactional_id": status.transactional_id,
         "state": status.state.name(),
-        "age": status.age(now).map(durations::format),
+        "age": status.age(now).map(durations::format_age),
         "partitions": partitions.collect::<Vec<_>>(),
         "group_ids": status.groups,
         "start_time": timestamp(status.started_at),

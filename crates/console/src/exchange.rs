@@ -78,6 +78,9 @@ impl<T: Transport> Exchange<'_, T> {
         match endpoint {
             Endpoint::View(handler) => {
                 let request = self.admit(query).await?;
+                if self.head.uri.path() == crate::records::export::PATH {
+                    self.transport.reserve(crate::records::export::FILE_MAX_BYTES)?;
+                }
                 let response = within_deadline(self.console, self.head, handler(&request))
                     .await
                     .map_err(Error::for_read)?;

@@ -19,4 +19,7 @@ pub trait Transport: Send {
 
     /// Reads the request's body.
     fn read_body(&mut self, max_bytes: usize) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+
+    /// Reserves memory for a large response until it is sent. Fails if other requests use all of it.
+    fn reserve(&mut self, bytes: usize) -> Result<(), Error>;
 }

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The memory that a node may use for Kafka requests and unsent fetch responses together.
+/// The default of the memory that a node may use for Kafka requests and unsent fetch responses together.
 pub const BUFFER_BYTES: usize = 2 * BUDGET_BYTES;
 pub(crate) const BUDGET_BYTES: usize = 256 << 20;
 /// Frames up to this size bypass the budget, so that producers cannot block metadata requests and fetches.
 const SMALL_FRAME_BYTES: usize = 16 << 10;
-/// Larger frames first queue for [`LARGE_SHARE_BYTES`] of the budget, so that the others do not wait behind them.
+/// Larger frames first queue for [`LARGE_SHARE_PERCENT`] of the budget, so that the others do not wait behind them.
 const LARGE_FRAME_BYTES: usize = 8 << 20;
-const LARGE_SHARE_BYTES: usize = 200 << 20;
+const LARGE_SHARE_PERCENT: usize = 80;
 /// While the budget is exhausted, a transfer must be fast enough to finish in this many intervals.
 const INTERVALS_MAX: usize = 10;
 
@@ -22,6 +22,8 @@ const INTERVALS_MAX: usize = 10;
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
     large_share: Arc<Semaphore>,
+    /// The size of `large_share`. A larger frame takes all of it.
+    large_share_bytes: usize,
     reserved: Gauge,
 }
 
@@ -33,9 +35,15 @@ pub(crate) struct Reservation {
 }
 
 impl Budget {
-    pub fn new(reserved: Gauge) -> Self {
+    pub fn new(bytes: usize, reserved: Gauge) -> Self {
         let semaphore = |bytes| Arc::new(Semaphore::new(bytes));
-        Self { bytes: semaphore(BUDGET_BYTES), large_share: semaphore(LARGE_SHARE_BYTES), reserved }
+        let large_share_bytes = bytes / 100 * LARGE_SHARE_PERCENT;
+        Self {
+            bytes: semaphore(bytes),
+            large_share: semaphore(large_share_bytes),
+            large_share_bytes,
+            reserved,
+        }
     }
 
     pub fn available(&self) -> usize {
@@ -48,7 +56,7 @@ impl Budget {
             [(&self.large_share, LARGE_FRAME_BYTES), (&self.bytes, SMALL_FRAME_BYTES)]
         {
             if size > threshold {
-                let count = size.min(LARGE_SHARE_BYTES) as u32;
+                let count = size.min(self.large_share_bytes) as u32;
                 permits.extend(Arc::clone(semaphore).acquire_many_owned(count).await.ok());
             }
         }

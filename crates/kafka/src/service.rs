@@ -15,6 +15,8 @@ pub struct Options {
     pub auto_create_topics: bool,
     /// A connection that sends no request for this long is closed.
     pub idle_timeout: Duration,
+    /// The memory for requests and unsent fetch responses, half for each.
+    pub buffer_bytes: usize,
 }
 
 /// Serves the Kafka connections of one node.
@@ -38,8 +40,8 @@ impl Service {
         tracer: Tracer,
         metrics: Metrics,
     ) -> Self {
-        let budget = Budget::new(metrics.request_buffer.clone());
-        let fetch_budget = Budget::new(metrics.response_buffer.clone());
+        let budget = Budget::new(options.buffer_bytes / 2, metrics.request_buffer.clone());
+        let fetch_budget = Budget::new(options.buffer_bytes / 2, metrics.response_buffer.clone());
         Self { broker, options, clock, tracer, metrics, budget, fetch_budget, topics: TopicIndex::default() }
     }
 }

@@ -54,7 +54,11 @@ async fn service(broker: &Arc<Broker>) -> Service {
     until(|| broker.kafka_ready().is_ok() && broker.routes().kafka_addresses.contains_key(&broker.node()))
         .await;
     broker.await_access().await;
-    let options = Options { auto_create_topics: false, idle_timeout: Duration::from_secs(120) };
+    let options = Options {
+        auto_create_topics: false,
+        idle_timeout: Duration::from_secs(120),
+        buffer_bytes: crate::BUFFER_BYTES,
+    };
     Service::new(Arc::clone(broker), options, Arc::new(TestClock::new()), Tracer::off(), Metrics::default())
 }
 

@@ -91,9 +91,10 @@ impl Chain {
     pub fn audit(&mut self, at: LogIndex, theirs: u128) -> Result<Outcome, Broken> {
         let Some(ours) = self.marks.get(&at) else { return Ok(Outcome::Audited { compared: false }) };
         if *ours != theirs {
-            return Err(Broken::new(format!(
+            let why = format!(
                 "replicas differ at entry {at}: the leader's chain is {theirs:032x}, here it is {ours:032x}"
-            )));
+            );
+            return Err(Broken { why, has_diverged: true });
         }
         self.position.audited = self.position.audited.max(at);
         Ok(Outcome::Audited { compared: true })

@@ -22,7 +22,7 @@ mod stores;
 pub(crate) mod topic_config;
 mod topics;
 
-pub use access::{Access, EVERYBODY, Token};
+pub use access::{Access, EVERYBODY, QUOTAS_MAX, RULES_MAX, TOKENS_MAX, Token};
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;

@@ -7,7 +7,10 @@ use crate::command::Command;
 use crate::controller::topic_config;
 use crate::encoding::{Field, Reader};
 use crate::queue::settings_level_after;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName};
+use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
+use flotilla_types::{
+    ChangeSet, FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName, TransactionalId,
+};
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
@@ -19,6 +22,8 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         // `Grant` and `Revoke` start with a principal and a resource.
         [1, 47..=48, fields @ ..] => <(String, String)>::take(&mut Reader::new(fields))
             .map_or(FeatureLevel::BASE, |(_, resource)| of_resource(resource.as_bytes())),
+        // `Init` and `InitKafka` start with a transactional id and a timeout.
+        [1, 96 | 105, fields @ ..] if has_long_timeout(fields) => FeatureLevel::V0_2,
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
@@ -78,6 +83,11 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(117)) => FeatureLevel::V0_2,
         _ => FeatureLevel::UNASSIGNED,
     }
+}
+
+fn has_long_timeout(fields: &[u8]) -> bool {
+    <(TransactionalId, u32)>::take(&mut Reader::new(fields))
+        .is_ok_and(|(_, timeout_ms)| timeout_ms > TRANSACTION_TIMEOUT_MAX_MS)
 }
 
 /// The level of an ACL for this resource.

@@ -94,10 +94,12 @@ pub struct PurgeTo {
 pub struct Broken {
     /// For display.
     pub why: String,
+    /// Whether the hash chain differs from the leader's.
+    pub has_diverged: bool,
 }
 
 impl Broken {
     pub(crate) fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into() }
+        Self { why: why.into(), has_diverged: false }
     }
 }

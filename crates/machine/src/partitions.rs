@@ -11,6 +11,7 @@ mod refusal;
 mod seal;
 mod settings;
 mod settlements;
+mod space;
 mod time_resets;
 mod timestamps;
 mod transactions;

@@ -88,6 +88,13 @@ impl Producers {
         self.by_id.is_empty()
     }
 
+    /// The number of producers that cannot be forgotten at `now`: they are not idle, or have an open transaction.
+    pub fn active(&self, now: TimestampMs) -> usize {
+        let recent =
+            self.by_last_append.iter().rev().take_while(|(last_append, _)| !is_idle(*last_append, now));
+        self.len() - self.by_last_append.len() + recent.count()
+    }
+
     pub(crate) fn judge(
         &self,
         stamp: ProducerStamp,

@@ -82,6 +82,11 @@ impl Transactions {
         self.ending.iter().filter_map(|id| self.all.get_key_value(id))
     }
 
+    /// Ids without an open or ending transaction, the longest idle first, with the log time since which they are idle.
+    pub fn idle(&self) -> impl Iterator<Item = (TimestampMs, &Transaction)> {
+        self.idle.iter().filter_map(|(since, id)| Some((*since, self.all.get(id)?)))
+    }
+
     /// Log time since which the longest idle id is idle.
     pub fn next_idle(&self) -> Option<TimestampMs> {
         self.idle.first().map(|(touched_at, _)| *touched_at)

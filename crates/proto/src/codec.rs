@@ -2,10 +2,13 @@
 //!
 //! A buffer that grows is copied each time, and a message with batches is large.
 
+mod elements;
+
+use bytes::Buf;
 use prost::Message;
 use std::marker::PhantomData;
 use tonic::Status;
-use tonic::codec::{Codec as Coding, EncodeBuf, Encoder};
+use tonic::codec::{Codec as Coding, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
 
 /// The codec of every call. The generated code names it.
@@ -26,14 +29,28 @@ where
     type Encode = T;
     type Decode = U;
     type Encoder = SizedEncoder<T>;
-    type Decoder = ProstDecoder<U>;
+    type Decoder = BoundedDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
         SizedEncoder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::default()
+        BoundedDecoder(ProstDecoder::default())
+    }
+}
+
+/// Decodes a message, unless it is a request with too many list elements.
+#[derive(Debug)]
+pub struct BoundedDecoder<U>(ProstDecoder<U>);
+
+impl<U: Message + Default> Decoder for BoundedDecoder<U> {
+    type Item = U;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        elements::check(std::any::type_name::<U>(), buffer.chunk())?;
+        self.0.decode(buffer)
     }
 }
 

@@ -2,6 +2,7 @@
 //! queue the change set behind its log row, call the observer, publish progress, answer the caller.
 
 use crate::encoding::{Checkpoint, encode_log_id, encode_stored_membership};
+use crate::error::BrokenCause;
 use crate::health::APPLY_RETRY_MAX;
 use crate::level::check_applicable;
 use crate::observer::AppliedEntry;
@@ -60,7 +61,8 @@ struct Batch {
     items: Vec<AppliedItem>,
     checkpoint: Option<(LogIndex, Bytes)>,
     purge_to: Option<machine::PurgeTo>,
-    audit_due: bool,
+    /// Whether the leader should propose an audit or a checkpoint.
+    upkeep_due: bool,
 }
 
 impl Applier {
@@ -70,7 +72,11 @@ impl Applier {
 
     /// Stops this shard on this node.
     fn broken(&self, why: String) -> io::Error {
-        self.replica.health.break_down(why.clone());
+        self.broken_by(BrokenCause::Invariant, why)
+    }
+
+    fn broken_by(&self, cause: BrokenCause, why: String) -> io::Error {
+        self.replica.health.break_down(cause, why.clone());
         io::Error::other(why)
     }
 
@@ -104,8 +110,10 @@ impl Applier {
                 Some(command) => machine.apply(at, command),
                 None => machine.skip(at),
             };
-            let Applied { outcome, changes, checkpoint, purge_to } =
-                applied.map_err(|broken| self.broken(format!("entry {at}: {broken}")))?;
+            let Applied { outcome, changes, checkpoint, purge_to } = applied.map_err(|broken| {
+                let cause = if broken.has_diverged { BrokenCause::Diverged } else { BrokenCause::Invariant };
+                self.broken_by(cause, format!("entry {at}: {broken}"))
+            })?;
             check_applicable("a state row", machine::level::of_changes(&changes), level)
                 .map_err(|why| self.broken(format!("entry {at}: {why}")))?;
             let index = batch.changes.index.len()..batch.changes.index.len() + changes.index.len();
@@ -124,18 +132,20 @@ impl Applier {
             if checkpoint {
                 let membership = self.replica.membership.lock().clone();
                 let checkpoint = Checkpoint { at: entry.log_id, membership, rows: machine.rows() };
-                batch.checkpoint = Some((at.index, checkpoint.encode()));
+                let encoded = checkpoint.encode();
+                self.replica.state_bytes.store(encoded.len() as u64, Ordering::Relaxed);
+                batch.checkpoint = Some((at.index, encoded));
                 break;
             }
         }
-        batch.audit_due = machine.audit_due().is_some();
+        batch.upkeep_due = machine.audit_due().is_some() || self.replica.is_checkpoint_due(&machine);
         Ok((batch, progress_of(&machine)))
     }
 
     /// Queues the change set, calls the observer, publishes progress and answers the callers.
     async fn finish(&self, batch: Batch, progress: crate::status::Progress) {
         let replica = &self.replica;
-        let Batch { mut changes, items, checkpoint, purge_to, audit_due } = batch;
+        let Batch { mut changes, items, checkpoint, purge_to, upkeep_due } = batch;
         if items.len() > 1 {
             remove_superseded(&mut changes.state);
         }
@@ -191,7 +201,7 @@ impl Applier {
             }
         }
         // With the first entry of its term applied, a leader can serve.
-        if is_first_of_term || audit_due || (may_unlist && replica.purge_wanted.lock().is_some()) {
+        if is_first_of_term || upkeep_due || (may_unlist && replica.purge_wanted.lock().is_some()) {
             replica.changed.notify_one();
         }
     }
@@ -256,6 +266,7 @@ impl RaftStateMachine<Types> for Applier {
         if meta.last_log_id != Some(checkpoint.at) || loaded.applied() != Some(at) {
             return Err(self.broken(format!("snapshot at {at} has the state of {:?}", loaded.applied())));
         }
+        replica.state_bytes.store(snapshot.len() as u64, Ordering::Relaxed);
         let write = Write::Install {
             shard: replica.shard,
             applied: at,

@@ -4,6 +4,7 @@
 //! replica may then hold the only copy of them. openraft assumes that committed entries match, and would continue the
 //! log on top of them.
 
+use crate::error::BrokenCause;
 use crate::host::Host;
 use crate::shard::Shard;
 use crate::types::{LogId, Vote, from_raft};
@@ -28,7 +29,7 @@ impl Host {
         if vote.leader_id.term < own_term.max(applied.term.0) {
             return Ok(());
         }
-        shard.replica.health.break_down(format!(
+        shard.replica.health.break_down(BrokenCause::Invariant, format!(
             "the leader has entry {conflict}, but this replica has applied {applied}: the other replicas have lost \
              acknowledged entries; this replica has stopped and keeps its data"
         ));

@@ -45,6 +45,17 @@ impl ProposeError {
     }
 }
 
+/// Why a shard stopped on this node. An I/O error does not stop a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokenCause {
+    /// A stored row failed its checksum, or is missing.
+    Corrupt,
+    /// The hash chain differs from the leader's.
+    Diverged,
+    /// Any other contradiction. The replica may hold the only copy of acknowledged entries.
+    Invariant,
+}
+
 /// Why another operation on a shard failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

@@ -1,6 +1,7 @@
 //! Why a shard stopped on this node, if it did, and retries of reads that fail with an I/O error or a damaged entry. All
 //! parts of the shard share it; the first reason stays.
 
+use crate::error::BrokenCause;
 use crate::observer::Observer;
 use flotilla_store::ReadError;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +17,8 @@ pub(crate) const APPLY_RETRY_MAX: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Health {
     broken: OnceLock<String>,
+    /// Also set if a damaged entry keeps the shard from starting.
+    cause: OnceLock<BrokenCause>,
     /// A shard that starts or stops does not retry: other shards wait for it.
     is_running: AtomicBool,
     had_io_error: AtomicBool,
@@ -35,12 +38,17 @@ impl Health {
     }
 
     /// Records that the shard cannot go on here. The rest of the node can.
-    pub fn break_down(&self, why: String) {
+    pub fn break_down(&self, cause: BrokenCause, why: String) {
+        let _ = self.cause.set(cause);
         let _ = self.broken.set(why);
     }
 
     pub fn broken(&self) -> Option<&str> {
         self.broken.get().map(String::as_str)
+    }
+
+    pub fn cause(&self) -> BrokenCause {
+        self.cause.get().copied().unwrap_or(BrokenCause::Invariant)
     }
 
     pub fn set_running(&self, is_running: bool) {
@@ -50,8 +58,10 @@ impl Health {
     /// Records a read that finally failed, and returns its message. Only corruption breaks the shard.
     pub fn read_failed(&self, error: &ReadError) -> String {
         match error {
-            ReadError::Corrupt { .. } => self.break_down(error.to_string()),
-            ReadError::Io { .. } => self.had_io_error.store(true, Ordering::Release),
+            ReadError::Corrupt { .. } => self.break_down(BrokenCause::Corrupt, error.to_string()),
+            ReadError::Io { .. } | ReadError::Unreadable { .. } => {
+                self.had_io_error.store(true, Ordering::Release);
+            }
         }
         error.to_string()
     }
@@ -73,6 +83,10 @@ impl Health {
             match read() {
                 Err(error) if self.request_repair(&error) => {
                     if !self.is_running.load(Ordering::Acquire) {
+                        if error.is_io() {
+                            return Err(self.read_failed(&error));
+                        }
+                        let _ = self.cause.set(BrokenCause::Corrupt);
                         return Err(error.to_string());
                     }
                 }
@@ -93,7 +107,9 @@ impl Health {
 
     /// Returns whether the error is that of a damaged entry, and the observer will try to repair it.
     fn request_repair(&self, error: &ReadError) -> bool {
-        let (ReadError::Corrupt { shard, .. } | ReadError::Io { shard, .. }) = error;
+        let (ReadError::Corrupt { shard, .. }
+        | ReadError::Io { shard, .. }
+        | ReadError::Unreadable { shard, .. }) = error;
         let request = self.observer.as_ref().zip(error.damaged_entry());
         request.is_some_and(|(observer, index)| observer.repair(*shard, index))
     }

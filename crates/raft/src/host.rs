@@ -29,7 +29,7 @@ use flotilla_store::{ReplicaRecord, Store, Write};
 use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ShardId, planted};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
@@ -192,7 +192,7 @@ impl Host {
         if health.is_unreadable() {
             return Error::Unreadable { shard, why };
         }
-        self.observer.broken(shard, &why);
+        self.observer.broken(shard, health.cause(), &why);
         Error::Broken { shard, why }
     }
 
@@ -358,6 +358,17 @@ impl Host {
             self.links.metrics.full.set(i64::from(is_full));
             tracing::warn!(is_full, "disk-full state changed");
         }
+    }
+
+    /// For a few seconds, replicates the records of these shards between this node and `peer`, although the follower's disk
+    /// is full. Both nodes must call it. Replaces the peer's earlier exemptions.
+    pub fn exempt_from_full(&self, peer: NodeId, shards: BTreeSet<ShardId>) {
+        self.links.set_exempt(peer, shards);
+    }
+
+    /// The peers that have recently rejected records because their disks are full.
+    pub fn full_peers(&self) -> Vec<NodeId> {
+        self.links.full_peers()
     }
 
     pub fn metrics(&self) -> Metrics {

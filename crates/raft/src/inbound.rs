@@ -21,8 +21,8 @@ use tokio::sync::{Notify, mpsc};
 
 /// An append stream without requests for this long is closed.
 const STREAM_IDLE: Duration = Duration::from_secs(10);
-/// Largest snapshot that is accepted. A shard's state is far below.
-const SNAPSHOT_MAX_BYTES: u64 = 256 << 20;
+/// The largest value that the store can hold. The sender has stored its snapshot, so this refuses only malformed frames.
+const SNAPSHOT_MAX_BYTES: u64 = u32::MAX as u64;
 /// Append requests from one peer that may wait for the disk, in bytes. Each shard bounds its own, but a node
 /// that returns may be behind in hundreds of shards. Enough to keep a fast disk busy.
 const BACKLOG_MAX_BYTES: usize = 64 << 20;
@@ -157,6 +157,7 @@ impl Host {
         if !frame.payloads.is_empty()
             && shard.replica.kind == Kind::Partition
             && self.is_full.load(Ordering::Acquire)
+            && !self.links.is_exempt(from, shard.id())
         {
             return Err(Refusal::Full);
         }
@@ -308,10 +309,6 @@ impl Host {
     fn snapshot(&self, from: NodeId, shard: Arc<Shard>, frame: &Frame) -> Result<(), Refusal> {
         let (piece, bytes) = wire::read_snapshot(frame).map_err(|_| Refusal::Malformed)?;
         if piece.total_bytes > SNAPSHOT_MAX_BYTES {
-            if piece.offset == 0 {
-                let (bytes, max) = (piece.total_bytes, SNAPSHOT_MAX_BYTES);
-                tracing::error!(%from, shard = %shard.id(), bytes, max, "snapshot is too large: this replica cannot catch up");
-            }
             return Err(Refusal::Malformed);
         }
         let key = (from, shard.id());

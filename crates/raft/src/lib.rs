@@ -79,7 +79,7 @@ mod types;
 mod wire;
 
 pub use config::Config;
-pub use error::{Error, ProposeError};
+pub use error::{BrokenCause, Error, ProposeError};
 /// The store crate, for callers that open the store of a [`Host`].
 pub use flotilla_store as store;
 pub use host::Host;

@@ -11,7 +11,7 @@ use crate::wire::{self, Answer, FrameKind, Refusal};
 use flotilla_store::NodeLevel;
 use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,6 +19,8 @@ use tokio::sync::{Notify, oneshot};
 
 /// After a peer reports a full disk, no shard sends it records for this long.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
+/// How long a peer's report of a full disk, and an exemption from it, are valid.
+const FULL_TTL: Duration = Duration::from_secs(3);
 
 /// The connections to all peers.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(crate) struct Links {
     waiting: Mutex<HashMap<u64, Asked>>,
     /// Peers without room for records, and when each last said so.
     full: Mutex<BTreeMap<NodeId, Monotonic>>,
+    /// By peer: the shards whose records are replicated to or from it despite a full disk, and since when.
+    exempt: Mutex<BTreeMap<NodeId, (BTreeSet<ShardId>, Monotonic)>>,
     /// What liveness frames say, those of this node and of its peers.
     pub table: Mutex<Table>,
     /// Notified when a peer can be reached again.
@@ -108,6 +112,7 @@ impl Links {
             gathering: Gathering::default(),
             waiting: Mutex::default(),
             full: Mutex::default(),
+            exempt: Mutex::default(),
             table: Mutex::new(table),
             up: Notify::new(),
             clock,
@@ -233,6 +238,23 @@ impl Links {
     pub fn is_full(&self, peer: NodeId) -> bool {
         let said = self.full.lock().get(&peer).copied();
         said.is_some_and(|said| self.clock.monotonic().since(said) < FULL_PAUSE)
+    }
+
+    /// The peers that have rejected records within [`FULL_TTL`].
+    pub fn full_peers(&self) -> Vec<NodeId> {
+        let is_recent = |said: &Monotonic| self.clock.monotonic().since(*said) < FULL_TTL;
+        self.full.lock().iter().filter(|(_, said)| is_recent(said)).map(|(peer, _)| *peer).collect()
+    }
+
+    pub fn set_exempt(&self, peer: NodeId, shards: BTreeSet<ShardId>) {
+        self.exempt.lock().insert(peer, (shards, self.clock.monotonic()));
+    }
+
+    pub fn is_exempt(&self, peer: NodeId, shard: ShardId) -> bool {
+        let (exempt, now) = (self.exempt.lock(), self.clock.monotonic());
+        exempt
+            .get(&peer)
+            .is_some_and(|(shards, since)| shards.contains(&shard) && now.since(*since) < FULL_TTL)
     }
 
     /// Whether a peer is alive and reachable, as far as its liveness frames say.

@@ -7,6 +7,7 @@
 use crate::encoding::{
     decode_log_id, decode_membership, decode_vote, encode_log_id, encode_membership, encode_vote,
 };
+use crate::error::BrokenCause;
 use crate::health::{APPLY_RETRY_MAX, Health};
 use crate::recent::{Budget, Recent};
 use crate::spans::{Spans, TimedEntries};
@@ -195,7 +196,7 @@ impl LogStore {
         match entries.first().map(|first| first.log_id.index) {
             Some(first) if first != from => {
                 let why = format!("the log starts at {first}, but Raft requested {from}");
-                self.inner.health.break_down(why.clone());
+                self.inner.health.break_down(BrokenCause::Invariant, why.clone());
                 Err(io::Error::other(why))
             }
             _ => Ok(entries),
@@ -428,7 +429,7 @@ impl RaftLogStorage<Types> for LogStore {
                     "the leader truncates the log from entry {from}, but entry {committed} is committed: this replica \
                      has stopped and keeps its data"
                 );
-                self.inner.health.break_down(why.clone());
+                self.inner.health.break_down(BrokenCause::Invariant, why.clone());
                 return Err(io::Error::other(why));
             }
             if !planted(Mutant::OffsetReuseAfterTruncate) {

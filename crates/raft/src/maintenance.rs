@@ -7,6 +7,7 @@ use crate::shard::Shard;
 use crate::status::Leadership;
 use crate::transport::{Frame, PeerState};
 use crate::wire::{self, Answer, LeaderClaim, QuiesceOffer};
+use flotilla_machine::Command;
 use flotilla_types::{NodeId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
@@ -337,9 +338,30 @@ impl Host {
             // No caller needs the outcome: a replica whose chain differs stops its shard.
             drop(shard.propose(audit, bytes::Bytes::new()));
         }
+        if now.is_leader {
+            self.checkpoint_if_due(shard);
+        }
         if shard.replica.take_purge_wanted().is_some() {
             let _ = shard.raft.trigger().snapshot().await;
         }
+    }
+
+    fn checkpoint_if_due(&self, shard: &Shard) {
+        let replica = shard.replica.clone();
+        if !shard.read(|machine| replica.is_checkpoint_due(machine)) {
+            return;
+        }
+        replica.is_checkpointing.store(true, Ordering::Release);
+        // A time of 0 leaves the log time unchanged.
+        let proposal = shard.propose(Command::Checkpoint { now: 0 }, bytes::Bytes::new());
+        self.runtime.spawn(async move {
+            let is_applied = proposal.await.is_ok();
+            replica.is_checkpointing.store(false, Ordering::Release);
+            // A trim may have followed it. After a failure, the next entry causes another attempt.
+            if is_applied {
+                replica.changed.notify_one();
+            }
+        });
     }
 
     /// Consensus of this shard has ended: the shard was stopped, is broken, or cannot go on.
@@ -352,7 +374,7 @@ impl Host {
         if let Some(why) = shard.broken() {
             self.links.metrics.shards_broken.inc();
             tracing::error!(shard = %shard.id(), why, "the shard is broken on this node");
-            self.observer().broken(shard.id(), &why);
+            self.observer().broken(shard.id(), shard.replica.health.cause(), &why);
             shard.stop().await;
         } else if !shard.is_stopped() {
             let running = shard.raft.metrics().borrow_watched().running_state.clone();

@@ -1,5 +1,6 @@
 //! Callbacks for events of this node's shards.
 
+use crate::error::BrokenCause;
 use crate::status::Leadership;
 use bytes::Bytes;
 use flotilla_machine::{Command, Outcome};
@@ -41,7 +42,7 @@ pub trait Observer: Send + Sync + 'static {
     }
 
     /// The shard stopped on this node, for good: raise an alarm. The rest of the node goes on.
-    fn broken(&self, shard: ShardId, why: &str);
+    fn broken(&self, shard: ShardId, cause: BrokenCause, why: &str);
 
     /// A read found a damaged entry. Return true to repair it in the store: the read is then retried, and this is called
     /// again after each failure. Otherwise the shard breaks.

@@ -13,7 +13,7 @@ use flotilla_types::{ChunkId, Clock, LogIndex, Offset, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, watch};
 
 pub(crate) struct Replica {
@@ -36,6 +36,10 @@ pub(crate) struct Replica {
     pub held_chunks: Mutex<BTreeSet<ChunkId>>,
     /// Index of the newest audit that this node proposed.
     pub audited_at: AtomicU64,
+    /// The size of the last checkpoint, or of the state that was loaded.
+    pub state_bytes: AtomicU64,
+    /// Whether a checkpoint that this node proposed is in flight.
+    pub is_checkpointing: AtomicBool,
     /// True once consensus has ended and the applier's queue is empty.
     pub applier_gone: watch::Sender<bool>,
     /// Notified when the task that watches the shard has something to do.
@@ -105,6 +109,10 @@ impl Replica {
             snapshot: Mutex::new(snapshot),
             held_chunks: Mutex::default(),
             audited_at: AtomicU64::new(0),
+            state_bytes: AtomicU64::new(
+                rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum(),
+            ),
+            is_checkpointing: AtomicBool::new(false),
             applier_gone: watch::Sender::new(false),
             changed: Arc::new(Notify::new()),
             active_at_ms: AtomicU64::new(0),
@@ -153,6 +161,15 @@ impl Replica {
         let due = self.machine.lock().audit_due()?;
         let Command::Audit { at, .. } = &due else { return None };
         (self.audited_at.fetch_max(at.0, Ordering::AcqRel) < at.0).then_some(due)
+    }
+
+    /// Whether the leader should propose a checkpoint.
+    pub fn is_checkpoint_due(&self, machine: &machine::Shard) -> bool {
+        let state_bytes = self.state_bytes.load(Ordering::Relaxed);
+        let state = machine.partition().zip(machine.applied());
+        !self.is_checkpointing.load(Ordering::Acquire)
+            && state
+                .is_some_and(|(partition, applied)| partition.is_checkpoint_due(applied.index, state_bytes))
     }
 
     /// The checkpoint at exactly `index`, if there is one.

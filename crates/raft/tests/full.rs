@@ -62,9 +62,10 @@ async fn a_replica_that_lags_is_not_made_leader_and_writes_go_on() {
     for number in 1..=60 {
         assert_eq!(offset(&cluster.append(SHARD, &large).await), number);
     }
+    // The leader has also proposed a checkpoint after each MiB.
     let refused = cluster.shard(leader, SHARD).transfer_leadership(behind).await;
     assert!(
-        matches!(refused, Err(Error::Lagging { node, entries: 60, .. }) if node == behind),
+        matches!(refused, Err(Error::Lagging { node, entries: 65, .. }) if node == behind),
         "{refused:?}"
     );
     assert_eq!(offset(&cluster.append(SHARD, b"goes on").await), 61);

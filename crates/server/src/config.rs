@@ -190,6 +190,13 @@ pub struct Limits {
     /// less. Default 2GiB, of which an ordinary client, with one produce stream, can use a 24th part of its share. At least
     /// 64KiB for each of `connections`.
     pub receive_bytes: ByteSize,
+    /// Memory for the requests and unsent fetch responses of Kafka clients, half for each. Default 512MiB.
+    pub kafka_buffer_bytes: ByteSize,
+    /// Memory for the request bodies and downloads of the web port. Default 256MiB.
+    pub web_buffer_bytes: ByteSize,
+    /// The memory from which the node derives its budget, if it is less than that of the machine or container. Default 0: all
+    /// of it.
+    pub memory_bytes: ByteSize,
     /// How long a stopping node waits for calls to end before it closes connections. Default 5s.
     #[serde(with = "flotilla_types::duration")]
     pub drain_timeout: Duration,
@@ -388,6 +395,9 @@ impl Default for Limits {
             stream_window_bytes: ByteSize(1 << 20),
             connection_window_bytes: ByteSize(24 << 20),
             receive_bytes: ByteSize(2 << 30),
+            kafka_buffer_bytes: ByteSize(flotilla_kafka::BUFFER_BYTES as u64),
+            web_buffer_bytes: ByteSize(256 << 20),
+            memory_bytes: ByteSize(0),
             drain_timeout: Duration::from_secs(5),
         }
     }

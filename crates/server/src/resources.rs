@@ -26,9 +26,11 @@ pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
         metrics.connection_limit.get_or_create(&ListenerLabel { listener: "kafka" }).set(limit);
     }
     let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
-    match rlimits.into_iter().chain([memory::limit(Path::new("/"))]).flatten().min() {
+    let configured = Some(config.limits.memory_bytes.0).filter(|bytes| *bytes > 0);
+    match rlimits.into_iter().chain([configured, memory::limit(Path::new("/"))]).flatten().min() {
         Some(limit) => {
             metrics.memory_limit.set(i64::try_from(limit).unwrap_or(i64::MAX));
+            memory::divide(config, limit);
             memory::fit(config, limit).iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         None => tracing::warn!("cannot determine the available memory; memory settings are not checked"),

@@ -6,6 +6,7 @@
 mod authentication;
 mod body;
 mod browser;
+mod budget;
 mod console;
 mod error;
 mod observation;
@@ -13,6 +14,7 @@ mod protocol;
 mod registry;
 mod service;
 
+pub(crate) use budget::Budget;
 pub(crate) use protocol::Http1;
 #[cfg(test)]
 pub(crate) use registry::ROUTES;

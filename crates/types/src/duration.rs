@@ -34,6 +34,15 @@ pub fn format(duration: Duration) -> String {
     format!("{}{name}", ms / unit)
 }
 
+/// Formats a measured time. It is truncated to seconds from 10 seconds on, and to minutes from one hour on.
+pub fn format_age(age: Duration) -> String {
+    format(match age.as_secs() {
+        0..10 => age,
+        seconds @ 10..3600 => Duration::from_secs(seconds),
+        seconds => Duration::from_secs(seconds / 60 * 60),
+    })
+}
+
 /// For `#[serde(with = "flotilla_types::duration")]`.
 pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&format(*duration))
@@ -47,6 +56,13 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ages_lose_the_digits_that_do_not_matter() {
+        for (ms, text) in [(1500, "1500ms"), (30_430, "30s"), (842_730, "842s"), (7_261_000, "121m")] {
+            assert_eq!(format_age(Duration::from_millis(ms)), text);
+        }
+    }
 
     #[test]
     fn durations_read_as_they_print() {

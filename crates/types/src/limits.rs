@@ -63,6 +63,8 @@ pub const TRANSACTION_TIMEOUT_MIN_MS: u32 = 100;
 /// Maximum transaction timeout, in milliseconds. An open transaction blocks read-committed consumers for up
 /// to this long.
 pub const TRANSACTION_TIMEOUT_MAX_MS: u32 = 15 * 60 * 1_000;
+/// The highest value to which an operator can raise that limit, from feature level 15 on.
+pub const TRANSACTION_TIMEOUT_CEILING_MS: u32 = 24 * 3600 * 1_000;
 /// Default transaction timeout, in milliseconds.
 pub const TRANSACTION_TIMEOUT_DEFAULT_MS: u32 = 60_000;
 /// Maximum number of partitions in a transaction.

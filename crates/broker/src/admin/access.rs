@@ -9,7 +9,7 @@ use crate::access::allowed_by;
 use crate::context::Context;
 use crate::core::page_size;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Access, Command, Token};
+use flotilla_machine::controller::{Access, Command, TOKENS_MAX, Token};
 use flotilla_types::{
     FeatureLevel, LogIndex, NodeId, Operation, Operations, Quota, Resource, ResourceClass, ResourcePattern,
     SubjectName, TimestampMs, TokenHash, TokenId,
@@ -161,6 +161,15 @@ impl Rule {
             operations,
         })
     }
+}
+
+/// The token that ended first, if the table is nearly full.
+fn token_to_evict(access: &Access, now: TimestampMs) -> Option<TokenId> {
+    /// Leaves places for concurrent creations, which select the same token.
+    const SPARE: usize = 100;
+    let tokens = Some(access.tokens()).filter(|all| all.len() + SPARE >= TOKENS_MAX)?;
+    let ended = tokens.iter().filter(|(_, token)| token.has_ended(now));
+    ended.min_by_key(|(_, token)| token.ends_at()).map(|(id, _)| *id)
 }
 
 impl Admin {
@@ -317,6 +326,12 @@ impl Admin {
         let controller = self.confirmed_controller().await?;
         let now = self.clock.wall();
         let after = |time: Duration| now.saturating_add(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+        if matches!(change, Change::CreateToken { .. } | Change::RotateToken { .. })
+            && let Some(id) = look(&controller, |intent| token_to_evict(intent.access(), now))?
+        {
+            // The creation removes the tokens that ended long ago.
+            self.command(Command::RevokeToken { id, now: 0 }).await?;
+        }
         let mut token = None;
         let mut rule = None;
         let command = match change {

@@ -1,5 +1,6 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
+use super::capacity::gained;
 use super::placement::{self, Candidate};
 use super::routing::{ControllerLeader, ShardLeader};
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
@@ -210,6 +211,10 @@ impl Admin {
             Some(nodes) => validate::assignment(nodes, &candidates, partition_count, replication)?,
             None => place(&candidates, partition_count, replication)?,
         };
+        // A retry finds the replicas of its first attempt.
+        if existing.is_none() {
+            self.check_capacity(&candidates, &placement)?;
+        }
         let now = self.clock.wall();
         let mut topic = Topic { partition_count, replication_factor: replication, created_at: now, ..wanted };
         if !validate_only {
@@ -290,6 +295,8 @@ impl Admin {
             }
             _ => place(&candidates, after - before, replicas)?,
         };
+        let copies = moves.iter().map(|planned| gained(&planned.from, &planned.to));
+        self.check_capacity(&candidates, &copies.chain(placement.iter().cloned()).collect::<Vec<_>>())?;
         if !update.validate_only {
             if config != current.config || labels != current.labels {
                 let (config, labels) = (config.clone(), labels.clone());
@@ -491,7 +498,7 @@ impl Admin {
     }
 
     /// Where new replicas can go: the active nodes.
-    fn candidates(&self, intent: &Controller) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, intent: &Controller) -> Vec<Candidate> {
         let mut loads: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
         for topic in intent.topics().values() {
             for placed in &topic.partitions {

@@ -166,6 +166,8 @@ impl Admin {
             }
         }
         self.check_disks(&mut layout).await;
+        let candidates = self.read_controller(|controller| self.candidates(controller))?;
+        self.check_capacity(&candidates, &[super::capacity::gained(from, to)])?;
         layout.plan(shard, to.to_vec(), MoveReason::Manual);
         layout
             .blocker(shard)

@@ -181,7 +181,8 @@ impl Admin {
         // The routing table, and therefore `silences`, may not list a node that has just joined.
         let silence =
             |node| (!self.is_online(node)).then(|| silences.get(&node).copied().unwrap_or_default());
-        self.read_controller(|controller| Layout::new(controller, silence))
+        let coordinator_replicas = self.config.groups.replication_factor as usize;
+        self.read_controller(|controller| Layout { coordinator_replicas, ..Layout::new(controller, silence) })
     }
 
     /// Marks the nodes that report no room for further replicas.

@@ -142,15 +142,21 @@ pub struct PartitionPage {
     pub next_page_token: String,
 }
 
-/// Behind for so long, a replica counts as lagging.
-pub const LAG_MAX: Duration = Duration::from_secs(10);
+pub use crate::followers::LAG_MAX;
+
+impl Replica {
+    /// Whether it keeps up with its leader.
+    pub fn is_in_sync(&self) -> bool {
+        crate::followers::is_in_sync(self.lag, self.lag_entries)
+    }
+}
 
 impl PartitionState {
     /// Whether it has fewer voters than its replication factor, or a voter that is unreachable or far behind. The new
     /// replicas of a move do not count until they vote.
     pub fn is_under_replicated(&self) -> bool {
         let voters = || self.replicas.iter().filter(|r| matches!(r.role, Role::Leader | Role::Follower));
-        voters().count() < self.replication_factor || voters().any(|r| !r.online || r.lag > LAG_MAX)
+        voters().count() < self.replication_factor || voters().any(|r| !r.online || !r.is_in_sync())
     }
 
     /// Whether it has no leader that can be reached.

@@ -4,9 +4,10 @@ use super::Admin;
 use super::partitions::Role;
 use super::wire::{ReplicaDto, StateDto};
 use crate::clock::ClockState;
+use crate::damage::is_damage;
 use crate::disk::DiskState;
 use crate::forward::{Component, Wire, declare_request};
-use crate::notices::Unconfirmed;
+use crate::notices::{Unconfirmed, Usage};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
@@ -78,11 +79,34 @@ pub(crate) struct NodeReport {
     /// Its replicas that lack a listed chunk. Only in a report on all shards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<ShardId>,
+    /// The free space from which it accepts writes again. Absent from older nodes, like the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_resume_free: Option<u64>,
+    /// The controller, if it leads that and it was requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller: Option<StateDto>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub near_limits: Vec<Usage>,
+    /// The groups that throttle one of its partitions and make no progress.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalled_groups: Vec<(ShardId, GroupId)>,
+    /// Whether its replica of the controller has stopped because of damage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_controller_damaged: Option<bool>,
+    /// 0 means no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas_max: Option<u32>,
+    /// The members from which it receives no liveness frames.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreachable: Option<BTreeSet<NodeId>>,
+    /// Those of them that other nodes can reach.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub cut_links: BTreeSet<NodeId>,
 }
 
 impl NodeReport {
     pub fn has_room(&self) -> bool {
-        has_room(self.disk, self.quarantine.as_deref())
+        has_room(self.disk, self.quarantine.as_deref()) && self.cut_links.is_empty()
     }
 }
 
@@ -116,6 +140,13 @@ impl Admin {
         let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
         NodeReport {
             incomplete: incomplete.map(|shard| shard.id()).collect(),
+            disk_resume_free: Some(self.config.disk.resume_free(usage.total)),
+            controller: led.iter().find(|shard| !wanted(shard.id())).and_then(|shard| self.led_state(shard)),
+            near_limits: self.notices.near_limits.lock().clone(),
+            stalled_groups: self.notices.stalled_groups.lock().clone(),
+            replicas_max: Some(self.config.replicas_max),
+            unreachable: Some(self.unreachable_members()),
+            cut_links: self.notices.cut_links.lock().clone(),
             past_retention: past_retention.collect(),
             unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
             node: self.info.id,
@@ -125,7 +156,10 @@ impl Admin {
             disk_free: usage.free,
             disk_total: usage.total,
             disk_error: self.disk_error(),
-            broken: self.notices.broken.lock().clone(),
+            broken: self.notices.broken_by(|_| true),
+            is_controller_damaged: Some(
+                self.notices.broken_cause(ShardId::CONTROLLER).is_some_and(is_damage),
+            ),
             suspect,
             reverted: reverted.into_iter().map(|((shard, node), why)| (shard, node, why)).collect(),
             orphans: self.orphans.lock().clone(),
@@ -149,7 +183,7 @@ impl Admin {
             return None;
         }
         let Progress { high_watermark, last_stable, log_start, .. } = shard.progress();
-        let size_bytes = shard.read(|state| state.partition().map_or(0, Partition::bytes));
+        let size_bytes = shard.read(|state| state.partition().map_or(0, Partition::retained_bytes));
         let replicas = shard.replicas();
         let lags = self.lags.note(shard.id(), &replicas, self.clock.monotonic());
         let replicas = replicas.into_iter().zip(lags).map(|(replica, lag)| ReplicaDto {
@@ -186,6 +220,9 @@ impl Admin {
             let report = self.send(node, GetReport { shards: shards.cloned() });
             async move { Some((node, tokio::time::timeout(GATHER_WAIT, report).await.ok()?.ok()?)) }
         });
-        join_all(requests).await.into_iter().flatten().collect()
+        let reports: BTreeMap<NodeId, NodeReport> = join_all(requests).await.into_iter().flatten().collect();
+        let limits = reports.values().filter_map(|report| Some((report.node, report.replicas_max?)));
+        self.replica_limits.lock().extend(limits);
+        reports
     }
 }

@@ -8,14 +8,9 @@ use crate::context::Context;
 use crate::layout::ShardLayout;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// The maximum number of shards that a result describes.
 const REASONS_MAX: usize = 20;
-/// A replica that has lagged for longer would delay commits noticeably if the majority needed it.
-const LAG_MAX: Duration = Duration::from_secs(1);
-/// The same in entries. The time alone is zero for a replica that has not been observed before.
-const LAG_MAX_ENTRIES: u64 = 1024;
 
 /// Whether a set of nodes can stop without making a shard unavailable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +45,12 @@ impl Admin {
 
         let mut problems = Vec::new();
         let controller = &layout.controller;
-        let remaining = controller.voters.iter().filter(|node| stays(ShardId::CONTROLLER, node)).count();
+        // Older leaders do not report the lag of the controller's replicas.
+        let replicas =
+            || reports.values().flat_map(|report| &report.controller).flat_map(|state| &state.replicas);
+        let lags = |node: &NodeId| replicas().any(|replica| replica.node == *node && !replica.is_in_sync());
+        let remaining =
+            controller.voters.iter().filter(|node| stays(ShardId::CONTROLLER, node) && !lags(node)).count();
         if let Err(error) = freshened {
             let known = self.shard(ShardId::CONTROLLER).and_then(|shard| shard.leadership().known());
             let problem = match known {
@@ -82,9 +82,7 @@ impl Admin {
 /// A voter counts only if both the leader and the controller list it, because either may be ahead during a move.
 fn check_shard(shard: &ShardLayout, state: &StateDto, stays: impl Fn(&NodeId) -> bool) -> Option<String> {
     let voters = || state.replicas.iter().filter(|replica| replica.role != Role::Learner);
-    let caught_up = voters().filter(|replica| {
-        Duration::from_millis(replica.lag_ms) <= LAG_MAX && replica.lag_entries <= LAG_MAX_ENTRIES
-    });
+    let caught_up = voters().filter(|replica| replica.is_in_sync());
     let remaining =
         caught_up.filter(|replica| shard.voters.contains(&replica.node) && stays(&replica.node)).count();
     let quorum = shard.quorum.max(voters().count() / 2 + 1);

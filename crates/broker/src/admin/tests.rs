@@ -76,7 +76,12 @@ async fn shards_of_deleted_topics_go_and_unknown_ones_stay() {
         .await
         .unwrap();
     // What was wrong with a shard goes with it.
-    node.broker.core.notices.broken.lock().insert(shard, "its log contradicts itself".to_owned());
+    node.broker
+        .core
+        .notices
+        .broken
+        .lock()
+        .insert(shard, (flotilla_raft::BrokenCause::Invariant, "its log contradicts itself".to_owned()));
     node.broker.core.notices.reverted.lock().insert((shard, NodeId(2)), "it lost an entry".to_owned());
     node.broker.core.metrics.broken_shards.set(1);
     node.broker.delete_topic(&context(), &topic, None).await.unwrap();

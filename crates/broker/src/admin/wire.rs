@@ -119,6 +119,12 @@ pub(crate) struct ReplicaDto {
     pub lag_ms: u64,
 }
 
+impl ReplicaDto {
+    pub fn is_in_sync(&self) -> bool {
+        crate::followers::is_in_sync(Duration::from_millis(self.lag_ms), self.lag_entries)
+    }
+}
+
 impl StateDto {
     /// The partition's state for people: the asking node adds the topic, and which replicas it can reach.
     pub fn state(

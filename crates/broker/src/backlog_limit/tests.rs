@@ -255,6 +255,26 @@ async fn an_unavailable_coordinator_blocks_producers_only_briefly() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn health_names_a_throttling_group_only_while_it_makes_no_progress() {
+    let node = start().await;
+    let detail = async || {
+        let checks = node.broker.health(&context()).await.unwrap().checks;
+        checks.into_iter().find(|check| check.name == "backlog").unwrap().detail
+    };
+    node.produce(records(20)).await.unwrap();
+    for offset in 0..5 {
+        commit(&node.broker, group(), offset).await;
+        tokio::time::sleep(STALLED_AFTER / 2).await;
+        assert_eq!(detail().await, "no stalled group throttles producers");
+    }
+    tokio::time::sleep(STALLED_AFTER).await;
+    assert!(detail().await.ends_with("group g in orders"));
+    commit(&node.broker, group(), 20).await;
+    next_poll().await;
+    assert_eq!(detail().await, "no stalled group throttles producers");
+}
+
+#[tokio::test(start_paused = true)]
 async fn coordinators_are_polled_only_while_a_topic_has_a_limit() {
     let node = Node::start(config()).await;
     let limiter = Arc::new(BacklogLimiter::new(node.broker.groups.clone()));

@@ -1,7 +1,7 @@
 //! This node's membership and damage, for probes, readiness and health.
 
 use super::Core;
-use crate::damage::is_corruption;
+use flotilla_raft::BrokenCause;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,15 +26,14 @@ impl Core {
 
     /// Why this node's replica of the controller has stopped. Its metadata is then no longer updated.
     pub fn controller_error(&self) -> Option<String> {
-        self.notices.broken.lock().get(&ShardId::CONTROLLER).cloned()
+        self.notices.broken.lock().get(&ShardId::CONTROLLER).map(|(_, why)| why.clone())
     }
 
     /// Shards with corrupt data on this disk, found since the start or before it, and not repaired yet.
     pub fn damaged_shards(&self) -> BTreeMap<ShardId, String> {
         let mut damaged = self.suspect_shards();
         // A shard that is broken for another reason breaks again after a restart, or has been repaired by it.
-        let broken = self.notices.broken.lock().clone();
-        damaged.extend(broken.into_iter().filter(|(_, why)| is_corruption(why)));
+        damaged.extend(self.notices.broken_by(|cause| cause == BrokenCause::Corrupt));
         damaged
     }
 

@@ -1,7 +1,7 @@
 //! Looks at the disk now and then, and tells the shards when it is full.
 
 use super::Core;
-use crate::disk::DiskState;
+use crate::disk::{DiskState, remedy};
 use std::sync::Arc;
 
 impl Core {
@@ -34,19 +34,20 @@ impl Core {
         let (state, news) = self.disk.observe(usage);
         serving.host.set_full(state == DiskState::Full);
         if news {
-            let free = usage.free;
+            let (free, remedy) = (usage.free, remedy(self.config.disk.resume_free(usage.total), usage.total));
             match state {
                 DiskState::Normal => tracing::info!(free, "disk has enough free space again"),
                 DiskState::NearlyFull => {
                     tracing::warn!(
                         free,
                         limit = self.disk.soft_limit(),
+                        remedy,
                         "disk is nearly full: produce requests are rejected"
                     );
                 }
                 DiskState::Full => {
                     let limit = self.config.disk.hard(usage.total);
-                    tracing::error!(free, limit, "disk is full: all appends are rejected");
+                    tracing::error!(free, limit, remedy, "disk is full: all appends are rejected");
                 }
             }
         }

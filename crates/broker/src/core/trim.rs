@@ -83,6 +83,8 @@ impl ForcedTrim {
 pub(crate) struct Trims {
     /// Partitions in which records are being reopened, once per request.
     suspended: Mutex<Vec<ShardId>>,
+    /// The last log start that this node has proposed for each partition.
+    pub proposed: Mutex<BTreeMap<ShardId, Offset>>,
     /// Set once, when the broker is assembled.
     pub dead_letters: OnceLock<Weak<dyn SaveDeadLetters>>,
 }
@@ -149,7 +151,9 @@ impl Core {
         if suspended.contains(&shard.id()) {
             return None;
         }
-        let trim = self.plan_trim(shard, choose()?, now);
+        let log_start = choose()?;
+        self.trims.proposed.lock().insert(shard.id(), log_start);
+        let trim = self.plan_trim(shard, log_start, now);
         let proposal = shard.propose(trim.command.clone(), Bytes::new());
         Some((trim, proposal))
     }

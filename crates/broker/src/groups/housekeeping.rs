@@ -1,7 +1,7 @@
 //! What a coordinator's leader does now and then: it forgets offsets that are not used any more, and measures
 //! lag. Both look at memory only where there is nothing to do.
 
-use super::describe::{Timed, Total, by_id, stands};
+use super::describe::{Stand, Timed, Total, by_id, stands};
 use super::lead::look;
 use super::{GroupCoordinator, Position};
 use crate::clock::retention_from_log_time;
@@ -18,7 +18,7 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(15);
 /// Rounds between two looks for offsets to forget.
 const EXPIRY_ROUNDS: u64 = 40;
-/// Groups that are shown by name, partitions of these, and partitions that are asked about for it, per round.
+/// Groups that are shown by name, partitions of these, and partitions that are measured at once.
 const LAGS_SHOWN: usize = 100;
 const PARTITIONS_SHOWN: usize = 1000;
 const LAG_PARTITIONS_MAX: usize = 20_000;
@@ -91,48 +91,79 @@ impl GroupCoordinator {
         }
     }
 
-    /// Counts groups and members, and how far the groups are behind.
+    /// Counts groups and members, and measures the lag of every group.
     pub(super) async fn measure_groups(&self) {
         let routes = self.routes();
         let ids = by_id(&routes);
         let mut members = 0;
         let mut states = BTreeMap::from([("empty", 0), ("reconciling", 0), ("stable", 0)]);
-        let mut measured: Vec<Measured> = Vec::new();
-        let mut all = Vec::new();
+        let mut worst: Vec<Measured> = Vec::new();
         for id in self.local.memory.led() {
             let Some(shard) = self.led_coordinator(id) else { continue };
-            let _ = look(&shard, |rules| {
-                for (name, group) in rules.iter() {
-                    members += group.member_count() as i64;
-                    *states.entry(group.state().name()).or_default() += 1;
-                    // Also without any offset: a group that has committed nothing lags by the whole log.
-                    let looked_at = all.len() <= LAG_PARTITIONS_MAX;
-                    let stands = if looked_at { stands(rules, group, (&routes, &ids)) } else { Vec::new() };
-                    measured.push(Measured {
-                        group: name.clone(),
-                        epoch: group.epoch().get(),
-                        size: group.member_count(),
-                        partitions: stands.len(),
-                        positions: Vec::new(),
-                        lag: looked_at.then(Total::default),
-                    });
-                    all.extend(stands);
+            let mut after: Option<GroupId> = None;
+            loop {
+                let (mut page, mut partitions) = (Vec::new(), 0);
+                let _ = look(&shard, |rules| {
+                    for (name, group) in rules.iter().skip_while(|(name, _)| Some(*name) <= after.as_ref()) {
+                        members += group.member_count() as i64;
+                        *states.entry(group.state().name()).or_default() += 1;
+                        // Also without any offset: a group that has committed nothing lags by the whole log.
+                        let stands = stands(rules, group, (&routes, &ids));
+                        partitions += stands.len() + 1;
+                        let (epoch, size) = (group.epoch().get(), group.member_count());
+                        let (positions, lag) = (Vec::new(), Total::default());
+                        page.push(Measured { group: name.clone(), epoch, size, stands, positions, lag });
+                        if partitions >= LAG_PARTITIONS_MAX {
+                            break;
+                        }
+                    }
+                });
+                after = page.last().map(|last| last.group.clone());
+                let positions = self.positions(&all_stands(&page), Timed::No).await;
+                distribute(&mut page, positions);
+                worst.append(&mut page);
+                keep_most_records(&mut worst);
+                if partitions < LAG_PARTITIONS_MAX {
+                    break;
                 }
-            });
+            }
         }
+        let groups: i64 = states.values().sum();
         for (state, count) in states {
             self.metrics.groups.get_or_create(&StateLabel { state }).set(count);
         }
         self.metrics.group_members.set(members);
-        let mut positions = self.positions(&all, Timed::No).await;
-        self.fill_times(&all, &mut positions).await;
-        let mut positions = positions.into_iter();
-        for group in &mut measured {
-            group.positions = positions.by_ref().take(group.partitions).collect();
-            group.lag = group.lag.map(|_| Total::of(&group.positions));
-        }
-        show(&chosen(measured), &self.metrics);
+        let mut positions: Vec<Position> =
+            worst.iter_mut().flat_map(|of| std::mem::take(&mut of.positions)).collect();
+        self.fill_times(&all_stands(&worst), &mut positions).await;
+        distribute(&mut worst, positions);
+        let shown = chosen(worst);
+        self.metrics.set_omitted("flotilla_group_lag_records", groups as usize - shown.len());
+        show(&shown, &self.metrics);
     }
+}
+
+fn all_stands(groups: &[Measured]) -> Vec<Stand> {
+    groups.iter().flat_map(|of| of.stands.iter().cloned()).collect()
+}
+
+/// Gives each group its part of the positions of [`all_stands`].
+fn distribute(groups: &mut [Measured], positions: Vec<Position>) {
+    let mut positions = positions.into_iter();
+    for of in groups {
+        of.positions = positions.by_ref().take(of.stands.len()).collect();
+        of.lag = Total::of(&of.positions);
+    }
+}
+
+/// Limits the groups whose time lag is read from disk to those with the highest lag in records.
+fn keep_most_records(groups: &mut Vec<Measured>) {
+    groups.sort_by_key(|of| Reverse((of.lag.unknown > 0, of.lag.known)));
+    let (mut count, mut partitions) = (0, 0);
+    groups.retain(|of| {
+        (count, partitions) = (count + 1, partitions + of.stands.len() + 1);
+        count <= LAGS_SHOWN || partitions <= LAG_PARTITIONS_MAX
+    });
 }
 
 /// What is shown of a group.
@@ -140,26 +171,24 @@ struct Measured {
     group: GroupId,
     epoch: u64,
     size: usize,
-    /// Those that were asked about.
-    partitions: usize,
+    stands: Vec<Stand>,
     positions: Vec<Position>,
-    /// `None` = there are too many partitions to ask about.
-    lag: Option<Total>,
+    lag: Total,
 }
 
 impl Measured {
     /// How long its first record has waited; nothing, where it has nothing to read.
     fn longest(&self) -> Option<Duration> {
         let nothing = self.positions.is_empty().then_some(Duration::ZERO);
-        self.lag.and_then(|lag| lag.longest.or(nothing))
+        self.lag.longest.or(nothing)
     }
 }
 
 /// As many as are shown: first those of which something is unknown, then in turn one of those with the most records
 /// not consumed, and one of those whose first has waited longest. By name where that is the same.
 fn chosen(mut measured: Vec<Measured>) -> Vec<Measured> {
-    let unknown = |of: &Measured| of.lag.map(|lag| lag.unknown > 0);
-    measured.sort_by_cached_key(|of| (Reverse((unknown(of), of.lag.map(|lag| lag.known))), of.group.clone()));
+    let unknown = |of: &Measured| of.lag.unknown > 0;
+    measured.sort_by_cached_key(|of| (Reverse((unknown(of), of.lag.known)), of.group.clone()));
     let mut ranked: Vec<(usize, Measured)> = measured.into_iter().enumerate().collect();
     ranked.sort_by_key(|(by_records, of)| (Reverse((unknown(of), of.longest())), *by_records));
     let mut ranked: Vec<_> = ranked
@@ -175,7 +204,7 @@ fn show(groups: &[Measured], metrics: &Metrics) {
     let label = |of: &Measured| GroupLabel { group: of.group.to_string() };
     metrics.group_epoch.show(groups.iter().map(|of| (label(of), of.epoch as i64)));
     metrics.group_size.show(groups.iter().map(|of| (label(of), of.size as i64)));
-    let lags = || groups.iter().filter_map(|of| Some((label(of), of.lag?)));
+    let lags = || groups.iter().map(|of| (label(of), of.lag));
     metrics.group_lag.show(lags().map(|(label, lag)| (label, lag.known as i64)));
     metrics.group_lag_unknown.show(lags().map(|(label, lag)| (label, lag.unknown as i64)));
     let longest = groups.iter().filter_map(|of| Some((label(of), of.longest()?.as_secs_f64())));
@@ -185,6 +214,10 @@ fn show(groups: &[Measured], metrics: &Metrics) {
         groups.iter().flat_map(|of| of.positions.iter().map(move |position| (of, position))).collect();
     // A stable sort: the chosen groups' order decides between equals.
     partitions.sort_by_key(|(_, at)| Reverse((at.time_lag.filter(|waited| !waited.is_zero()), at.lag)));
+    metrics.set_omitted(
+        "flotilla_group_partition_lag_records",
+        partitions.len().saturating_sub(PARTITIONS_SHOWN),
+    );
     partitions.truncate(PARTITIONS_SHOWN);
     let label = |of: &Measured, position: &Position| GroupPartitionLabels {
         group: of.group.to_string(),
@@ -213,8 +246,8 @@ mod tests {
             member: None,
         };
         let positions = vec![position];
-        let lag = Some(Total::of(&positions));
-        Measured { group: GroupId::new(name).unwrap(), epoch: 1, size: 1, partitions: 1, positions, lag }
+        let lag = Total::of(&positions);
+        Measured { group: GroupId::new(name).unwrap(), epoch: 1, size: 1, stands: Vec::new(), positions, lag }
     }
 
     #[test]
@@ -250,7 +283,7 @@ mod tests {
                 ..group.positions[0].clone()
             })
             .collect();
-        group.lag = Some(Total::of(&group.positions));
+        group.lag = Total::of(&group.positions);
         let metrics = Metrics::default();
         show(&[group], &metrics);
         let place =

@@ -1,7 +1,7 @@
 //! The remedy for a damaged replica of the controller, which is not rebuilt automatically.
 
 use crate::admin::reports::NodeReport;
-use crate::damage::{CONTROLLER_REMEDY, is_chain_mismatch, is_corruption};
+use crate::damage::CONTROLLER_REMEDY;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn controller_remedies(reports: &BTreeMap<NodeId, NodeReport>) -> Vec<String> {
     let mut nodes = BTreeSet::new();
     for report in reports.values() {
-        let broken = report.broken.get(&ShardId::CONTROLLER);
+        // Version 0.1.0 reports only the message, which therefore cannot change.
+        let is_damage =
+            |why: &String| why.contains(" is corrupt: ") || why.contains("replicas differ at entry ");
+        let by_message = || report.broken.get(&ShardId::CONTROLLER).is_some_and(is_damage);
         if report.suspect.contains_key(&ShardId::CONTROLLER)
-            || broken.is_some_and(|why| is_corruption(why) || is_chain_mismatch(why))
+            || report.is_controller_damaged.unwrap_or_else(by_message)
         {
             nodes.insert(report.node);
         }

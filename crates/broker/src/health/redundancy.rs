@@ -1,16 +1,18 @@
-//! The health check `redundancy`: the controller and the coordinators have as many voters as the cluster's size allows.
+//! The health check `redundancy`: the controller and the coordinators have enough voters, and these are in sync.
 
-use super::{Check, Kind, Status, check};
+use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
-use crate::layout::COORDINATOR_REPLICAS;
-use flotilla_types::FeatureLevel;
+use crate::admin::partitions::Role;
+use crate::admin::reports::NodeReport;
+use flotilla_types::{FeatureLevel, NodeId};
+use std::collections::BTreeMap;
 
 const REDUNDANCY: Kind = Kind {
     name: "redundancy",
-    remedy: "Stop no node until the new replicas vote. `flotilla cluster moves` shows their progress.",
+    remedy: "Stop no node until the replicas vote and are in sync. `flotilla cluster moves` shows new replicas.",
 };
 
-pub(super) fn check_redundancy(admin: &Admin) -> Check {
+pub(super) fn check_redundancy(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let layout = match admin.layout() {
         Ok(layout) => layout,
         Err(error) => return check(REDUNDANCY, Status::Degraded, error.to_string()),
@@ -19,10 +21,29 @@ pub(super) fn check_redundancy(admin: &Admin) -> Check {
     let voters = coordinators.chain([&layout.controller]).map(|shard| shard.voters.len()).min().unwrap_or(0);
     // Below this level, the voters cannot change.
     let can_grow = admin.has_level(FeatureLevel::NODES);
-    let expected = layout.nodes.values().filter(|node| node.is_active()).count().min(COORDINATOR_REPLICAS);
+    let expected = layout
+        .nodes
+        .values()
+        .filter(|node| node.is_active())
+        .count()
+        .min(crate::layout::COORDINATOR_REPLICAS);
     if can_grow && voters < expected {
         let detail = format!("the controller or a coordinator has only {voters} of {expected} voters");
         return check(REDUNDANCY, Status::Degraded, detail);
+    }
+    let states = reports.values().flat_map(|report| report.controller.iter().chain(&report.led));
+    let mut lagging = Vec::new();
+    for state in states.filter(|state| !state.shard.is_partition()) {
+        // The check `nodes` reports the replicas of nodes that are down.
+        let running = state.replicas.iter().filter(|replica| reports.contains_key(&replica.node));
+        for replica in running.filter(|replica| replica.role == Role::Follower && !replica.is_in_sync()) {
+            let (name, node, entries) =
+                (admin.routes().shard_name(state.shard), replica.node, replica.lag_entries);
+            lagging.push(format!("{name} on node {node} is {entries} entries behind"));
+        }
+    }
+    if !lagging.is_empty() {
+        return check(REDUNDANCY, Status::Degraded, listed(&lagging, "; "));
     }
     check(
         REDUNDANCY,

@@ -1,6 +1,6 @@
 //! The moves that follow from the set of nodes: replicas leave draining nodes, and coordinators grow with the cluster.
 
-use super::{COORDINATOR_REPLICAS, Layout, NodeLayout, REPLACE_AFTER, ShardLayout};
+use super::{Layout, NodeLayout, REPLACE_AFTER, ShardLayout};
 use flotilla_machine::controller::{MoveReason, NodeState, PlannedMove};
 use flotilla_types::{Mutant, NodeId, ShardId, planted};
 use std::collections::BTreeSet;
@@ -133,7 +133,7 @@ impl Layout {
             return None;
         }
         let mut target = shard.target.clone();
-        while target.len() < COORDINATOR_REPLICAS
+        while target.len() < self.coordinator_replicas
             && let Some(node) = self.destination(shard, &target, NodeLayout::is_available)
         {
             target.push(node);

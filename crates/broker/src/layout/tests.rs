@@ -35,6 +35,7 @@ fn build(nodes: &str, shards: &[(ShardId, &str)]) -> Layout {
         nodes: (1..).map(NodeId).zip(nodes.split(' ').map(node)).collect(),
         shards: shards.iter().map(|(id, target)| (*id, ShardLayout::new(ids(target)))).collect(),
         controller: ShardLayout::new(ids("1")),
+        coordinator_replicas: 3,
     };
     for id in shards.iter().flat_map(|(_, target)| ids(target)) {
         layout.nodes.get_mut(&id).unwrap().replicas += 1;

@@ -114,6 +114,12 @@ pub enum Error {
         /// Bytes that must be free.
         limit: u64,
     },
+    /// Too many followers reject records.
+    #[error("the partition has no majority with free disk space; the disk of node {node} is full")]
+    ReplicasFull {
+        /// One of these followers.
+        node: flotilla_types::NodeId,
+    },
     /// The time was over before the batch was proposed.
     #[error("deadline exceeded before the batch was proposed")]
     TooLate,
@@ -211,7 +217,7 @@ impl Describe for Error {
                 .with("group_id", group)
                 .with("backlog", backlog)
                 .with("max_backlog", limit),
-            Self::DiskFull { .. } => {
+            Self::DiskFull { .. } | Self::ReplicasFull { .. } => {
                 Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5))
             }
             Self::TooLate => Failure::new(Reason::RequestTimedOut, message),

@@ -8,7 +8,7 @@ use super::partition::{QueuePartition, Version};
 use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
-use flotilla_machine::queue::{Cause, End, Queue, Settlement};
+use flotilla_machine::queue::{Cause, DEAD_MAX, End, Queue, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext, correlation_of};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The maximum number of records that one proposal reclaims from the workers of an earlier leader.
 const RECLAIM_BATCH_MAX: usize = 1_000;
+/// A delivery stops waiting for dead letters to be stored once none was for this long.
+const DEAD_LETTER_STALL: Duration = Duration::from_secs(2);
 
 /// A worker's request for records of one partition.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +84,7 @@ impl QueueManager {
         if !queue.admit_poll(side) {
             return Ok(Vec::new());
         }
+        queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
         let version = self.prepare(queue, &mut cache, (side, wanted)).await?;
         let records = self.permitted(queue, &self.acquire(queue, request).0).await;
@@ -232,6 +235,33 @@ impl QueueManager {
 }
 
 impl QueuePartition {
+    /// Waits until all leased records and `wanted` more could become dead letters, so that workers that reject records
+    /// slow down to the rate at which these are stored. An unavailable dead-letter topic does not stop the delivery.
+    async fn await_dead_letters(&self, wanted: usize) -> Result<(), Error> {
+        let mut progress = self.shard.watch_progress();
+        let (mut before, mut stored_at) = (usize::MAX, self.env.clock.monotonic());
+        loop {
+            progress.mark_unchanged();
+            let (dead, now) = (self.read_state(Queue::dead_count)?, self.env.clock.monotonic());
+            if dead == 0 || dead + self.leases_after(wanted) <= DEAD_MAX {
+                return Ok(());
+            }
+            if dead < std::mem::replace(&mut before, dead) {
+                stored_at = now;
+                self.env.maintenance.notify_one();
+            }
+            let left = DEAD_LETTER_STALL.saturating_sub(now.since(stored_at));
+            if left.is_zero() || !matches!(tokio::time::timeout(left, progress.changed()).await, Ok(Ok(()))) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn leases_after(&self, wanted: usize) -> usize {
+        let table = self.table.lock();
+        (table.counts().acquired + wanted).min(table.policy().max_in_flight as usize)
+    }
+
     /// Dead-letters expired records. If the group has reached its limit of pending dead letters, nothing is proposed,
     /// so that futile attempts do not fill the log. The table offers the records again later.
     async fn dead_letter_expired(self: &Arc<Self>, expired: Vec<(Offset, LogIndex)>) -> Result<(), Error> {

@@ -51,6 +51,7 @@ impl QueueManager {
                         self.background.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
+                self.local.share_memory(self.config.queues.table_bytes.get());
                 self.update_queue_metrics().await;
                 self.update_canary_series(&mut canaries);
                 self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
@@ -109,30 +110,38 @@ impl QueueManager {
     /// earlier leader left unfinished.
     async fn update_queue_metrics(self: &Arc<Self>) {
         let routes = self.routes();
-        let (mut depths, mut ages) = (Vec::new(), Vec::new());
-        let placed: Vec<_> = routes.partitions().collect();
-        for (topic, partition, placed) in placed {
+        let mut queues = Vec::new();
+        for (topic, partition, placed) in routes.partitions() {
             let Some(shard) = self.led(placed.shard) else { continue };
-            for (group, has_dead) in of_queues(&shard, |queue| Some(queue.dead().next().is_some())) {
+            let end = shard.progress().high_watermark;
+            let states = of_queues(&shard, |queue| {
+                Some((queue.dead().next().is_some(), end.get().saturating_sub(queue.start().get())))
+            });
+            for (group, (has_dead, lag)) in states {
                 if has_dead {
                     self.spawn_dead_lettering((placed.shard, group.clone()));
                 }
-                if ages.len() >= REPORTED_MAX {
-                    continue;
-                }
-                let Some(depth) = self.depth_here(&shard, &group).await else { continue };
-                let (topic, partition) = (topic.name.to_string(), partition.get());
-                for (state, records) in depth.by_state() {
-                    let (group, topic) = (group.to_string(), topic.clone());
-                    depths.push((QueueDepthLabels { group, topic, partition, state }, records as i64));
-                }
-                // An age that could not be read is absent, not 0.
-                let Some(age) = depth.oldest_age.or((depth.total() == 0).then_some(Duration::ZERO)) else {
-                    continue;
-                };
-                let age = age.as_secs_f64();
-                ages.push((GroupPartitionLabels { group: group.to_string(), topic, partition }, age));
+                queues.push(((topic.name.clone(), partition, shard.clone(), group), lag as i64));
             }
+        }
+        let (mut depths, mut ages) = (Vec::new(), Vec::new());
+        for ((topic, partition, shard, group), _) in
+            self.metrics.highest("flotilla_queue_depth_records", queues, REPORTED_MAX)
+        {
+            let Some(depth) = self.depth_here(&shard, &group).await else { continue };
+            let (topic, partition) = (topic.to_string(), partition.get());
+            for (state, records) in depth.by_state() {
+                let (group, topic) = (group.to_string(), topic.clone());
+                depths.push((QueueDepthLabels { group, topic, partition, state }, records as i64));
+            }
+            // An age that could not be read is absent, not 0.
+            let Some(age) = depth.oldest_age.or((depth.total() == 0).then_some(Duration::ZERO)) else {
+                continue;
+            };
+            ages.push((
+                GroupPartitionLabels { group: group.to_string(), topic, partition },
+                age.as_secs_f64(),
+            ));
         }
         self.metrics.queue_depth.show(depths);
         self.metrics.queue_oldest_age_seconds.show(ages);

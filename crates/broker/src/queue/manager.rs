@@ -19,6 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 
+/// The measured memory of one record in a lease table.
+const TABLE_RECORD_BYTES: usize = 400;
+/// Each lease table may hold this many records, whatever the budget.
+const SMALL_TABLE_RECORDS: usize = 2_000;
+
 /// Identifies a group in a partition.
 pub(super) type Key = (ShardId, GroupId);
 
@@ -87,6 +92,15 @@ impl Local {
     /// The number of records in all lease tables.
     pub(super) fn table_records(&self) -> usize {
         self.all().iter().map(|queue| queue.table.lock().records()).sum()
+    }
+
+    /// Divides `bytes` equally among the large lease tables.
+    pub(super) fn share_memory(&self, bytes: usize) {
+        let all = self.all();
+        let large =
+            all.iter().filter(|queue| queue.table.lock().records() >= SMALL_TABLE_RECORDS / 2).count();
+        let records = (bytes / TABLE_RECORD_BYTES / large.max(1)).max(SMALL_TABLE_RECORDS);
+        all.iter().for_each(|queue| queue.table.lock().set_records_max(records));
     }
 
     /// The group in any partition that this node leads.

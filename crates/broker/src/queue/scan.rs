@@ -18,6 +18,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 const SCAN_BYTES: usize = 256 << 10;
 /// The maximum number of reads per request, so that a long run of settled or delayed records is scanned in steps.
 const ROUNDS_MAX: usize = 16;
+/// The memory of the lease tables is divided again whenever one grows past a multiple of this many records.
+const SHARE_EVERY: usize = 16_384;
 /// Makes the canary share independent of other hashes of the key. All nodes must use the same value.
 const CANARY_SEED: u64 = 1;
 
@@ -60,7 +62,12 @@ impl QueueManager {
             self.skip_excluded(queue, &excluded).await?;
             let (records, left_over) = queue.read_fields((from, end), &batches, &excluded)?;
             queue.settle_all(left_over).await?;
+            let before = queue.table.lock().records();
             queue.learn(records, end)?;
+            let after = queue.table.lock().records();
+            if after / SHARE_EVERY > before / SHARE_EVERY {
+                self.local.share_memory(self.config.queues.table_bytes.get());
+            }
             batches.into_iter().for_each(|batch| cache.insert(batch));
         }
         // The scan is incomplete, so make the worker retry immediately.

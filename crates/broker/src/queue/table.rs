@@ -133,6 +133,8 @@ pub(super) struct Table {
     policy: Policy,
     settings: Settings,
     takeover: Takeover,
+    /// Its share of the node's memory, in records. At most [`KNOWN_MAX`].
+    records_max: usize,
     /// All records below this offset have been scanned.
     cursor: Offset,
     /// The lowest offset that was reopened since the current scan started.
@@ -165,6 +167,7 @@ impl Table {
             policy,
             settings: Settings::default(),
             takeover,
+            records_max: KNOWN_MAX,
             cursor: start,
             reopened: None,
             furthest: takeover.reach,
@@ -232,10 +235,19 @@ impl Table {
         self.entries.len()
     }
 
+    /// Sets the maximum number of records, and evicts delayed ones above it. Twice `max_in_flight` always fits.
+    pub fn set_records_max(&mut self, records: usize) {
+        self.records_max = records.max(2 * self.policy.max_in_flight as usize).min(KNOWN_MAX);
+        while self.entries.len() >= self.records_max && !self.policy.order_by_key && !self.delayed.is_empty()
+        {
+            self.evict();
+        }
+    }
+
     /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached.
     pub fn scan_from(&mut self, side: Side, wanted: usize) -> Option<Offset> {
         self.reopened = None;
-        let has_room = self.entries.len() < KNOWN_MAX && self.has_room();
+        let has_room = self.entries.len() < self.records_max && self.has_room();
         (self.needs_records(side, wanted) && has_room).then_some(self.cursor)
     }
 
@@ -288,7 +300,7 @@ impl Table {
         if let Some(next) = of_key.and_then(|of_key| of_key.range(offset.next()..).next().copied()) {
             self.place_unless_out(next, now);
         }
-        if self.entries.len() >= KNOWN_MAX && !self.policy.order_by_key {
+        if self.entries.len() >= self.records_max && !self.policy.order_by_key {
             self.evict();
         }
     }

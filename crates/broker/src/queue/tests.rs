@@ -16,6 +16,7 @@ mod input;
 mod kafka;
 mod leaders;
 mod leases;
+mod limits;
 mod order;
 mod rates;
 mod recovery;

@@ -21,8 +21,6 @@ use std::sync::Arc;
 const SCAN_ROWS: usize = 4096;
 /// Bytes of chunks that one request searches. An outcome without evidence is reported as uncertain.
 const SCAN_CHUNKS_MAX_BYTES: u64 = 1 << 30;
-/// The maximum time between two batches of a transaction, with a margin for clock differences.
-const TRANSACTION_SPAN_MS: i64 = 2 * TRANSACTION_TIMEOUT_MAX_MS as i64;
 
 /// The shards that a node reads, and whether each is forced. A forced shard is read with its whole log applied.
 pub(crate) type Selection = BTreeMap<ShardId, bool>;
@@ -144,14 +142,18 @@ fn belongs_to(row: &IndexRow, key: &TransactionKey) -> bool {
     row.transactional && row.producer == Some((key.producer, key.epoch))
 }
 
-/// The last batch of a transaction that was ongoing at `since`. Blocks.
+/// The maximum time between two batches of a transaction, with a margin for clock differences.
+fn transaction_span_ms(config: &crate::Config) -> i64 {
+    2 * (config.transactions.timeout_max.as_millis() as i64).max(TRANSACTION_TIMEOUT_MAX_MS.into())
+}
+
+/// The last batch of a transaction that started at `earliest` or later. Blocks.
 fn find_batch(
     store: &dyn Store,
     shard: ShardId,
     key: &TransactionKey,
-    since: TimestampMs,
+    earliest: TimestampMs,
 ) -> Result<Option<IndexRow>, ReadError> {
-    let earliest = since.saturating_sub(TRANSACTION_SPAN_MS);
     let (mut next, mut found) = (store.index_at_time(shard, earliest)?.map(|row| row.base_offset), None);
     while let Some(from) = next {
         let rows = store.index_range(shard, from, SCAN_ROWS)?;
@@ -257,9 +259,10 @@ impl Admin {
         since: TimestampMs,
         budget_bytes: &mut u64,
     ) -> Result<bool, Error> {
+        let span_ms = transaction_span_ms(&self.config);
         let is_near = |chunk: &Chunk| {
-            chunk.first_append_time <= since.saturating_add(TRANSACTION_SPAN_MS)
-                && chunk.last_append_time >= since.saturating_sub(TRANSACTION_SPAN_MS)
+            chunk.first_append_time <= since.saturating_add(span_ms)
+                && chunk.last_append_time >= since.saturating_sub(span_ms)
         };
         let mut chunks: Vec<Chunk> = self.inspect(shard, is_forced, |state, _| {
             state
@@ -293,7 +296,8 @@ impl Admin {
         since: TimestampMs,
     ) -> Result<Option<IndexRow>, Error> {
         let store = self.serving().map_err(Error::quarantined)?.store.clone();
-        let found = self.pool.run(move || find_batch(&*store, shard, &key, since)).await;
+        let earliest = since.saturating_sub(transaction_span_ms(&self.config));
+        let found = self.pool.run(move || find_batch(&*store, shard, &key, earliest)).await;
         found
             .map_err(|full| Error::Unavailable(full.to_string()))?
             .map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))

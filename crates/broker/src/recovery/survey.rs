@@ -190,7 +190,7 @@ impl Admin {
             .await
             .map_err(|full| Error::Unavailable(full.to_string()))?
             .map_err(|error| Error::Unavailable(error.to_string()))?;
-        let broken = self.notices.broken.lock().clone();
+        let broken = self.notices.broken_by(|_| true);
         not_started.retain(|shard| !broken.contains_key(shard));
         let running = running.into_iter().filter(|shard| !broken.contains_key(&shard.id()));
         let silence = |node: &NodeId| Some((*node, host.last_contact(*node)?.as_millis() as u64));

@@ -100,7 +100,7 @@ impl Repairer {
             };
             let has_time = self.clock.monotonic().since(started) < START_TIMEOUT;
             let Some(index) = self.notices.damaged_entries.first(shard).filter(|_| has_time) else {
-                let is_damage = crate::damage::is_corruption(&why);
+                let is_damage = self.notices.broken_cause(shard).is_some_and(crate::damage::is_damage);
                 let why = if is_damage { format!("{why}; {CONTROLLER_REMEDY}") } else { why };
                 return Err(flotilla_raft::Error::Broken { shard, why });
             };

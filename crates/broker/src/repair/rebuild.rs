@@ -6,9 +6,10 @@
 
 use super::Repairer;
 use crate::admin::moves::RebuildReplica;
-use crate::damage::{is_chain_mismatch, is_corruption};
+use crate::damage::is_damage;
 use crate::forward::{Component, Wire, declare_request};
 use crate::replicas::placement;
+use flotilla_raft::BrokenCause;
 use flotilla_store::ReplicaRecord;
 use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
 use futures::future::join_all;
@@ -112,10 +113,13 @@ impl Repairer {
         let mut own: Vec<ShardId> = self.suspects.lock().keys().copied().collect();
         own.extend(self.notices.damaged_entries.unrepaired().into_keys());
         let broken = self.notices.broken.lock().clone();
-        let needs_rebuild = |shard: ShardId, why: &str| {
-            is_corruption(why) || is_chain_mismatch(why) || self.shard(shard).is_none()
-        };
-        own.extend(broken.iter().filter(|(shard, why)| needs_rebuild(**shard, why)).map(|(shard, _)| *shard));
+        let needs_rebuild = |shard: ShardId, cause| is_damage(cause) || self.shard(shard).is_none();
+        own.extend(
+            broken
+                .iter()
+                .filter(|(shard, (cause, _))| needs_rebuild(**shard, *cause))
+                .map(|(shard, _)| *shard),
+        );
         let mut targets: Vec<Target> = self.notices.reverted.lock().keys().copied().collect();
         targets.retain(|(shard, node)| self.replica_on(*shard, *node).is_some());
         targets.extend(own.into_iter().map(|shard| (shard, self.info.id)));
@@ -156,7 +160,7 @@ impl Repairer {
     /// If this node's replica stopped on a chain mismatch, its last mark.
     fn mismatch_from(&self, shard: ShardId) -> Option<LogIndex> {
         let stopped = self.shard(shard)?;
-        stopped.broken().filter(|why| is_chain_mismatch(why))?;
+        self.notices.broken_cause(shard).filter(|cause| *cause == BrokenCause::Diverged)?;
         Some(stopped.read(|state| state.marks().map(|mark| mark.at).max()).unwrap_or_default())
     }
 

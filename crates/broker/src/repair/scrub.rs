@@ -116,7 +116,7 @@ impl Repairer {
         self.clear_started();
         let unrepaired = self.notices.damaged_entries.unrepaired().remove(&shard);
         let suspect = self.suspects.lock().get(&shard).cloned();
-        let broken = self.notices.broken.lock().get(&shard).cloned();
+        let broken = self.notices.broken.lock().get(&shard).map(|(_, why)| why.clone());
         let chunk = self.notices.chunks.suspects(shard).into_keys().next();
         let chunk = chunk.map(|id| format!("chunk {id} is missing or damaged, and has not been copied yet"));
         unrepaired.or(suspect).or(broken).or(chunk)

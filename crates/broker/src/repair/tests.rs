@@ -145,9 +145,12 @@ async fn every_reader_gets_intact_entries_and_repairs_them() {
     let kinds: [[&[usize]; 3]; 4] =
         [[&[0], &[], &[]], [&[5], &[], &[]], [&[1, 2, 3], &[], &[]], [&[1, 2], &[2, 3], &[1, 3]]];
     for reader in [Reader::Fetch, Reader::Queue, Reader::Scrub] {
-        for kind in kinds {
-            let case = format!("{reader:?} {kind:?}");
+        for (kind, has_bad_sectors) in kinds.map(|kind| (kind, false)).into_iter().chain([(kinds[3], true)]) {
+            let case = format!("{reader:?} {kind:?}, bad sectors: {has_bad_sectors}");
             let fixture = Fixture::start(false).await;
+            for node in NODES.into_iter().filter(|_| has_bad_sectors) {
+                fixture.cluster.store(node).use_bad_sectors();
+            }
             let leader = fixture.leader().await;
             let nodes = std::iter::once(leader).chain(NODES.into_iter().filter(|node| *node != leader));
             for (node, batches) in nodes.zip(kind) {

@@ -53,8 +53,11 @@ async fn a_leader_that_is_cut_off_from_the_controller_deletes_nothing() {
         (by_size(1024), compacted),
         (short(), short()),
     ];
-    let cluster =
-        Cluster::start(3, |node| (node.retention_interval, node.balance_moves) = (INTERVAL, 0)).await;
+    let cluster = Cluster::start(3, |node| {
+        (node.retention_interval, node.balance_moves) = (INTERVAL, 0);
+        node.link_timeout = Duration::ZERO;
+    })
+    .await;
     let is_ready =
         |cluster: &Cluster| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::COMPACTION));
     cluster.until("the feature level", is_ready).await;

@@ -14,7 +14,7 @@ impl TransactionCoordinator {
         context: &Context,
         init: InitProducer,
     ) -> Result<(ProducerId, ProducerEpoch), Error> {
-        self.counted_transaction(check_timeout(init.timeout))?;
+        self.counted_transaction(check_timeout(init.timeout, &self.config))?;
         let Producer { producer, epoch } = self.counted_transaction(self.call_for(context, init).await)?;
         Ok((producer, epoch))
     }

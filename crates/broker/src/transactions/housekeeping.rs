@@ -5,15 +5,11 @@ use super::lead::look;
 use crate::clock::retention_from_log_time;
 use flotilla_machine::transactions::{Answer as Decided, Command};
 use flotilla_types::{ShardId, TransactionalId};
-use std::time::Duration;
-
-/// Ids that were not used for so long are forgotten.
-const IDS_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 impl TransactionCoordinator {
     /// Ids that were idle for long go.
-    pub(super) async fn forget_idle_ids(&self) {
-        let retention_ms = IDS_KEPT.as_millis() as u64;
+    pub(crate) async fn forget_idle_ids(&self) {
+        let retention_ms = self.config.transactions.id_expiry.as_millis() as u64;
         let led: Vec<ShardId> = self.local.state.lock().led.keys().copied().collect();
         for shard in led {
             let Some(coordinator) = self.led(shard) else { continue };

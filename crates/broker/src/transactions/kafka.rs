@@ -60,8 +60,9 @@ impl TransactionCoordinator {
         }
         // Kafka has no minimum, and its admin client fences producers with a timeout of 1 ms.
         let rounded_ms = timeout_ms.unsigned_abs().max(TRANSACTION_TIMEOUT_MIN_MS);
-        let timeout_ms = check_timeout(Some(Duration::from_millis(u64::from(rounded_ms))))?;
+        let timeout_ms = check_timeout(Some(Duration::from_millis(u64::from(rounded_ms))), &self.config)?;
         let attempt = |shard: Arc<Shard>| async move {
+            self.admit_id(&shard, id, claim.is_some()).await?;
             let needs_id =
                 look(&shard, |all| all.get(id).is_none_or(|found| found.has_exhausted_kafka_epochs()))?;
             let fresh = if needs_id { Some(self.admin.next_producer_id().await?) } else { None };

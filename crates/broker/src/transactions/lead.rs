@@ -3,6 +3,7 @@
 use super::request::State;
 use super::routing::Coordinator;
 use super::{Error, GroupSettlements, Holder, InitProducer, Transaction, TransactionCoordinator};
+use crate::config::Config;
 use crate::context::current;
 use crate::forward::{self, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
@@ -104,7 +105,8 @@ impl TransactionCoordinator {
     /// Gives the id to the caller. Refuses while its last transaction is being ended.
     async fn init_once(&self, shard: Arc<Shard>, init: &InitProducer) -> Result<Producer, Error> {
         let InitProducer { id, timeout, claim, request } = init;
-        let timeout_ms = check_timeout(*timeout)?;
+        let timeout_ms = check_timeout(*timeout, &self.config)?;
+        self.admit_id(&shard, id, claim.is_some()).await?;
         let known = look(&shard, |transactions| transactions.get(id).is_some())?;
         let fresh = if known { None } else { Some(self.admin.next_producer_id().await?) };
         let now = self.clock.wall();
@@ -337,12 +339,14 @@ fn state(state: rules::State) -> State {
     }
 }
 
-pub(super) fn check_timeout(asked: Option<Duration>) -> Result<u32, Error> {
-    let (least, most) = (limits::TRANSACTION_TIMEOUT_MIN_MS, limits::TRANSACTION_TIMEOUT_MAX_MS);
-    let Some(asked) = asked else { return Ok(limits::TRANSACTION_TIMEOUT_DEFAULT_MS) };
-    u32::try_from(asked.as_millis()).ok().filter(|ms| (least..=most).contains(ms)).ok_or_else(|| {
-        let expected = format!("expected {least} ms to {} min", most / 60_000);
-        forward::Error::Invalid { field: "transaction_timeout", value: duration::format(asked), expected }
+pub(super) fn check_timeout(requested: Option<Duration>, config: &Config) -> Result<u32, Error> {
+    let Some(requested) = requested else { return Ok(limits::TRANSACTION_TIMEOUT_DEFAULT_MS) };
+    let (least, most) = (limits::TRANSACTION_TIMEOUT_MIN_MS, config.transactions.timeout_max);
+    let is_valid = |ms: &u32| *ms >= least && u128::from(*ms) <= most.as_millis();
+    u32::try_from(requested.as_millis()).ok().filter(is_valid).ok_or_else(|| {
+        let most = most.as_secs() / 60;
+        let expected = format!("expected {least} ms to {most} min (broker.transactions.timeout_max)");
+        forward::Error::Invalid { field: "transaction_timeout", value: duration::format(requested), expected }
             .into()
     })
 }

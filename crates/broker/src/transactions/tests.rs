@@ -1,7 +1,9 @@
 //! Transactions on a cluster: seen whole or not at all, whichever node dies.
 
 mod causes;
+mod eviction;
 mod kafka_producers;
+mod links;
 mod members;
 mod operator;
 mod readers;

@@ -174,7 +174,7 @@ pub(super) fn position_row(group: &str, position: &Position) -> Value {
         "committed_offset": position.committed_offset,
         "end_offset": position.end_offset,
         "lag": position.lag,
-        "time_lag": position.time_lag.map(durations::format),
+        "time_lag": position.time_lag.map(durations::format_age),
         "member_id": position.member_id,
     })
 }
@@ -218,7 +218,7 @@ fn lines(group: &Group, by: By) -> Vec<Line> {
             "group_id": group.group_id,
             "partitions": positions.len(),
             "lag": lag,
-            "time_lag": time_lag.map(durations::format),
+            "time_lag": time_lag.map(durations::format_age),
         });
         match by {
             By::Topic => row["topic"] = json!(name),

@@ -310,7 +310,7 @@ fn group_row(group: &Group) -> Value {
         "topics": group.topics,
         "topic_regex": group.topic_regex,
         "lag": group.lag.or(counted),
-        "time_lag": waited.map(durations::format),
+        "time_lag": waited.map(durations::format_age),
         "group_epoch": group.group_epoch,
         "assignment_epoch": group.assignment_epoch,
         "assignor": group.assignor,

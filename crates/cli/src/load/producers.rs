@@ -79,10 +79,18 @@ struct Transactions {
 /// A client for each producer, `first` among them: producers of one client would share its connections.
 /// Connecting is not measured.
 pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<Vec<Source>, Failed> {
-    // The usual soft limit of 1,024 open files is too low for hundreds of clients. Where it cannot be raised, a
-    // connection fails with the reason.
+    // The usual soft limit of 1,024 open files is too low for hundreds of clients.
     let files = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
+    if let Some(limit) =
+        getrlimit(Resource::Nofile).current.filter(|limit| *limit <= u64::from(plan.producers))
+    {
+        return Err(Failed::Usage(format!(
+            "each of {} producers needs an open file per node, and the limit is {limit}; raise it with ulimit -n, or lower \
+             --producers",
+            plan.producers
+        )));
+    }
     let connect = |number| async move {
         let client = if number == 0 { first.clone() } else { session.client().await? };
         let Some((id, interval)) = &plan.transactions else {

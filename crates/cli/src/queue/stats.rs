@@ -152,7 +152,7 @@ impl Total {
             "blocked": known(self.depth.blocked),
             "archiving": known(self.depth.archiving),
             "total": known(self.depth.total() + self.in_transaction),
-            "oldest_age": self.depth.oldest_age.filter(|_| self.error.is_none()).map(durations::format),
+            "oldest_age": self.depth.oldest_age.filter(|_| self.error.is_none()).map(durations::format_age),
             "error": self.error,
             "past_retention": known(self.past_retention),
             "dropped": known(self.dropped),

@@ -138,6 +138,7 @@ mod tests {
         }
         assert_eq!(retention("7d"), Ok(Some(Retention::For(Duration::from_secs(7 * 86_400)))));
         assert_eq!(bytes("1GiB"), Ok(Some(1 << 30)));
+        assert!(bytes("10000000TiB").unwrap_err().contains("10000000TiB is too large"));
         for slip in ["0", "500ms", "-2", "x", ""] {
             assert!(retention(slip).unwrap_err().contains("unlimited"), "{slip}");
             assert!(bytes(slip).unwrap_err().contains("unlimited"), "{slip}");

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 pub(crate) const PATH: &str = "/console/topics/export";
 
 /// The file is built in memory, so that a failure cannot leave the user with a part of it.
-const FILE_MAX_BYTES: usize = 32 << 20;
+pub(crate) const FILE_MAX_BYTES: usize = 32 << 20;
 const SCANNED_MAX_BYTES: usize = 512 << 20;
 const STEP_RECORDS: usize = 10_000;
 const CSV: csv::Layout = csv::Layout { has_schema_column: true, encodes_unsafe_text: true };

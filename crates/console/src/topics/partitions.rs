@@ -8,7 +8,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, PARTITIONS, RECORDS};
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::partitions::{LAG_MAX, PartitionState, Replica, Role};
+use flotilla_broker::partitions::{PartitionState, Replica, Role};
 use flotilla_types::format::{elapsed, size};
 use flotilla_types::{Operation, shell};
 use maud::{Markup, html};
@@ -97,7 +97,7 @@ pub(crate) fn replica(replica: &Replica) -> Markup {
         _ if !replica.online => (Tone::Danger, "offline".to_owned()),
         Role::Missing => (Tone::Warning, "missing".to_owned()),
         Role::Learner => (Tone::Info, "copying".to_owned()),
-        _ if replica.lag > LAG_MAX => {
+        _ if !replica.is_in_sync() => {
             (Tone::Warning, format!("behind by {}", elapsed(replica.lag.as_nanos() as i128)))
         }
         Role::Leader | Role::Follower => return ui::tag(replica.node.get()),

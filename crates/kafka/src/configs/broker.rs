@@ -5,7 +5,6 @@ use super::rule::Type;
 use super::table::CONFIGS;
 use crate::frame::FRAME_MAX_BYTES;
 use crate::service::Service;
-use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
 use flotilla_types::topic::DEFAULT_RETENTION;
 
 pub(crate) fn describe(service: &Service) -> Vec<Entry> {
@@ -20,12 +19,12 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
         ("node.id", Type::Int, broker.node().to_string()),
         ("num.partitions", Type::Int, settings.default_partitions.to_string()),
         ("offsets.retention.minutes", Type::Int, (settings.groups.offsets_expiry.as_secs() / 60).to_string()),
+        ("transaction.max.timeout.ms", Type::Int, settings.transactions.timeout_max.as_millis().to_string()),
     ];
     let fixed = [
         ("delete.topic.enable", Type::Boolean, true.to_string()),
         ("log.retention.hours", Type::Int, (DEFAULT_RETENTION.as_secs() / 3600).to_string()),
         ("socket.request.max.bytes", Type::Int, FRAME_MAX_BYTES.to_string()),
-        ("transaction.max.timeout.ms", Type::Int, TRANSACTION_TIMEOUT_MAX_MS.to_string()),
     ];
     let defaults = CONFIGS
         .iter()

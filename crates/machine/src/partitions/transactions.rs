@@ -106,6 +106,11 @@ impl Transactions {
         self.open.len()
     }
 
+    /// The open and aborted transactions, which count against [`TRANSACTIONS_MAX`].
+    pub fn tracked_count(&self) -> usize {
+        self.open.len().saturating_add(self.aborted.len())
+    }
+
     /// Whether this transaction is open: its next batch needs no confirmation.
     pub fn is_open(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
         self.open.get(&producer).is_some_and(|open| open.epoch == epoch)
@@ -156,7 +161,7 @@ impl Transactions {
             Some(_) => Ok(()),
             None if !transactional => Ok(()),
             None if !joins => Err(Refusal::NotInTransaction { producer, epoch }),
-            None if self.open.len().saturating_add(self.aborted.len()) >= TRANSACTIONS_MAX => {
+            None if self.tracked_count() >= TRANSACTIONS_MAX => {
                 Err(Refusal::TooManyTransactions { limit: TRANSACTIONS_MAX })
             }
             None => Ok(()),

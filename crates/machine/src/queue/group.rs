@@ -163,6 +163,16 @@ impl Queue {
         dead.filter_map(move |offset| self.returned.get(offset).map(|record| (*offset, record)))
     }
 
+    /// The number of records that count against [`DEAD_MAX`].
+    pub fn dead_count(&self) -> usize {
+        self.dead.len()
+    }
+
+    /// The number of records that count against [`RETURNED_MAX`].
+    pub fn returned_count(&self) -> usize {
+        self.returned.len()
+    }
+
     /// Whether another record may become a dead letter now.
     pub fn has_room_for_dead(&self) -> bool {
         self.dead.len() < DEAD_MAX

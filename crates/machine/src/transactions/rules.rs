@@ -8,7 +8,7 @@ use super::transaction::{Cause, Head, State, Transaction};
 use super::{Step, Transactions, group_key, partition_key};
 use crate::row::{self, RowKind};
 use flotilla_types::limits::{
-    TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTION_TIMEOUT_MAX_MS,
+    TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTION_TIMEOUT_CEILING_MS,
     TRANSACTION_TIMEOUT_MIN_MS,
 };
 use flotilla_types::{GroupId, Mutant, ProducerEpoch, ProducerId, ShardId, TransactionalId, planted};
@@ -355,11 +355,11 @@ impl Transactions {
 }
 
 pub(super) fn check_timeout(init: &Init) -> Result<(), Refusal> {
-    if !(TRANSACTION_TIMEOUT_MIN_MS..=TRANSACTION_TIMEOUT_MAX_MS).contains(&init.timeout_ms) {
+    if !(TRANSACTION_TIMEOUT_MIN_MS..=TRANSACTION_TIMEOUT_CEILING_MS).contains(&init.timeout_ms) {
         return Err(Refusal::Invalid {
             field: "transaction_timeout",
             value: u64::from(init.timeout_ms),
-            expected: "100 ms to 15 minutes",
+            expected: "100 ms to 24 hours",
         });
     }
     Ok(())

@@ -83,11 +83,11 @@ fn bad_input_is_named() {
         let init = Init { id, timeout_ms, claim: None, request: 0, fresh, now };
         world.transact(T::Init(Box::new(init))).answer
     };
-    for timeout_ms in [0, 1, 99, 900_001, u32::MAX] {
+    for timeout_ms in [0, 1, 99, 86_400_001, u32::MAX] {
         assert_eq!(reason(&init(timeout_ms, Some(ProducerId(1))).unwrap_err()), Reason::InvalidArgument);
     }
     assert_eq!(reason(&init(60_000, None).unwrap_err()), Reason::ConcurrentTransactions);
-    assert!(init(100, Some(ProducerId(1))).is_ok() && init(900_000, None).is_ok());
+    assert!(init(100, Some(ProducerId(1))).is_ok() && init(86_400_000, None).is_ok());
     let me = (ProducerId(1), ProducerEpoch(1));
     let ahead = world.join(&copier, epoch(me, 1), 0).unwrap_err();
     assert_eq!(reason(&ahead), Reason::InvalidProducerEpoch);

@@ -23,7 +23,7 @@ impl Observer for Unobserved {
 
     fn leadership(&self, _: ShardId, _: &Leadership) {}
 
-    fn broken(&self, _: ShardId, _: &str) {}
+    fn broken(&self, _: ShardId, _: crate::BrokenCause, _: &str) {}
 
     fn fatal(&self, _: ShardId, _: &str) {}
 }

@@ -121,6 +121,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         if self.peer.shard.is_partition()
             && !frame.payloads.is_empty()
             && self.peer.links.is_full(self.to.node)
+            && !self.peer.links.is_exempt(self.to.node, self.peer.shard)
         {
             return Err(failed(CallError::Refused(Refusal::Full)));
         }

@@ -52,7 +52,7 @@ impl Observer for Witness {
     fn installed(&self, _: ShardId) {
         self.installed.fetch_add(1, Ordering::Relaxed);
     }
-    fn broken(&self, shard: ShardId, why: &str) {
+    fn broken(&self, shard: ShardId, _: flotilla_raft::BrokenCause, why: &str) {
         if self.process.has_ended() {
             return;
         }

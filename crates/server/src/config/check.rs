@@ -289,10 +289,19 @@ impl Config {
             );
             return Err(invalid("limits.connections", limits.connections, &expected));
         }
+        if (1..256 << 20).contains(&limits.memory_bytes.0) {
+            return Err(invalid(
+                "limits.memory_bytes",
+                limits.memory_bytes,
+                "at least 256MiB, or 0 to use all memory",
+            ));
+        }
         let batch = flotilla_types::limits::BATCH_MAX_BYTES as u64;
         let sizes = [
             ("limits.message_bytes", limits.message_bytes, 64 << 10, 64 << 20),
             ("limits.header_list_bytes", limits.header_list_bytes, 4 << 10, 1 << 20),
+            ("limits.kafka_buffer_bytes", limits.kafka_buffer_bytes, 32 << 20, 4 << 30),
+            ("limits.web_buffer_bytes", limits.web_buffer_bytes, 64 << 20, 2 << 30),
             ("peer.packet_bytes", peer.packet_bytes, 64 << 10, 16 << 20),
             ("peer.queue_bytes", peer.queue_bytes, batch, 1 << 30),
         ];

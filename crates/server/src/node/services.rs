@@ -154,6 +154,7 @@ pub(super) fn serve_kafka(
     let options = flotilla_kafka::Options {
         auto_create_topics: config.kafka.auto_create_topics,
         idle_timeout: config.limits.idle_timeout,
+        buffer_bytes: config.limits.kafka_buffer_bytes.get(),
     };
     let service = flotilla_kafka::Service::new(
         Arc::clone(broker),
@@ -202,6 +203,7 @@ pub(super) fn serve_web(
         identity: context.identity(Port::Web),
         hosts: config.web_hosts(),
         limits: config.limits.clone(),
+        budget: web::Budget::new(config.limits.web_buffer_bytes),
         clock: Arc::clone(clock),
         metrics: metrics.clone(),
         tracer: tracer.clone(),

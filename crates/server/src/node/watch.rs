@@ -16,6 +16,8 @@ use tonic_health::server::HealthReporter;
 
 /// Readiness is looked at when routes change, which tell also of nodes that come and go, and this often besides.
 const LOOK: Duration = Duration::from_secs(1);
+/// The same until the node has caught up.
+const LOOK_AT_START: Duration = Duration::from_millis(50);
 /// Interval between two searches for the members while no peer is connected.
 const SEED_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -33,6 +35,11 @@ pub(super) async fn readiness(
         let readiness = match broker.quarantined() {
             // This reason includes the state of healing.
             Some(_) => Readiness::Not(format!("quarantined: {}", discovery.reason())),
+            None if ready && broker.catching_up() != Some(0) => Readiness::Not(match broker.catching_up() {
+                Some(1) => "catching up 1 replica".to_owned(),
+                Some(count) => format!("catching up {count} replicas"),
+                None => "checking whether the replicas are in sync".to_owned(),
+            }),
             None if ready => match (broker.disk_error(), broker.coordinator_error()) {
                 (None, None) => Readiness::Ready,
                 (Some(why), _) => Readiness::ReadyBut(format!("disk: {why}")),
@@ -50,7 +57,7 @@ pub(super) async fn readiness(
         tokio::select! {
             () = phases.reached(Phase::Draining) => break,
             changed = routes.changed() => if changed.is_err() { break },
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(if broker.catching_up() == Some(0) { LOOK } else { LOOK_AT_START }) => {}
         }
     }
     pages.set(Readiness::Not("stopping".to_owned()));

@@ -1,4 +1,4 @@
-//! Compares the memory settings with the memory of the machine and the limits of the process's cgroups.
+//! The memory budget: derives the memory settings from the memory of the machine and the limits of the process's cgroups.
 
 use crate::config::Config;
 use flotilla_types::bytesize::ByteSize;
@@ -7,6 +7,10 @@ use std::path::Path;
 
 /// The least `store.memory`.
 const STORE_MIN: u64 = 16 << 20;
+/// The measured memory of an idle replica.
+const REPLICA_BYTES: u64 = 128 << 10;
+/// Replicas may take one part in this many of the memory.
+const REPLICAS_DIVISOR: u64 = 4;
 
 /// The lowest of physical memory and all cgroup limits, from `proc` and `sys` below `root`.
 pub(super) fn limit(root: &Path) -> Option<u64> {
@@ -31,6 +35,45 @@ pub(super) fn limit(root: &Path) -> Option<u64> {
         }
     }
     limits.into_iter().min()
+}
+
+/// Lowers each setting that has its default value to its share of `limit`.
+pub(super) fn divide(config: &mut Config, limit: u64) {
+    const MIB: u64 = 1 << 20;
+    let default = Config::default();
+    let share = |value: &mut ByteSize, default: ByteSize, divisor: u64, least: u64| {
+        if *value == default {
+            value.0 = (limit / divisor / MIB * MIB).max(least).min(default.0);
+        }
+    };
+    let Config { store, raft, broker, limits, peer, .. } = config;
+    let mut raft_cache = ByteSize(raft.cache_node_bytes as u64);
+    // The setting, its default, its share as a divisor, and its minimum in MiB.
+    for (value, default, divisor, least) in [
+        (&mut store.memory, default.store.memory, 8, STORE_MIN / MIB),
+        (&mut store.queue_max_bytes, default.store.queue_max_bytes, 64, 16),
+        (&mut raft_cache, ByteSize(default.raft.cache_node_bytes as u64), 32, 8),
+        (&mut broker.tail_bytes, default.broker.tail_bytes, 32, 8),
+        (&mut broker.produce_in_flight_bytes, default.broker.produce_in_flight_bytes, 16, 16),
+        (&mut broker.compaction.map_bytes, default.broker.compaction.map_bytes, 32, 4),
+        (&mut broker.queues.table_bytes, default.broker.queues.table_bytes, 16, 4),
+        (&mut broker.groups.offsets_bytes, default.broker.groups.offsets_bytes, 32, 4),
+        (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 8, 32),
+        (&mut limits.web_buffer_bytes, default.limits.web_buffer_bytes, 32, 64),
+        (&mut peer.queue_bytes, default.peer.queue_bytes, 64, 16),
+    ] {
+        share(value, default, divisor, least * MIB);
+    }
+    raft.cache_node_bytes = raft_cache.get();
+    if limits.receive_bytes == default.limits.receive_bytes {
+        // The smallest window of each connection takes memory only if there are that many connections.
+        let reserved = u64::from(limits.connections) * u64::from(crate::grpc::transport::MIN_WINDOW);
+        limits.receive_bytes.0 = (reserved + limit / 16).min(default.limits.receive_bytes.0);
+    }
+    if broker.replicas_max == 0 {
+        broker.replicas_max =
+            u32::try_from(limit / REPLICAS_DIVISOR / REPLICA_BYTES).unwrap_or(u32::MAX).max(1);
+    }
 }
 
 /// Lowers a `store.memory` that alone reaches `limit`. Returns the warnings to log.
@@ -60,7 +103,7 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
     }
     if !config.listen.kafka.is_empty() {
         // Converted batches are cached in addition to the tail.
-        let bytes = flotilla_kafka::BUFFER_BYTES as u64 + config.broker.tail_bytes.0 / 4;
+        let bytes = config.limits.kafka_buffer_bytes.0 + config.broker.tail_bytes.0 / 4;
         settings.push(("the buffers of listen.kafka", bytes));
     }
     let total = settings.iter().fold(0, |total: u64, (_, bytes)| total.saturating_add(*bytes));
@@ -109,6 +152,24 @@ mod tests {
             }
             assert_eq!(limit(root.path()), Some(expected), "{groups} {file}");
         }
+    }
+
+    #[test]
+    fn default_settings_share_the_memory_and_others_are_kept() {
+        for (limit, store, replicas) in
+            [(GIB, GIB / 8, 2048), (3 * GIB, 3 * GIB / 8, 6144), (64 * GIB, GIB / 2, 131_072)]
+        {
+            let mut config = Config::default();
+            config.listen.kafka = "127.0.0.1:9092".into();
+            divide(&mut config, limit);
+            assert_eq!((config.store.memory.0, config.broker.replicas_max), (store, replicas));
+            assert_eq!(fit(&mut config, limit), [""; 0]);
+            assert!(config.store.check().is_ok() && config.broker.check().is_ok());
+        }
+        let mut config = Config::default();
+        (config.broker.tail_bytes, config.broker.replicas_max) = (ByteSize(GIB / 2), 7);
+        divide(&mut config, GIB);
+        assert_eq!((config.broker.tail_bytes.0, config.broker.replicas_max), (GIB / 2, 7));
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! Reads request bodies within limits of size and time.
+//! Reads request bodies within limits of size, memory and time.
 
+use super::budget::{Budget, Reservation};
 use super::error::{Code, Error};
 use bytes::Bytes;
 use http_body::Body as _;
@@ -17,8 +18,14 @@ pub(super) struct SizeLimit {
     pub remedy: &'static str,
 }
 
-pub(super) async fn read(body: &mut Incoming, size: SizeLimit, limit: Duration) -> Result<Vec<u8>, Error> {
-    timeout(limit, collect(body, size)).await.unwrap_or_else(|_| {
+/// Adds the body to the reservation, which the caller keeps while it handles the request.
+pub(super) async fn read(
+    body: &mut Incoming,
+    size: SizeLimit,
+    memory: (&Budget, &mut Reservation),
+    limit: Duration,
+) -> Result<Vec<u8>, Error> {
+    timeout(limit, collect(body, size, memory)).await.unwrap_or_else(|_| {
         let limit = flotilla_types::duration::format(limit);
         Err(Error::new(
             Code::SlowRequest,
@@ -32,7 +39,11 @@ pub(super) async fn discard(body: &mut Incoming) {
     timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = next_chunk(body).await {} }).await.ok();
 }
 
-async fn collect(body: &mut Incoming, SizeLimit { max_bytes, remedy }: SizeLimit) -> Result<Vec<u8>, Error> {
+async fn collect(
+    body: &mut Incoming,
+    SizeLimit { max_bytes, remedy }: SizeLimit,
+    (budget, reservation): (&Budget, &mut Reservation),
+) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     loop {
         let size = body.size_hint().lower().saturating_add(bytes.len() as u64);
@@ -40,6 +51,7 @@ async fn collect(body: &mut Incoming, SizeLimit { max_bytes, remedy }: SizeLimit
             let message = format!("the request body has at least {size} bytes, limit {max_bytes}; {remedy}");
             return Err(Error::new(Code::TooLarge, message));
         }
+        budget.reserve(reservation, size as usize)?;
         match next_chunk(body).await {
             Some(Ok(chunk)) => bytes.extend_from_slice(&chunk),
             Some(Err(error)) => return Err(Error::new(Code::BadRequest, error.to_string())),

@@ -1,5 +1,6 @@
 //! Passes requests to the web console, and provides it with authentication and request bodies.
 
+use super::budget::Reservation;
 use super::observation::Observation;
 use super::service::Service;
 use super::{body, browser};
@@ -61,19 +62,22 @@ impl Call<'_> {
             Observation::start(&service.tracer, &*service.clock, Some(name.as_str()), &head.headers)
         });
         let trace = observation.as_ref().and_then(|observation| observation.trace.clone());
-        let transport = Adapter { call: self, body, observation: observation.as_ref() };
+        let mut reservation = Reservation::default();
+        let transport =
+            Adapter { call: self, body, reservation: &mut reservation, observation: observation.as_ref() };
         let response = traced(trace, Box::pin(console.respond(head, transport))).await;
         if let Some(observation) = observation {
             let failure = response.extensions().get::<Error>().map(|error| &*error.failure);
             observation.finish(&service.metrics, client, response.status(), failure);
         }
-        response.map(Body::from)
+        response.map(|bytes| Body::from(reservation.attach(bytes)))
     }
 }
 
 struct Adapter<'a> {
     call: &'a Call<'a>,
     body: &'a mut Incoming,
+    reservation: &'a mut Reservation,
     observation: Option<&'a Observation<'a>>,
 }
 
@@ -102,9 +106,18 @@ impl Transport for Adapter<'_> {
 
     async fn read_body(&mut self, max_bytes: usize) -> Result<Vec<u8>, Error> {
         let size = body::SizeLimit { max_bytes, remedy: "shorten the form's values" };
-        let result = body::read(self.body, size, self.call.service.limits.deadline).await;
-        result.map_err(|error| Error::of(*error.failure).with_status(error.code.status()))
+        let service = self.call.service;
+        let memory = (&service.budget, &mut *self.reservation);
+        body::read(self.body, size, memory, service.limits.deadline).await.map_err(console_error)
     }
+
+    fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
+        self.call.service.budget.reserve(self.reservation, bytes).map_err(console_error)
+    }
+}
+
+fn console_error(error: super::error::Error) -> Error {
+    Error::of(*error.failure).with_status(error.code.status())
 }
 
 /// A node that has just started expects clients to retry until it has confirmed its tokens and ACLs. A browser would not.

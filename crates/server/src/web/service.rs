@@ -1,5 +1,6 @@
 //! Handles one request of the web port.
 
+use super::budget::{Budget, Reservation};
 use super::error::{Code, Error};
 use super::observation::Observation;
 use super::registry::{self, Route};
@@ -37,6 +38,7 @@ pub(crate) struct Service {
     /// The accepted names in the `Host` header.
     pub hosts: Vec<String>,
     pub limits: Limits,
+    pub budget: Budget,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
     pub tracer: Tracer,
@@ -112,7 +114,8 @@ impl Service {
             None => Principal::Anonymous.into(),
         };
         let (route, deadline) = (route?, self.limits.deadline);
-        let body = body::read(body, REST_BODY, deadline).await?;
+        let mut reservation = Reservation::default();
+        let body = body::read(body, REST_BODY, (&self.budget, &mut reservation), deadline).await?;
         let context = self.context(caller, client, Some(observation));
         let work = registry::handle(&self.broker, &context, route, head, body);
         timeout(deadline, traced(context.trace.clone(), work)).await.unwrap_or_else(|_| {

@@ -12,7 +12,7 @@ mod records;
 pub mod testing;
 mod thin;
 
-pub use build::{Builder, commit_marker, empty_batch, prefix};
+pub use build::{Builder, commit_marker, prefix};
 pub use codec::Codec;
 pub(crate) use convert::to_native;
 pub use convert::{decode, from_native, to_records};

@@ -186,7 +186,11 @@ impl Kind {
                     || format!("\"{}\" is not a number of records such as 10000", text.escape_default());
                 Some(Value::CountLimit(count.ok_or_else(invalid)?))
             }
-            Self::SizeLimit => Some(Value::SizeLimit(text.parse::<ByteSize>()?.0)),
+            Self::SizeLimit => {
+                // The field in the API is signed.
+                let bytes = i64::try_from(text.parse::<ByteSize>()?.0).map_err(|error| error.to_string())?;
+                Some(Value::SizeLimit(bytes as u64))
+            }
             Self::Size => {
                 // The field in the API is signed.
                 let bytes = i32::try_from(text.parse::<ByteSize>()?.0).map_err(|error| error.to_string())?;

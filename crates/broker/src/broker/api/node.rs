@@ -38,6 +38,8 @@ impl Broker {
         members() -> BTreeSet<NodeId>;
         /// Whether this node can serve clients.
         is_ready() -> bool;
+        /// The number of replicas that have not been in sync since the start. `None` until their leaders were queried.
+        catching_up() -> Option<usize>;
         /// Whether this node knows the cluster's metadata. Until then it must not accept clients.
         has_metadata() -> bool;
         /// The number of this node's replicas that are being rebuilt, without those of shards that have no majority.

@@ -193,6 +193,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<admin::load::GetLoad>(admin).await;
     table.one_node::<controller::TransferLeadership>(admin).await;
     table.one_node::<admin::reports::GetReport>(admin).await;
+    table.one_node::<admin::full_replicas::FindTrims>(admin).await;
     table.one_node::<admin::access::AwaitVersion>(admin).await;
     table.one_node::<admin::clocks::ReadClock>(admin).await;
     table.one_node::<admin::log_time::ResetLogTime>(admin).await;

@@ -180,6 +180,9 @@ impl Samples {
         self.add("AllocateProducerIds", controller::AllocateProducerIds { count: 1000 }, ids);
         self.add("Version", GetVersion, &done);
         self.add("Report", admin::reports::GetReport { shards: of([1024, 1025]) }, report());
+        let replica = json!({"shard": 1024, "log_start": 4, "bytes_logged": 900, "purged_bytes": 100});
+        let find = admin::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
+        self.add("FindTrims", find, [1024]);
         self.add("Transfer", controller::TransferLeadership { shard: of(1024), to: of(2) }, &done);
         for (name, change) in access_changes() {
             self.add(&format!("Access.{name}"), of::<admin::access::Change>(change), access());

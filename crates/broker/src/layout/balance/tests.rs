@@ -36,7 +36,8 @@ impl Model {
     /// without a report, `D` draining and `F` without room. The disk is 85 % full with `H`, and 78 % with `W`; `S` is stale.
     fn new(nodes: &str) -> Self {
         let controller = ShardLayout::new(ids("1"));
-        let mut layout = Layout { nodes: BTreeMap::new(), shards: BTreeMap::new(), controller };
+        let mut layout =
+            Layout { nodes: BTreeMap::new(), shards: BTreeMap::new(), controller, coordinator_replicas: 3 };
         let mut usage = Usage::default();
         for (id, word) in (1..).map(NodeId).zip(nodes.split(' ')) {
             let has = |flag: char| word.contains(flag);

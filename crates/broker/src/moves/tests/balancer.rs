@@ -246,7 +246,7 @@ fn copies(broker: &Arc<Broker>) -> usize {
     .count()
 }
 
-/// Nodes 1 and 2 each send two replicas of 6 MiB to node 3.
+/// Nodes 1 and 2 each send two replicas of 12 MiB to node 3.
 #[tokio::test(start_paused = true)]
 async fn a_node_receives_few_large_replicas_at_once_and_at_a_limited_rate() {
     let limits = |config: &mut Config| {
@@ -254,7 +254,7 @@ async fn a_node_receives_few_large_replicas_at_once_and_at_a_limited_rate() {
         config.moves.large_replica_bytes = ByteSize(1 << 20);
         config.moves.large_copies_max = 2;
     };
-    let fixture = Fixture::filled(Cluster::start(3, limits).await, 6, 1, 24).await;
+    let fixture = Fixture::filled(Cluster::start(3, limits).await, 6, 1, 48).await;
     fixture.update(None, Some(1 << 20)).await.unwrap();
     let clock = fixture.cluster.clock(NodeId(1));
     let start = clock.monotonic();
@@ -276,9 +276,9 @@ async fn a_node_receives_few_large_replicas_at_once_and_at_a_limited_rate() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!((most, was_queued, had_estimate, fixture.moves().await.total), (2, true, true, 0));
-    // Simulated time. The first and the last message of each copy are not charged.
+    // Simulated time. The probes for the end of the learner's log and the last message of each copy are not charged.
     let seconds = clock.monotonic().since(start).as_secs();
-    assert!(seconds >= 12, "{seconds} s");
+    assert!(seconds >= 24, "{seconds} s");
     assert_eq!(fixture.counts(), [0, 0, 6, 0]);
 }
 

@@ -78,13 +78,6 @@ pub fn commit_marker(timestamp: TimestampMs) -> Vec<u8> {
     builder.finish()
 }
 
-/// The body of a batch that takes one offset and has no records. Kafka leaves such batches when it compacts a log.
-pub fn empty_batch(timestamp: TimestampMs) -> Vec<u8> {
-    let mut builder = Builder::new(NO_TIMESTAMP);
-    (builder.header.last_offset_delta, builder.header.max_timestamp) = (0, timestamp);
-    builder.finish()
-}
-
 /// The bytes that precede a body on the wire.
 pub fn prefix(base_offset: Offset, leader_epoch: i32, body_len: usize) -> [u8; PREFIX_LEN] {
     let mut bytes = [0; PREFIX_LEN];

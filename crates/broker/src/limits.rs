@@ -1,0 +1,167 @@
+//! Measures how much of each limit the shards led by this node use, for a metric and the health check `limits`. Entries that
+//! would be evicted to make room do not count.
+
+use crate::core::Core;
+use crate::groups::offsets_budget::offsets_bytes;
+use crate::metrics::LimitLabel;
+use crate::notices::Usage;
+use crate::transactions::eviction::evictable;
+use flotilla_machine::controller::{self, Controller};
+use flotilla_machine::coordinator::Coordinator;
+use flotilla_machine::partitions::{Partition, TRANSACTIONS_MAX};
+use flotilla_machine::{groups, message_ids, queue};
+use flotilla_types::limits::{GROUP_OFFSETS_MAX, PARTITION_MAX_CHUNKS};
+use flotilla_types::{ShardId, TimestampMs};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) const INTERVAL: Duration = Duration::from_secs(15);
+/// Health warns from this share on.
+const WARNING_RATIO: f64 = 0.8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Limit {
+    pub name: &'static str,
+    pub remedy: &'static str,
+}
+
+macro_rules! limits {
+    ($($constant:ident = $name:literal, $remedy:literal;)*) => {
+        $(const $constant: Limit = Limit { name: $name, remedy: $remedy };)*
+        pub(crate) const ALL: &[Limit] = &[$($constant),*];
+    };
+}
+
+limits! {
+    REPLICAS = "replicas", "delete topics, add nodes or memory, or raise broker.replicas_max";
+    PARTITIONS = "partitions", "delete topics";
+    TOKENS = "tokens", "revoke unused tokens";
+    ACLS = "acls", "replace ACLs with prefixes";
+    QUOTAS = "quotas", "replace quotas with the default quota";
+    NODE_IDS = "node_ids", "replace a node's disk instead of the node, which keeps its id";
+    SCHEMA_BYTES = "schema_bytes", "delete unused schema versions permanently";
+    GROUPS = "groups", "delete unused groups, or lower broker.groups.offsets_expiry";
+    GROUP_MEMBERS = "group_members", "raise broker.groups.members_max";
+    GROUP_OFFSETS = "group_offsets", "split the group, or delete its unused offsets";
+    OFFSETS_BYTES = "offsets_bytes", "delete unused groups, or raise broker.groups.offsets_bytes";
+    TRANSACTIONAL_IDS = "transactional_ids", "reuse transactional ids";
+    PRODUCERS = "producers", "reuse producers, or raise broker.producers_burst";
+    MESSAGE_IDS = "message_ids", "lower the topic's dedup_window, or add partitions";
+    TRANSACTIONS = "transactions", "abort fewer transactions, or lower the topic's retention";
+    CHUNKS = "chunks", "raise broker.compaction.chunk_bytes, or add partitions";
+    QUEUE_GROUPS = "queue_groups", "delete unused queue groups";
+    QUEUE_RETRIES = "queue_retries", "fix the failing jobs, or shorten the group's backoff";
+    QUEUE_GAPS = "queue_gaps", "move delayed records to a separate topic";
+    QUEUE_DEAD_LETTERS = "queue_dead_letters", "check the dead-letter topic";
+}
+
+/// A limit, how much of it is used, and its value.
+type Measured = (Limit, usize, usize);
+
+fn ratio(used: usize, max: usize) -> f64 {
+    used as f64 / max.max(1) as f64
+}
+
+impl Core {
+    pub(crate) async fn run_limit_measurements(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            self.measure_limits();
+        }
+    }
+
+    pub(crate) fn measure_limits(&self) {
+        let Ok(serving) = self.serving() else { return };
+        let mut highest: BTreeMap<Limit, (Option<ShardId>, usize, usize)> = BTreeMap::new();
+        let (now, mut full_coordinators) = (self.clock.wall(), BTreeSet::new());
+        for shard in serving.host.shards().into_iter().filter(|shard| shard.leadership().is_leader) {
+            let measured = shard.read(|state| {
+                let partition = state.partition().map(|partition| self.of_partition(partition, now));
+                let coordinator =
+                    || state.coordinator().map(|coordinator| self.of_coordinator(coordinator, now));
+                partition
+                    .or_else(coordinator)
+                    .or_else(|| state.controller().map(|all| of_controller(all, now)))
+            });
+            for (limit, used, max) in measured.unwrap_or_default() {
+                if limit == OFFSETS_BYTES && used >= max {
+                    full_coordinators.insert(shard.id());
+                }
+                if highest.get(&limit).is_none_or(|(_, other, of)| ratio(used, max) > ratio(*other, *of)) {
+                    highest.insert(limit, (Some(shard.id()), used, max));
+                }
+            }
+        }
+        if self.config.replicas_max > 0 {
+            let routes = self.routes();
+            let own = routes.partitions().filter(|(_, _, placed)| placed.replicas.contains(&self.info.id));
+            highest.insert(REPLICAS, (None, own.count(), self.config.replicas_max as usize));
+        }
+        let ratios = highest
+            .iter()
+            .map(|(limit, (_, used, max))| (LimitLabel { limit: limit.name }, ratio(*used, *max)));
+        self.metrics.limit_usage.show(ratios);
+        let near = highest.into_iter().filter(|(_, (_, used, max))| ratio(*used, *max) >= WARNING_RATIO);
+        let usage = |(limit, (shard, used, max)): (Limit, (Option<ShardId>, usize, usize))| Usage {
+            limit: limit.name.to_owned(),
+            shard,
+            used: used as u64,
+            max: max as u64,
+        };
+        *self.notices.near_limits.lock() = near.map(usage).collect();
+        *self.notices.full_coordinators.lock() = full_coordinators;
+    }
+
+    fn of_partition(&self, partition: &Partition, now: TimestampMs) -> Vec<Measured> {
+        let queues = || partition.queues().iter().map(|(_, queue)| queue);
+        let highest = |count: fn(&queue::Queue) -> usize| queues().map(count).max().unwrap_or(0);
+        let producers_max = self.config.producers_max.saturating_mul(self.config.producers_burst);
+        vec![
+            (PRODUCERS, partition.producers().active(now), producers_max as usize),
+            (MESSAGE_IDS, partition.message_ids().len(), message_ids::REMEMBERED_MAX),
+            (TRANSACTIONS, partition.transactions().tracked_count(), TRANSACTIONS_MAX),
+            (CHUNKS, partition.chunks().len(), PARTITION_MAX_CHUNKS),
+            (QUEUE_GROUPS, queues().count(), queue::GROUPS_MAX),
+            (QUEUE_RETRIES, highest(queue::Queue::returned_count), queue::RETURNED_MAX),
+            (QUEUE_GAPS, highest(queue::Queue::pieces), queue::RANGES_MAX),
+            (QUEUE_DEAD_LETTERS, highest(queue::Queue::dead_count), queue::DEAD_MAX),
+        ]
+    }
+
+    fn of_coordinator(&self, coordinator: &Coordinator, now: TimestampMs) -> Vec<Measured> {
+        let (all, ids, config) = (coordinator.groups(), coordinator.transactions(), &self.config);
+        let highest =
+            |count: fn(&groups::Group) -> usize| all.iter().map(|(_, group)| count(group)).max().unwrap_or(0);
+        vec![
+            (GROUPS, all.len(), groups::GROUPS_MAX),
+            (GROUP_MEMBERS, highest(groups::Group::member_count), config.groups.members_max as usize),
+            (GROUP_OFFSETS, highest(|group| group.offsets().len()), GROUP_OFFSETS_MAX),
+            (OFFSETS_BYTES, offsets_bytes(all), config.groups.offsets_bytes.get()),
+            (
+                TRANSACTIONAL_IDS,
+                ids.len() - evictable(ids, now).count(),
+                config.transactions.ids_max as usize,
+            ),
+        ]
+    }
+}
+
+fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
+    let access = state.access();
+    vec![
+        (PARTITIONS, state.partition_count(), controller::PARTITIONS_MAX as usize),
+        (
+            TOKENS,
+            access.tokens().values().filter(|token| !token.has_ended(now)).count(),
+            controller::TOKENS_MAX,
+        ),
+        (ACLS, access.rules().values().map(BTreeMap::len).sum(), controller::RULES_MAX),
+        (QUOTAS, access.quotas().len(), controller::QUOTAS_MAX),
+        (NODE_IDS, state.nodes().len(), controller::NODES_MAX),
+        (SCHEMA_BYTES, state.schemas().bytes(), controller::schemas::REGISTRY_MAX_BYTES),
+    ]
+}
+
+#[cfg(test)]
+mod tests;
