@@ -1,0 +1,214 @@
+"""Short-lived clients of both protocols on three small nodes with rolling restarts. No resource may keep growing."""
+
+import os
+import shutil
+import signal
+import statistics
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+import confluent_kafka
+import pytest
+
+from nodes import Nodes
+
+MIB = 1 << 20
+MEMORY_BYTES = 1024 * MIB
+VOLUME_BYTES = 2048 * MIB
+SECONDS = 60 * float(os.environ.get("FLOTILLA_TEST_MINUTES", "30"))
+# Slightly more than ten volumes in 30 minutes.
+BYTES_PER_SECOND = 12 * MIB
+VALUE_BYTES = 64 << 10
+RESTARTS = 9
+TOLERANCE = 1.15
+NODES = (1, 2, 3)
+SETTINGS = """
+    [limits]
+    memory_bytes = "1GiB"
+    [store]
+    wal_max_bytes = "64MiB"
+    blob_file_bytes = "32MiB"
+    [broker]
+    producer_expiry = "5m"
+    [broker.disk]
+    soft_free_bytes = "512MiB"
+    hard_free_bytes = "256MiB"
+    [broker.groups]
+    offsets_expiry = "1m"
+    [broker.transactions]
+    id_expiry = "5m"
+"""
+
+
+class Run:
+    def __init__(self, nodes: Nodes) -> None:
+        self.nodes = nodes
+        self.start = time.monotonic()
+        self.has_failed = False
+        self.committed: list[str] = []
+        self.written_bytes = 0
+        # By name: the third of the run, and the value.
+        self.samples: dict[str, list[tuple[int, float]]] = {}
+
+    def rounds(self) -> Iterator[int]:
+        for number in count():
+            if self.has_failed or self.elapsed() >= SECONDS:
+                return
+            yield number
+
+    def elapsed(self) -> float:
+        return time.monotonic() - self.start
+
+    def sample(self, name: str, value: float) -> None:
+        self.samples.setdefault(name, []).append((min(int(3 * self.elapsed() / SECONDS), 2), value))
+
+    def pid(self, node: int) -> int:
+        return int((_directory(self.nodes, node) / "pid").read_text().split()[0])
+
+    def guard(self, work: Callable[["Run"], None]) -> None:
+        try:
+            work(self)
+        except BaseException:
+            self.has_failed = True
+            raise
+
+
+def _directory(nodes: Nodes, node: int) -> Path:
+    return nodes.directory / f"state/node-{node}"
+
+
+def write_bulk(run: Run) -> None:
+    errors: list[object] = []
+    producer = confluent_kafka.Producer({"bootstrap.servers": run.nodes.bootstrap, "enable.idempotence": True})
+    value = os.urandom(VALUE_BYTES)
+
+    def count_delivery(error: object, _: object) -> None:
+        if error:
+            errors.append(error)
+        run.written_bytes += VALUE_BYTES
+
+    for number in run.rounds():
+        producer.produce("bulk", value, partition=number % 6, on_delivery=count_delivery)
+        producer.poll(0)
+        while len(producer) > 1000:
+            producer.poll(0.1)
+        time.sleep(max(0.0, number * VALUE_BYTES / BYTES_PER_SECOND - run.elapsed()))
+    assert producer.flush(120) == 0
+    assert errors == []
+
+
+def use_kafka_clients(run: Run) -> None:
+    for number in run.rounds():
+        name = f"kafka-{number}"
+        producer = confluent_kafka.Producer({"bootstrap.servers": run.nodes.bootstrap, "transactional.id": name})
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce("events", name.encode())
+        producer.flush()
+        if number % 3:
+            producer.commit_transaction()
+            run.committed.append(name)
+        else:
+            producer.abort_transaction()
+        settings = {"bootstrap.servers": run.nodes.bootstrap, "group.id": name, "auto.offset.reset": "earliest"}
+        consumer = confluent_kafka.Consumer(dict(settings))
+        consumer.subscribe(["events"])
+        assert consumer.poll(120) is not None
+        consumer.close()
+
+
+def use_grpc_clients(run: Run) -> None:
+    cli = run.nodes.cli
+    for number in run.rounds():
+        name, jobs = f"grpc-{number}", "".join(f"{job}\n" for job in range(20))
+        cli(f"produce events --transactional-id {name}", f"{name}\n")
+        run.committed.append(name)
+        cli(f"consume events -g {name} -n 1")
+        cli(f"token create {name} --lifetime 1m")
+        cli(f"topic create {name} -p 3")
+        cli(f"produce {name} --deliver-after 1s", jobs)
+        received = cli(f"queue receive {name} -g workers-{number} --ack -n 20")
+        assert sorted(received.split()) == sorted(jobs.split())
+        cli(f"topic delete {name} --yes")
+
+
+def restart_nodes(run: Run) -> None:
+    for restart in range(RESTARTS):
+        for _ in run.rounds():
+            if run.elapsed() >= (restart + 0.5) * SECONDS / RESTARTS:
+                break
+            time.sleep(0.5)
+        else:
+            return
+        pids = {node: run.pid(node) for node in NODES}
+        assert all(map(_is_running, pids.values())), f"a node has exited: {pids}"
+        pid = pids[NODES[restart % len(NODES)]]
+        os.kill(pid, signal.SIGTERM)
+        while _is_running(pid):
+            time.sleep(0.05)
+        started = time.monotonic()
+        run.nodes.control("up")
+        run.sample("restart seconds", time.monotonic() - started)
+
+
+def _is_running(pid: int) -> bool:
+    with suppress(FileNotFoundError, ProcessLookupError):
+        return "VmRSS" in Path(f"/proc/{pid}/status").read_text()
+    return False
+
+
+def measure(run: Run) -> None:
+    for _ in run.rounds():
+        for node in NODES:
+            run.sample("disk MiB", shutil.disk_usage(_directory(run.nodes, node) / "data").used / MIB)
+            # The node may be restarting.
+            with suppress(OSError, KeyError, IndexError):
+                process = Path(f"/proc/{run.pid(node)}")
+                status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
+                assert int(status["VmHWM"].split()[0]) << 10 < MEMORY_BYTES
+                run.sample("memory MiB", int(status["VmRSS"].split()[0]) >> 10)
+                run.sample("open files", len(list((process / "fd").iterdir())))
+        time.sleep(1)
+
+
+@pytest.fixture
+def small_nodes(tmp_path: Path) -> Iterator[Nodes]:
+    nodes = Nodes(tmp_path)
+    nodes.settings = SETTINGS
+    for node in NODES:
+        volume = _directory(nodes, node) / "data"
+        volume.mkdir(parents=True)
+        subprocess.check_call(["mount", "-t", "tmpfs", "-o", f"size={VOLUME_BYTES},mode=700", "volume", volume])
+    try:
+        nodes.start()
+        yield nodes
+    finally:
+        nodes.control("down")
+
+
+def test_resources_stop_growing(small_nodes: Nodes) -> None:
+    small_nodes.cli("topic create bulk -p 6 --retention-bytes 32MiB")
+    small_nodes.cli("topic create events -p 2")
+    small_nodes.cli("produce events", "first\n")
+    run = Run(small_nodes)
+    workers = (write_bulk, use_kafka_clients, use_grpc_clients, restart_nodes, measure)
+    with ThreadPoolExecutor(len(workers)) as pool:
+        list(pool.map(run.guard, workers))
+
+    small_nodes.cli("cluster health --exit-when-healthy --timeout 2m")
+    assert Counter(small_nodes.cli("consume events --until-end").split()) == Counter(["first", *run.committed])
+    print(f"{run.written_bytes / VOLUME_BYTES:.1f} volumes written, {len(run.committed)} transactions committed")
+    growing = []
+    for name, samples in run.samples.items():
+        middle, last = (statistics.mean(value for at, value in samples if at == third) for third in (1, 2))
+        print(f"{name}: {middle:.1f} in the middle third, {last:.1f} in the last, at most {max(v for _, v in samples):.1f}")
+        if last > middle * TOLERANCE:
+            growing.append(name)
+    assert growing == []
+    assert run.written_bytes >= 10 * VOLUME_BYTES * SECONDS / 1800
