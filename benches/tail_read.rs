@@ -6,7 +6,7 @@ use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use flotilla_broker::Metrics;
 use flotilla_broker::fetch::FetchedBatch;
-use flotilla_broker::tail::Tail;
+use flotilla_broker::fetch::tail::Tail;
 use flotilla_types::batch::BatchHeader;
 use flotilla_types::{Offset, ShardId, Term};
 use std::hint::black_box;

@@ -5,6 +5,8 @@
 //! goes on with the last state that it knew, as it does with topics, because records flow without the controller. What
 //! was revoked meanwhile is refused there once the node is back; what expires does so by the node's own clock.
 
+pub(crate) mod quotas;
+
 use crate::routes::Routes;
 use flotilla_machine::controller::{Access, EVERYBODY};
 use flotilla_types::error::Describe;

@@ -57,8 +57,8 @@ pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 use crate::context::Context;
 use crate::core::{Core, page_size};
 use crate::forward::{Component, Handler, RequestError};
-use crate::metrics;
 use crate::routes::{Routes, TopicRoute};
+use crate::telemetry::metrics;
 use controller::{
     AllocateProducerIds, Constraint, CreateTopicRequest, DeleteTopic, GetVersion, TopicResponse,
     TrimPartition, UpdateTopicRequest,

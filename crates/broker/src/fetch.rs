@@ -21,23 +21,23 @@ pub(crate) mod range;
 mod read;
 mod request;
 mod source;
+pub mod tail;
 mod times;
 mod timestamps;
 
-pub use crate::tail::FetchedBatch;
 pub use error::Error;
 pub use request::{FetchPartition, FetchedPartition, Isolation, Request};
+pub use tail::FetchedBatch;
 
 pub(crate) use ahead::Ahead;
 pub(crate) use deliveries::{Deliveries, Noted};
 pub(crate) use raft_log::index_row_from;
 
+use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::core::Core;
-use crate::exemplar::Exemplar;
-use crate::metrics;
-use crate::quotas::Used;
-use crate::tail::Tail;
+use crate::telemetry::exemplar::Exemplar;
+use crate::telemetry::metrics;
 use filter::Scan;
 use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
@@ -48,6 +48,7 @@ use source::{BatchSource, ReadRequest};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
+use tail::Tail;
 use tokio::sync::watch;
 
 impl Isolation {

@@ -21,7 +21,7 @@ pub(crate) use retry::{Attempt, Leader, Retry};
 pub(crate) use wire::{Message, Wire};
 
 use crate::context::current;
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{Clock, LogIndex, Monotonic, NodeId};

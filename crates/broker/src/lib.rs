@@ -19,7 +19,7 @@
 //! - A batch leaves memory only when the store can read it (`tail::tests`).
 //! - Nothing that intent never named is deleted (`reconcile`).
 //! - A damaged entry is replaced only by a verified copy of the same entry ([`repair`]).
-//! - Compaction keeps the last committed record of each key, wherever a pass ends (`seal::tests`).
+//! - Compaction keeps the last committed record of each key, wherever a pass ends (`compaction::tests`).
 //! - A forced recovery loses nothing but what its plan names ([`recovery`]).
 //! - A record of a queue group goes to a second worker only once its first hand-out counts no more (`queue::tests`).
 //! - A client's call says nothing about a resource that its caller may not see (`access`).
@@ -27,37 +27,22 @@
 
 pub mod access;
 pub mod admin;
-pub mod admission;
-mod backlog_limit;
 pub mod broker;
 pub mod browse;
-mod chunks;
-mod clock;
+pub mod compaction;
 pub mod config;
 pub mod context;
 mod core;
-mod damage;
-pub mod disk;
-pub mod events;
-pub mod exemplar;
 pub mod fetch;
-mod followers;
 pub mod forward;
 pub mod groups;
 pub mod health;
 mod layout;
-mod limits;
-pub mod metrics;
 pub mod monitor;
 mod moves;
-pub mod newest;
-mod notices;
-pub mod observer;
 mod planner;
-pub mod pool;
 pub mod produce;
 pub mod queue;
-mod quotas;
 mod reconcile;
 pub mod recovery;
 pub mod repair;
@@ -65,15 +50,14 @@ mod replicas;
 mod retention;
 pub mod routes;
 mod schema_cache;
-pub mod seal;
-pub mod span_ring;
-pub mod tail;
+pub mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-mod traffic;
 pub mod transactions;
 
+pub use crate::broker::observer::{BrokerObserver, OnFatal};
 pub use crate::core::{NodeInfo, Registration, Serving};
+pub use crate::telemetry::metrics::Metrics;
 pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
@@ -86,8 +70,6 @@ pub use context::{
 };
 pub use fetch::offsets;
 pub use forward::{Forward, ForwardError};
-pub use metrics::Metrics;
-pub use observer::{BrokerObserver, OnFatal};
 
 /// What a command does: for callers that name the nodes of a cluster.
 pub use flotilla_machine::controller::NodeSpec;

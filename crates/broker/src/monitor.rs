@@ -16,7 +16,7 @@ pub(crate) mod traces;
 pub(crate) mod transactions;
 
 pub use crate::groups::status::{Activity, GroupStatus};
-pub use crate::traffic::STEP;
+pub use crate::telemetry::traffic::STEP;
 pub use access::AccessState;
 pub use cache::MAX_AGE;
 pub use lag::{GroupLag, GroupLags};
@@ -35,7 +35,7 @@ use crate::forward::{Component, Handler, Peers};
 use crate::groups::GroupCoordinator;
 use crate::groups::lag::Times;
 use crate::queue::QueueManager;
-use crate::span_ring::Ring;
+use crate::telemetry::span_ring::Ring;
 use cache::Cache;
 use parking_lot::Mutex;
 use std::ops::Deref;

@@ -4,6 +4,7 @@
 //! answer says what is known: acknowledged, definitely not in the log, or unknown. If the caller stops waiting, the
 //! batch keeps its permit until its outcome is known, so that memory stays accounted for.
 
+pub(crate) mod backlog_limit;
 mod check;
 mod error;
 mod join;
@@ -15,7 +16,7 @@ mod session;
 mod single;
 mod trace;
 
-pub use crate::admission::Permit;
+pub use crate::core::admission::Permit;
 pub use error::Error;
 pub use kafka::KafkaRequest;
 pub use pending::Pending;
@@ -26,14 +27,14 @@ pub use single::{NewRecord, Sent};
 pub use trace::ProduceTrace;
 
 use crate::admin::Admin;
-use crate::admission::Overloaded;
-use crate::backlog_limit::BacklogLimiter;
 use crate::context::Context;
 use crate::core::Core;
-use crate::disk::DiskState;
-use crate::metrics;
-use crate::pool::WhenFull;
+use crate::core::admission::Overloaded;
+use crate::core::disk::DiskState;
+use crate::core::pool::WhenFull;
+use crate::telemetry::metrics;
 use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
+use backlog_limit::BacklogLimiter;
 use check::{Checked, Rules};
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;

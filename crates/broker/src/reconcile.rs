@@ -6,9 +6,9 @@
 use crate::admin::Admin;
 use crate::admin::controller::RegisterNode;
 use crate::core::Core;
+use crate::fetch::tail::Tail;
 use crate::forward::Component;
 use crate::groups;
-use crate::tail::Tail;
 use flotilla_machine::controller::{Controller, NodeSpec, ShardFate};
 use flotilla_machine::partitions::{Partition, Settings};
 use flotilla_machine::{Command, Kind};

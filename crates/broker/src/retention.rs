@@ -9,11 +9,11 @@ mod confirmation;
 mod settings_tests;
 
 use crate::core::DropCause;
+use crate::core::followers::Followers;
 use crate::fetch::{self, Reader};
-use crate::followers::Followers;
-use crate::metrics::GroupPartitionLabels;
 use crate::queue::{self, QueueManager};
 use crate::routes::{RouteError, TopicRoute};
+use crate::telemetry::metrics::GroupPartitionLabels;
 use confirmation::Confirmation;
 use flotilla_machine::Command;
 use flotilla_raft::Shard;

@@ -9,7 +9,7 @@ mod cluster;
 pub(crate) mod sealing;
 mod start;
 
-pub use crate::quotas::Used;
+pub use crate::access::quotas::Used;
 pub use cluster::{Cluster, Script};
 pub use start::Setup;
 

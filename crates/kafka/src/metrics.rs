@@ -1,6 +1,6 @@
 //! Metrics of Kafka requests and connections.
 
-use flotilla_broker::exemplar::Seconds;
+use flotilla_broker::telemetry::exemplar::Seconds;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

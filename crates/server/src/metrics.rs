@@ -5,7 +5,7 @@ mod process;
 pub use process::Process;
 pub(crate) use process::size as proc_size;
 
-use flotilla_broker::exemplar::Seconds;
+use flotilla_broker::telemetry::exemplar::Seconds;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

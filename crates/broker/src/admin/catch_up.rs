@@ -4,7 +4,7 @@
 //! the others could block a restart of the whole cluster. Readiness is not lost again by a later lag.
 
 use super::Admin;
-use crate::disk::DiskState;
+use crate::core::disk::DiskState;
 use crate::routes::PartitionRoute;
 use flotilla_types::{LogIndex, NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! Compares this node's clock with those of its peers, and reports the result.
 
 use super::Admin;
-use crate::clock::{ClockState, Reading, Sample, agreed, best_guess};
+use crate::core::clock::{ClockState, Reading, Sample, agreed, best_guess};
 use crate::forward::{Wire, declare_request};
 use flotilla_raft::Host;
 use flotilla_types::{FeatureLevel, NodeId, ShardId};

@@ -5,7 +5,7 @@ use super::placement::{self, Candidate};
 use super::routing::{ControllerLeader, ShardLeader};
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
 use crate::core::DropCause;
-use crate::disk::DiskState;
+use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};

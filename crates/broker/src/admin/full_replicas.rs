@@ -4,7 +4,7 @@
 //! to their leaders. Where the trim frees more than the missing records take, both nodes exempt the shard from the hard limit.
 
 use super::Admin;
-use crate::disk::DiskState;
+use crate::core::disk::DiskState;
 use crate::forward::{Component, Wire, declare_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_types::{NodeId, Offset, ShardId};

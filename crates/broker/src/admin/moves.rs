@@ -6,7 +6,7 @@ use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use crate::metrics::ReasonLabel;
+use crate::telemetry::metrics::ReasonLabel;
 use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, ReplicaSet, Topic};
 use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ReplicaId, ShardId, TopicName};
 use serde::{Deserialize, Serialize};

@@ -142,12 +142,12 @@ pub struct PartitionPage {
     pub next_page_token: String,
 }
 
-pub use crate::followers::LAG_MAX;
+pub use crate::core::followers::LAG_MAX;
 
 impl Replica {
     /// Whether it keeps up with its leader.
     pub fn is_in_sync(&self) -> bool {
-        crate::followers::is_in_sync(self.lag, self.lag_entries)
+        crate::core::followers::is_in_sync(self.lag, self.lag_entries)
     }
 }
 

@@ -3,11 +3,11 @@
 use super::Admin;
 use super::partitions::Role;
 use super::wire::{ReplicaDto, StateDto};
-use crate::clock::ClockState;
-use crate::damage::is_damage;
-use crate::disk::DiskState;
+use crate::core::clock::ClockState;
+use crate::core::damage::is_damage;
+use crate::core::disk::DiskState;
+use crate::core::notices::{Unconfirmed, Usage};
 use crate::forward::{Component, Wire, declare_request};
-use crate::notices::{Unconfirmed, Usage};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};

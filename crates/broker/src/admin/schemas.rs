@@ -20,9 +20,9 @@ pub(crate) use visibility::{Readers, Visibility};
 
 use super::{Admin, Error};
 use crate::forward::RequestError;
-use crate::metrics::Metrics;
 use crate::routes::Routes;
 use crate::schema_cache::SchemaCache;
+use crate::telemetry::metrics::Metrics;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Failure, FeatureLevel, Reason};

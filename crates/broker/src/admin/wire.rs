@@ -121,7 +121,7 @@ pub(crate) struct ReplicaDto {
 
 impl ReplicaDto {
     pub fn is_in_sync(&self) -> bool {
-        crate::followers::is_in_sync(Duration::from_millis(self.lag_ms), self.lag_entries)
+        crate::core::followers::is_in_sync(Duration::from_millis(self.lag_ms), self.lag_entries)
     }
 }
 

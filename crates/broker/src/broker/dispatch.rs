@@ -1,10 +1,11 @@
 //! Handles the requests that other nodes forward.
 
 use super::{Broker, events, relay};
+use crate::compaction::{self, chunks};
 use crate::context::{Traced, traced};
 use crate::forward::wire::{Name, encode_failure, unreadable_request};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, browse, chunks, groups, monitor, queue, recovery, repair, seal, transactions};
+use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -64,7 +65,7 @@ impl Broker {
             .or_else(|| message.route(recovery::HANDLERS, &*self.admin))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
             .or_else(|| message.route(chunks::HANDLERS, &*self.chunks))
-            .or_else(|| message.route(seal::HANDLERS, &*self.compactor))
+            .or_else(|| message.route(compaction::HANDLERS, &*self.compactor))
             .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
             .or_else(|| message.route(browse::HANDLERS, &self.browser))
             .or_else(|| message.route(events::HANDLERS, self))

@@ -2,8 +2,8 @@
 
 use super::Broker;
 use crate::core::Core;
-use crate::events::{Event, News, Subscriber, kind};
 use crate::forward::{Handler, Wire, declare_request};
+use crate::telemetry::events::{Event, News, Subscriber, kind};
 use flotilla_types::NodeId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

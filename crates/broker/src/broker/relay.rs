@@ -4,12 +4,12 @@
 //! producer sequence, so it is retried only after a redirect.
 
 use super::Broker;
+use crate::access::quotas::Used;
 use crate::admin::routing::ShardLeader;
 use crate::admin::{self, Error};
 use crate::context::Context;
 use crate::forward::{Component, Handler, Leader, RequestError, Retry, Wire, declare_request};
 use crate::produce::{self, NewRecord, Sent};
-use crate::quotas::Used;
 use crate::routes::TopicRoute;
 use bytes::Bytes;
 use flotilla_types::error::Describe;

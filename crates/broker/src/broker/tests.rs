@@ -8,8 +8,9 @@ mod visibility;
 mod wire;
 
 use super::{events, relay};
+use crate::compaction::{self, chunks};
 use crate::forward::Wire;
-use crate::{admin, browse, chunks, groups, monitor, queue, recovery, repair, seal, transactions};
+use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -22,7 +23,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(chunks::HANDLERS.iter().map(|handler| handler.wire));
-    registered.extend(seal::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(compaction::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));

@@ -1,55 +1,160 @@
-//! Looks at the disk now and then, and tells the shards when it is full.
+//! How full the disk is, and what is refused because of it.
+//!
+//! At the soft limit produce and topic creation stop, at the hard limit every append. Reads, deletes and
+//! retention go on, because they free space. A limit is left only when more space is free, by a margin.
 
-use super::Core;
-use crate::disk::{DiskState, remedy};
-use std::sync::Arc;
+use crate::config::DiskConfig;
+use crate::telemetry::metrics::Metrics;
+use flotilla_store::DiskUsage;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU8, Ordering};
 
-impl Core {
-    pub(crate) async fn keep_watching_disk(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(self.config.disk.interval).await;
-            // The traffic history shares this timer, so that it causes no wakeup of its own.
-            self.traffic.sample(self.clock.monotonic());
-            self.look_at_disk().await;
+/// How full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[repr(u8)]
+pub enum DiskState {
+    /// Above both limits. Between nodes it is called `Room`.
+    #[serde(rename = "Room")]
+    Normal = 0,
+    /// Below the soft limit: no produce, no new topics.
+    NearlyFull = 1,
+    /// Below the hard limit: no appends at all.
+    Full = 2,
+}
+
+/// Watches one disk.
+#[derive(Debug)]
+pub(crate) struct Disk {
+    config: DiskConfig,
+    state: AtomicU8,
+    usage: Mutex<DiskUsage>,
+    /// Why the last measurement failed. State and usage are then those of the last one that succeeded.
+    error: Mutex<Option<String>>,
+    metrics: Metrics,
+}
+
+impl Disk {
+    pub fn new(config: DiskConfig, metrics: Metrics) -> Self {
+        Self { config, state: AtomicU8::new(0), usage: Mutex::default(), error: Mutex::default(), metrics }
+    }
+
+    pub fn state(&self) -> DiskState {
+        match self.state.load(Ordering::Relaxed) {
+            0 => DiskState::Normal,
+            1 => DiskState::NearlyFull,
+            _ => DiskState::Full,
         }
     }
 
-    /// Why this node's disk cannot be measured or read at present.
-    pub fn disk_error(&self) -> Option<String> {
-        let read_error = || Some(self.serving().ok()?.store.recent_read_error()?.to_string());
-        self.disk.error().or_else(read_error)
+    pub fn usage(&self) -> DiskUsage {
+        *self.usage.lock()
     }
 
-    pub(crate) async fn look_at_disk(&self) {
-        let Ok(serving) = self.serving() else { return };
-        let store = serving.store.clone();
-        let Some(measured) = self.pool.run_unqueued(move || store.disk()).await else { return };
-        if self.disk.set_error(measured.as_ref().err().cloned()) {
-            match &measured {
-                Ok(_) => tracing::info!("free disk space can be measured again"),
-                Err(why) => tracing::error!(why, "free disk space is unknown"),
-            }
+    pub fn error(&self) -> Option<String> {
+        self.error.lock().clone()
+    }
+
+    /// Records whether a measurement failed. Returns whether that differs from the last one.
+    pub fn set_error(&self, error: Option<String>) -> bool {
+        let failed = error.is_some();
+        self.metrics.disk_measurement_failed.set(i64::from(failed));
+        std::mem::replace(&mut *self.error.lock(), error).is_some() != failed
+    }
+
+    /// Bytes that must be free for produce.
+    pub fn soft_limit(&self) -> u64 {
+        self.config.soft(self.usage().total)
+    }
+
+    /// Takes a new look into account and says what it comes to, and whether that is news.
+    pub fn observe(&self, usage: DiskUsage) -> (DiskState, bool) {
+        let before = self.state();
+        let now = self.config.judge(usage, before);
+        *self.usage.lock() = usage;
+        self.state.store(now as u8, Ordering::Relaxed);
+        self.metrics.disk_state.set(now as i64);
+        self.metrics.disk_free_bytes.set(usage.free as i64);
+        self.metrics.disk_size_bytes.set(usage.total as i64);
+        self.metrics.disk_used_bytes.set(usage.used as i64);
+        (now, now != before)
+    }
+}
+
+/// What frees enough space. `resume_free` is the free space from which writes are accepted again.
+pub(crate) const fn remedy(resume_free: u64, total: u64) -> &'static str {
+    if resume_free > total / 2 {
+        "the limits are too high for this volume, so lower broker.disk.soft_free_bytes and hard_free_bytes, or enlarge it"
+    } else {
+        "delete topics or lower their retention"
+    }
+}
+
+impl DiskConfig {
+    /// Bytes that must be free for produce and topic creation.
+    pub(crate) fn soft(&self, total: u64) -> u64 {
+        (total / 100 * u64::from(self.soft_free_percent)).max(self.soft_free_bytes.0)
+    }
+
+    /// Bytes that must be free for any append.
+    pub(crate) fn hard(&self, total: u64) -> u64 {
+        (total / 100 * u64::from(self.hard_free_percent)).max(self.hard_free_bytes.0)
+    }
+
+    /// Bytes that must be free for produce to be taken again.
+    pub(crate) fn resume_free(&self, total: u64) -> u64 {
+        self.soft(total).saturating_add(self.margin(total))
+    }
+
+    fn margin(&self, total: u64) -> u64 {
+        total / 100 * u64::from(self.hysteresis_percent)
+    }
+
+    fn judge(&self, usage: DiskUsage, before: DiskState) -> DiskState {
+        if usage.total == 0 {
+            return DiskState::Normal;
         }
-        let Ok(usage) = measured else { return };
-        let (state, news) = self.disk.observe(usage);
-        serving.host.set_full(state == DiskState::Full);
-        if news {
-            let (free, remedy) = (usage.free, remedy(self.config.disk.resume_free(usage.total), usage.total));
-            match state {
-                DiskState::Normal => tracing::info!(free, "disk has enough free space again"),
-                DiskState::NearlyFull => {
-                    tracing::warn!(
-                        free,
-                        limit = self.disk.soft_limit(),
-                        remedy,
-                        "disk is nearly full: produce requests are rejected"
-                    );
-                }
-                DiskState::Full => {
-                    let limit = self.config.disk.hard(usage.total);
-                    tracing::error!(free, limit, remedy, "disk is full: all appends are rejected");
-                }
-            }
+        let margin = self.margin(usage.total);
+        let below = |limit: u64, state: DiskState| {
+            usage.free < limit || (before >= state && usage.free < limit.saturating_add(margin))
+        };
+        if below(self.hard(usage.total), DiskState::Full) {
+            DiskState::Full
+        } else if below(self.soft(usage.total), DiskState::NearlyFull) {
+            DiskState::NearlyFull
+        } else {
+            DiskState::Normal
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::bytesize::ByteSize;
+
+    const GIB: u64 = 1 << 30;
+
+    fn usage(free: u64) -> DiskUsage {
+        DiskUsage { total: 100 * GIB, free, used: 0, reserved: 0 }
+    }
+
+    #[test]
+    fn limits_are_entered_at_once_and_left_with_a_margin() {
+        let disk = Disk::new(DiskConfig::default(), Metrics::default());
+        assert_eq!(disk.observe(usage(11 * GIB)), (DiskState::Normal, false));
+        assert_eq!(disk.observe(usage(10 * GIB - 1)), (DiskState::NearlyFull, true));
+        assert_eq!(disk.observe(usage(11 * GIB)), (DiskState::NearlyFull, false), "within the margin");
+        assert_eq!(disk.observe(usage(4 * GIB)), (DiskState::Full, true));
+        assert_eq!(disk.observe(usage(6 * GIB)), (DiskState::Full, false));
+        assert_eq!(disk.observe(usage(8 * GIB)), (DiskState::NearlyFull, true));
+        assert_eq!(disk.observe(usage(13 * GIB)), (DiskState::Normal, true));
+    }
+
+    #[test]
+    fn on_a_small_disk_the_bytes_decide() {
+        let config = DiskConfig { soft_free_bytes: ByteSize(3 * GIB), ..DiskConfig::default() };
+        assert_eq!(config.soft(10 * GIB), 3 * GIB);
+        assert_eq!(config.soft(1000 * GIB), 100 * GIB);
+        assert_eq!(config.hard(1000 * GIB), 50 * GIB);
     }
 }

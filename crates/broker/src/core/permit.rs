@@ -2,11 +2,11 @@
 //! not asked again.
 
 use super::Core;
+use crate::access::quotas::Used;
 use crate::access::{Denied, allowed_by};
 use crate::context::{Context, ShownToken};
-use crate::metrics::BoundLabel;
-use crate::quotas::Used;
 use crate::routes::Routes;
+use crate::telemetry::metrics::BoundLabel;
 use flotilla_types::{
     Failure, FeatureLevel, GroupId, Operation, Principal, Reason, Resource, TokenHash, TokenId, TopicName,
 };

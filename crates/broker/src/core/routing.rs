@@ -1,8 +1,8 @@
 //! The task that keeps the table of routes true: it wakes when intent or a leader changes, and now and then.
 
 use super::Core;
-use crate::events::kind;
 use crate::routes::{Node, Routes, Source};
+use crate::telemetry::events::kind;
 use flotilla_machine::controller::{Controller, ReplicaSet};
 use flotilla_raft::KnownLeaders;
 use flotilla_types::{NodeId, ShardId, Term};

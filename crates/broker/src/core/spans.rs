@@ -2,7 +2,7 @@
 
 use super::Core;
 use crate::context::current;
-use crate::exemplar::Exemplar;
+use crate::telemetry::exemplar::Exemplar;
 use bytes::Bytes;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::{ProposeError, Shard};

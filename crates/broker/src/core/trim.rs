@@ -1,7 +1,7 @@
 //! Moves a partition's log start, and accounts for the queue records that this deletes before they are settled.
 
 use super::Core;
-use crate::metrics::{CauseLabel, DROP_CAUSES};
+use crate::telemetry::metrics::{CauseLabel, DROP_CAUSES};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_machine::queue::{Queue, Record};

@@ -87,7 +87,7 @@ impl Begun {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tail::tests::batch;
+    use crate::fetch::tail::tests::batch;
 
     const SHARD: ShardId = ShardId(1024);
 

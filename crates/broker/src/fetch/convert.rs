@@ -2,8 +2,8 @@
 
 use super::read::Page;
 use super::source::ReadRequest;
+use super::tail::Converted;
 use super::{Error, FetchedBatch, Reader};
-use crate::tail::Converted;
 use flotilla_types::{BatchFormat, ShardId};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::Error;
 use super::source::{BatchSource, ReadRequest, Stored};
-use crate::tail::FetchedBatch;
+use super::tail::FetchedBatch;
 use flotilla_machine::Command;
 use flotilla_store::{LogRow, ReadError, Store};
 use flotilla_types::{IndexRow, LogIndex, Offset, ShardId};

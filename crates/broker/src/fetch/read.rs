@@ -4,7 +4,7 @@ use super::ahead::WAIT_MAX;
 use super::chunks::sealed_end;
 use super::source::{ReadRequest, Stored, ensure_running};
 use super::{Error, FetchedBatch, Reader};
-use crate::metrics::SourceLabel;
+use crate::telemetry::metrics::SourceLabel;
 use flotilla_raft::Shard;
 use flotilla_store::ReadError;
 use flotilla_types::chunk::Seek;

@@ -1,6 +1,6 @@
 //! What a reader asks and what it hears.
 
-use crate::tail::FetchedBatch;
+use super::tail::FetchedBatch;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, Offset, PartitionId, Term, TopicId, TopicName};
 use std::time::Duration;

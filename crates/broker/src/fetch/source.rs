@@ -2,7 +2,7 @@
 //! purpose. Any other missing offset is corruption.
 
 use super::Error;
-use crate::tail::FetchedBatch;
+use super::tail::FetchedBatch;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::{Offset, ShardId};

@@ -61,7 +61,7 @@ impl GroupCoordinator {
         self.counted_group(check_count(commit.offsets.len()))?;
         let failures = self.counted_group(self.call_for(context, commit).await)?;
         for failure in &failures {
-            crate::metrics::count(&self.metrics.group_errors, failure.failure.reason);
+            crate::telemetry::metrics::count(&self.metrics.group_errors, failure.failure.reason);
         }
         Ok(failures)
     }

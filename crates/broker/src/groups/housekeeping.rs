@@ -4,8 +4,8 @@
 use super::describe::{Stand, Timed, Total, by_id, stands};
 use super::lead::look;
 use super::{GroupCoordinator, Position};
-use crate::clock::retention_from_log_time;
-use crate::metrics::{GroupLabel, GroupPartitionLabels, Metrics, StateLabel};
+use crate::core::clock::retention_from_log_time;
+use crate::telemetry::metrics::{GroupLabel, GroupPartitionLabels, Metrics, StateLabel};
 use flotilla_machine::groups::{Answer, Command};
 use flotilla_raft::Shard;
 use flotilla_types::GroupId;

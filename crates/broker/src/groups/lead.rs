@@ -86,7 +86,7 @@ impl GroupCoordinator {
 
     pub(super) fn counted_group<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
         if let Err(error) = &answer {
-            crate::metrics::count(&self.metrics.group_errors, error.describe().reason);
+            crate::telemetry::metrics::count(&self.metrics.group_errors, error.describe().reason);
         }
         answer
     }

@@ -6,7 +6,7 @@
 use super::GroupCoordinator;
 use super::lead::look;
 use super::memory::Changed;
-use crate::events::kind;
+use crate::telemetry::events::kind;
 use flotilla_machine::groups::{Cause, Change, GroupState, MemberState};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, MemberId, Monotonic, PartitionId, ShardId, TopicId, TopicName};

@@ -2,7 +2,7 @@
 
 use super::{Check, Kind, Status, check, listed};
 use crate::admin::reports::NodeReport;
-use crate::clock::approximately;
+use crate::core::clock::approximately;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The remedy for a damaged replica of the controller, which is not rebuilt automatically.
 
 use crate::admin::reports::NodeReport;
-use crate::damage::CONTROLLER_REMEDY;
+use crate::core::damage::CONTROLLER_REMEDY;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
 //! The health check `limits`: no limit is nearly reached.
 
+use super::limit_usage::ALL;
 use super::{Check, Kind, Status, check, listed};
 use crate::admin::reports::NodeReport;
-use crate::limits::ALL;
-use crate::notices::Usage;
+use crate::core::notices::Usage;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use super::Monitor;
 use super::query::{MissingNodes, query_nodes};
 use crate::forward::{Wire, declare_request};
-use crate::traffic::{STEP, STEPS, Volume};
+use crate::telemetry::traffic::{STEP, STEPS, Volume};
 use flotilla_types::{NodeId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use super::Monitor;
 use super::query::{MissingNodes, query_nodes};
 use crate::forward::{Wire, declare_request};
-use crate::span_ring::{PRODUCE, Position, value_text};
+use crate::telemetry::span_ring::{PRODUCE, Position, value_text};
 use flotilla_types::text::abbreviate;
 use flotilla_types::trace::{Event, Span, SpanKind, SpanStatus, TraceEvent, TraceId, TraceSpan, Value};
 use flotilla_types::{NodeId, Offset, PartitionId, TimestampMs, TopicName};

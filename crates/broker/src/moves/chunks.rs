@@ -2,7 +2,7 @@
 
 use super::step::Step;
 use crate::admin::Admin;
-use crate::chunks::complete_nodes;
+use crate::compaction::chunks::complete_nodes;
 use flotilla_machine::controller::ReplicaSet;
 use flotilla_raft::{Membership, MembershipChange, Shard};
 use flotilla_types::{NodeId, ReplicaId};

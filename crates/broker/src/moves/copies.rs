@@ -4,7 +4,7 @@
 use crate::admin::Admin;
 use crate::admin::copies::{CopyProgress, Demand, Grant, Leases, ReserveCopies};
 use crate::admin::load::record_bytes;
-use crate::chunks::{listed, missing_on};
+use crate::compaction::chunks::{listed, missing_on};
 use crate::forward::Component;
 use flotilla_machine::controller::{MemberState, ReplicaSet};
 use flotilla_machine::partitions::Partition;

@@ -2,7 +2,7 @@
 
 use super::{InvalidRecords, RecordError};
 use crate::access::Denied;
-use crate::admission::Overloaded;
+use crate::core::admission::Overloaded;
 use crate::forward;
 use crate::routes::RouteError;
 use flotilla_machine::partitions::Refusal;

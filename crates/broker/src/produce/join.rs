@@ -3,9 +3,9 @@
 
 use super::pending::InFlight;
 use super::{Error, Pending, Writer};
-use crate::admission::{PartitionPermit, Permit};
 use crate::context::Context;
-use crate::metrics;
+use crate::core::admission::{PartitionPermit, Permit};
+use crate::telemetry::metrics;
 use crate::transactions::lead::JoinTransaction;
 use crate::transactions::{self, Holder, Joins, LedPartition, open_here};
 use bytes::Bytes;

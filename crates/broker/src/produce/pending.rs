@@ -2,7 +2,7 @@
 
 use super::session::TrackedBatch;
 use super::{Answer, Error, ProduceTrace, Writer};
-use crate::admission::{PartitionPermit, Permit};
+use crate::core::admission::{PartitionPermit, Permit};
 use crate::transactions::lead::JoinTransaction;
 use flotilla_machine::Outcome;
 use flotilla_machine::partitions::Refusal;

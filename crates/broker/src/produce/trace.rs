@@ -2,7 +2,7 @@
 
 use super::{Answer, Request, Writer};
 use crate::context::sample_completed;
-use crate::span_ring::PRODUCE;
+use crate::telemetry::span_ring::PRODUCE;
 use flotilla_types::trace::{
     Begun, CONVERSATION_ID, Carried, Journey, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId,
     TraceState,

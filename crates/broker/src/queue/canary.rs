@@ -7,7 +7,7 @@ use super::partition::QueuePartition;
 use super::request::Side;
 use super::table::Table;
 use crate::forward::RequestError;
-use crate::metrics::CanaryLabels;
+use crate::telemetry::metrics::CanaryLabels;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::{FeatureLevel, GroupId, TimestampMs};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::groups::QueueGroup;
 use super::stats::{PartitionStats, QueueSummary};
-use crate::clock::approximately;
+use crate::core::clock::approximately;
 use crate::groups::explain::records_are;
 use crate::groups::status::GroupStatus;
 use crate::groups::{Finding, cause};

@@ -7,7 +7,7 @@ use super::names::{LABEL, LETTERS_GROUP};
 use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
 use super::table::Lease;
 use crate::core::{ForcedTrim, of_queues};
-use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
+use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{LogIndex, Offset};
 use std::collections::BTreeSet;

@@ -12,7 +12,7 @@ use super::table::{Lease, NO_STREAM, Table, Takeover};
 use crate::core::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{Command, Outcome, Queue, Record, Refusal, Settled, Settlement};

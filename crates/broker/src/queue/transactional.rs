@@ -16,7 +16,7 @@ use super::stage::StageSettlements;
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
 use crate::groups::Holder;
-use crate::metrics;
+use crate::telemetry::metrics;
 use crate::transactions::settlements::{ConfirmSettlements, RegisterSettlements};
 use flotilla_types::error::Describe;
 use flotilla_types::{

@@ -40,7 +40,7 @@ declare_request! {
     wire: Wire::new("CollectChunk", "CollectedChunk"),
     handle: |request, admin: &Admin| -> u64 {
         let CollectChunk { shard, chunk, from } = request;
-        crate::chunks::pull(admin, shard, &chunk, &[from]).await.map_err(|why| {
+        crate::compaction::chunks::pull(admin, shard, &chunk, &[from]).await.map_err(|why| {
             Error::Refused(format!("node {} cannot copy chunk {} of shard {shard}: {why}", admin.info.id, chunk.id))
         })?;
         Ok(chunk.bytes)

@@ -8,7 +8,7 @@
 use super::Repairer;
 use crate::admin;
 use crate::core::Serving;
-use crate::damage::CONTROLLER_REMEDY;
+use crate::core::damage::CONTROLLER_REMEDY;
 use crate::forward::{Component, Wire, declare_request};
 use crate::replicas::other_replicas;
 use base64::Engine;
@@ -100,7 +100,7 @@ impl Repairer {
             };
             let has_time = self.clock.monotonic().since(started) < START_TIMEOUT;
             let Some(index) = self.notices.damaged_entries.first(shard).filter(|_| has_time) else {
-                let is_damage = self.notices.broken_cause(shard).is_some_and(crate::damage::is_damage);
+                let is_damage = self.notices.broken_cause(shard).is_some_and(crate::core::damage::is_damage);
                 let why = if is_damage { format!("{why}; {CONTROLLER_REMEDY}") } else { why };
                 return Err(flotilla_raft::Error::Broken { shard, why });
             };

@@ -6,7 +6,7 @@
 
 use super::Repairer;
 use crate::admin::moves::RebuildReplica;
-use crate::damage::is_damage;
+use crate::core::damage::is_damage;
 use crate::forward::{Component, Wire, declare_request};
 use crate::replicas::placement;
 use flotilla_raft::BrokenCause;

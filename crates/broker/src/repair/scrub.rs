@@ -4,7 +4,7 @@
 //! continues, and a read from a purged position starts at the first retained entry.
 
 use super::Repairer;
-use crate::chunks::is_listed;
+use crate::compaction::chunks::is_listed;
 use flotilla_store::{ReadError, Store};
 use flotilla_types::{Chunk, ChunkId, LogId, LogIndex, Monotonic, Offset, ShardId};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 //! changes that were acknowledged, without any local sign of it.
 
 use crate::admin::Admin;
-use crate::notices::Unconfirmed;
+use crate::core::notices::Unconfirmed;
 use crate::routes::TopicRoute;
 use flotilla_types::{Monotonic, ShardId};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::broker::{Broker, Parts};
 use crate::core::{NodeInfo, Registration, Serving};
-use crate::span_ring::Ring;
+use crate::telemetry::span_ring::Ring;
 use crate::{BrokerObserver, Config, Forward};
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, Transport};

@@ -65,7 +65,7 @@ impl TransactionCoordinator {
 
     pub(super) fn counted_transaction<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
         if let Err(error) = &answer {
-            crate::metrics::count(&self.metrics.transaction_errors, error.describe().reason);
+            crate::telemetry::metrics::count(&self.metrics.transaction_errors, error.describe().reason);
         }
         answer
     }

@@ -10,7 +10,7 @@ use super::{Error, TransactionCoordinator};
 use crate::context::{Traced, current, traced};
 use crate::forward::Component;
 use crate::groups;
-use crate::metrics::CauseLabel;
+use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::transactions::{Answer as Decided, Change, Command, Decision, State};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Begun, SpanIds, SpanKind};

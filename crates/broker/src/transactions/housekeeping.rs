@@ -2,7 +2,7 @@
 
 use super::TransactionCoordinator;
 use super::lead::look;
-use crate::clock::retention_from_log_time;
+use crate::core::clock::retention_from_log_time;
 use flotilla_machine::transactions::{Answer as Decided, Command};
 use flotilla_types::{ShardId, TransactionalId};
 

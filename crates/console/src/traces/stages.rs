@@ -2,7 +2,7 @@
 
 use super::span::{self, GROUP, NANOS_PER_MS};
 use crate::{trace_link, ui};
-use flotilla_broker::span_ring::PRODUCE;
+use flotilla_broker::telemetry::span_ring::PRODUCE;
 use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::format::elapsed;
 use flotilla_types::trace::TraceSpan;

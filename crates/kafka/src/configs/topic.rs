@@ -8,7 +8,7 @@ use super::native;
 use super::rule::{Type, items};
 use super::table::{CONFIGS, Config};
 use flotilla_broker::TopicEdit;
-use flotilla_broker::seal::SEGMENTS_LABEL;
+use flotilla_broker::compaction::SEGMENTS_LABEL;
 use flotilla_types::FeatureLevel;
 use flotilla_types::topic::TopicSettings;
 use std::collections::{BTreeMap, HashSet};

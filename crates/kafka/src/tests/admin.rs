@@ -232,6 +232,10 @@ async fn only_a_policy_with_delete_allows_deleting_records() {
             "{policy}"
         );
         let labels = &node.broker.routes().topics[topic].labels.clone();
-        assert_eq!(labels.contains_key(flotilla_broker::seal::SEGMENTS_LABEL), has_segments, "{policy}");
+        assert_eq!(
+            labels.contains_key(flotilla_broker::compaction::SEGMENTS_LABEL),
+            has_segments,
+            "{policy}"
+        );
     }
 }

@@ -5,7 +5,7 @@ use crate::grpc::spans;
 use crate::grpc::status;
 use crate::listener::Client;
 use crate::metrics::CallLabel;
-use flotilla_broker::exemplar::Exemplar;
+use flotilla_broker::telemetry::exemplar::Exemplar;
 use flotilla_broker::{Context, Traced, sample_completed, traced, traced_now};
 use flotilla_proto::convert::Invalid;
 use flotilla_types::error::Describe;

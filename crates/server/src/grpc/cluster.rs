@@ -311,7 +311,7 @@ fn reset_to_wire(reset: admin::LogTimeReset) -> v1::ResetLogTimeResponse {
 /// The kinds of events to watch, and the number of past events to start with.
 fn watch_from_wire(wire: v1::WatchEventsRequest) -> Result<(BTreeSet<String>, usize), Invalid> {
     let recent = count("recent", wire.recent)?;
-    let known = flotilla_broker::events::kind::ALL;
+    let known = flotilla_broker::telemetry::events::kind::ALL;
     if let Some(unknown) = wire.kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
         let shown: String = unknown.chars().take(80).collect();
         return Err(Invalid::new("kinds", format!("has {shown:?}, expected {}", known.join(", "))));
@@ -319,7 +319,7 @@ fn watch_from_wire(wire: v1::WatchEventsRequest) -> Result<(BTreeSet<String>, us
     Ok((wire.kinds.into_iter().collect(), recent))
 }
 
-fn event_to_wire(event: flotilla_broker::events::Event) -> v1::Event {
+fn event_to_wire(event: flotilla_broker::telemetry::events::Event) -> v1::Event {
     v1::Event {
         time: Some(convert::timestamp_to_wire(event.time)),
         kind: event.kind,

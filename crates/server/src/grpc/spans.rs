@@ -1,7 +1,7 @@
 //! Calls and their traces: contexts from metadata, SERVER spans, and what is kept of a trace, on the wire.
 
 use flotilla_broker::Traced;
-use flotilla_broker::span_ring::{Position, Ring, value_text};
+use flotilla_broker::telemetry::span_ring::{Position, Ring, value_text};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
 use flotilla_types::trace::{

@@ -6,7 +6,7 @@
 use crate::config::Traces;
 use crate::metrics::{Metrics, TraceDropLabel, TraceLabels};
 use crate::telemetry::conventions;
-use flotilla_broker::span_ring::Ring;
+use flotilla_broker::telemetry::span_ring::Ring;
 use flotilla_otlp::{Outgoing, Queue};
 use flotilla_types::trace::{Origin, Span, SpanSink, Tracer};
 use flotilla_types::{Clock, Random};

@@ -2,7 +2,7 @@
 
 use crate::listener::Client;
 use crate::metrics::{CallLabel, ErrorLabels, Metrics};
-use flotilla_broker::exemplar::Exemplar;
+use flotilla_broker::telemetry::exemplar::Exemplar;
 use flotilla_broker::{Traced, sample_completed, traced_now};
 use flotilla_types::trace::{Carried, Span, SpanKind, TRACEPARENT, TraceContext, Tracer};
 use flotilla_types::{Clock, Failure, Monotonic};

@@ -1,7 +1,7 @@
 //! What a wrong wall clock may decide, during a jump and after it.
 
 use crate::admin::CreateTopic;
-use crate::clock::JUMP_HOLD;
+use crate::core::clock::JUMP_HOLD;
 use crate::fetch::Isolation;
 use crate::groups::CommitOffsets;
 use crate::health::Status;

@@ -1,7 +1,7 @@
 //! Space returns after a trim, also on followers whose disks are full, and a restarted node is ready only once it is in sync.
 
 use crate::admin::{CreateTopic, Trim};
-use crate::disk::DiskState;
+use crate::core::disk::DiskState;
 use crate::testing::{Cluster, batch, context, create};
 use crate::{Broker, produce};
 use flotilla_store::Store;

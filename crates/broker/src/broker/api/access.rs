@@ -3,12 +3,12 @@
 //! Administration requires an authenticated administrator, even if authentication is otherwise optional.
 
 use crate::access::Denied;
+use crate::access::quotas::Used;
 use crate::admin::{self, AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 use crate::broker::Broker;
 use crate::broker::needs::cluster;
 use crate::context::{Context, ShownToken};
 use crate::monitor::AccessState;
-use crate::quotas::Used;
 use flotilla_types::{NodeId, Operation, Principal, Quota, ResourcePattern, TokenHash, TokenId};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! Reading records through any node, for people rather than consumers: see [`crate::browse`].
 
+use crate::access::quotas::Used;
 use crate::admin::Error;
 use crate::broker::{Broker, needs};
 use crate::browse::{Converter, Page, Query, Record, RecordState, Selection};
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::quotas::Used;
 use flotilla_types::position::Point;
 use flotilla_types::{Failure, Offset, Operation, PartitionId, Reason, TopicName};
 use std::time::Duration;

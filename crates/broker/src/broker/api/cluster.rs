@@ -7,15 +7,14 @@ use crate::admin::{
     ListTopics, LogTimeReset, MoveList, MovePartition, MoveProgress, MoveScope, NodeDescription, NodePlan,
     StopCheck, Topic, TopicPage, Trim, TrimFailed, UpdateBalancer, UpdateTopic,
 };
-use crate::broker::Broker;
-use crate::broker::audit;
 use crate::broker::needs::{cluster, topic};
+use crate::broker::{Broker, audit};
 use crate::context::Context;
-use crate::events::{Event, kind};
 use crate::health::{self, HealError, Health};
-use crate::metrics;
 use crate::recovery::RecoveryPlan;
 use crate::routes::Routes;
+use crate::telemetry::events::{Event, kind};
+use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Operation, PartitionId, Resource, ShardId, TopicId, TopicName, dead_letter};
 use futures::StreamExt;

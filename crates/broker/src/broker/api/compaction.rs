@@ -3,9 +3,9 @@
 use crate::admin::{self, CreateTopic, UpdateTopic};
 use crate::broker::needs::topic;
 use crate::broker::{Broker, audit};
+use crate::compaction::CompactionPage;
 use crate::context::Context;
 use crate::forward::RequestError;
-use crate::seal::CompactionPage;
 use flotilla_types::{FeatureLevel, Operation, TopicName};
 
 impl Broker {

@@ -1,12 +1,12 @@
 //! Calls for the Kafka protocol, which authorizes and fails each item of a request separately.
 
 use crate::access::Denied;
+use crate::access::quotas::Used;
 use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::produce::{KafkaRequest, KafkaSession, Pending, Permit};
-use crate::quotas::Used;
 use crate::routes::{RouteError, Routes, TopicRoute};
 use flotilla_types::error::Describe;
 use flotilla_types::{

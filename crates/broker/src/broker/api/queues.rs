@@ -2,6 +2,7 @@
 
 use super::AnyGroup;
 use crate::access::Denied;
+use crate::access::quotas::Used;
 use crate::broker::Broker;
 use crate::broker::needs::{group, of_policy, topic, transactional_id};
 use crate::context::Context;
@@ -11,7 +12,6 @@ use crate::queue::{
     Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
     QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
-use crate::quotas::Used;
 use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
 
 impl Broker {

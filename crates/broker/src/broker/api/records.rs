@@ -1,12 +1,12 @@
 //! Producing and fetching records.
 
+use crate::access::quotas::Used;
 use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::fetch::{self, FetchedPartition, Isolation, kafka_offsets, offsets};
 use crate::produce::{self, Pending, Permit, ProduceTrace};
-use crate::quotas::Used;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, TraceId, TraceState};
 use flotilla_types::{Failure, Operation, TopicName};

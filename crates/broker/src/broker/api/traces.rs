@@ -5,7 +5,7 @@ use crate::access::Denied;
 use crate::broker::Broker;
 use crate::context::Context;
 use crate::monitor::{MissingNodes, RecentTraces, RecordLocation, TraceList, TraceSpans};
-use crate::span_ring::{Ring, value_text};
+use crate::telemetry::span_ring::{Ring, value_text};
 use flotilla_types::trace::{CONVERSATION_ID, Span, SpanStatus, TraceId, TraceSpan};
 use flotilla_types::{Operation, Resource};
 

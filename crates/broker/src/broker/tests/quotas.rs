@@ -1,9 +1,9 @@
 //! What each operation of the API charges to a quota, and which quotas delay it.
 
+use crate::access::quotas::Used;
 use crate::admin::{ListAccess, Rule};
-use crate::metrics::BoundLabel;
 use crate::queue::{Event, Open, Pull, Room, StreamOptions};
-use crate::quotas::Used;
+use crate::telemetry::metrics::BoundLabel;
 use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
 use crate::{Context, Denied, fetch};
 use flotilla_types::topic::TopicSettings;

@@ -296,13 +296,13 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;
     table.one_node::<crate::repair::request::ScrubNode>(&*broker.repairer).await;
 
-    let mut compact = sample::<crate::seal::request::CompactPartition>();
+    let mut compact = sample::<crate::compaction::request::CompactPartition>();
     compact.target.topic_id = broker.routes().topics[&compact.target.topic].id;
     table.row(&*broker.compactor, compact, &CONTROLLER_READ).await;
-    table.one_node::<crate::chunks::transfer::ReadChunk>(&*broker.chunks).await;
-    table.one_node::<crate::chunks::stage::PullChunks>(&*broker.chunks).await;
-    table.one_node::<crate::chunks::stage::DiscardChunks>(&*broker.chunks).await;
-    table.one_node::<crate::chunks::survey::GetMissingChunks>(&*broker.chunks).await;
+    table.one_node::<crate::compaction::chunks::transfer::ReadChunk>(&*broker.chunks).await;
+    table.one_node::<crate::compaction::chunks::stage::PullChunks>(&*broker.chunks).await;
+    table.one_node::<crate::compaction::chunks::stage::DiscardChunks>(&*broker.chunks).await;
+    table.one_node::<crate::compaction::chunks::survey::GetMissingChunks>(&*broker.chunks).await;
     table.one_node::<crate::recovery::lost_chunks::ListChunks>(&*broker.admin).await;
     table.one_node::<crate::recovery::lost_chunks::CheckChunks>(&*broker.admin).await;
     table.one_node::<crate::recovery::lost_chunks::CollectChunk>(&*broker.admin).await;

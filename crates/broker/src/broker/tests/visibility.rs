@@ -2,7 +2,7 @@
 
 use crate::admin::{CreateTopic, Rule};
 use crate::monitor::{RecordLocation, TraceList};
-use crate::span_ring::PRODUCE;
+use crate::telemetry::span_ring::PRODUCE;
 use crate::testing::{Cluster, Node, administrator, config, context, create};
 use crate::{Broker, Context};
 use flotilla_types::trace::{CONVERSATION_ID, Span, SpanId, SpanIds, SpanKind, TraceContext, TraceId};

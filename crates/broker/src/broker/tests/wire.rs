@@ -444,7 +444,7 @@ impl Samples {
     }
 
     fn compaction(&mut self) {
-        use crate::seal::request::CompactPartition;
+        use crate::compaction::request::CompactPartition;
         let goal = json!({"end": 9, "horizon": 13});
         let request = json!({"target": {"topic": "orders", "topic_id": 7, "partition": 0}, "goal": goal});
         let status = json!({"is_done": false, "compacted_to": 5, "end_offset": 10, "chunks": 1, "compacted_bytes": 300});
@@ -452,7 +452,7 @@ impl Samples {
     }
 
     fn chunks(&mut self) {
-        use crate::chunks::{stage, survey, transfer};
+        use crate::compaction::chunks::{stage, survey, transfer};
         use crate::recovery::lost_chunks::{CheckChunks, CollectChunk, ListChunks};
         let id = json!({"term": 3, "number": 2});
         let chunk = json!({

@@ -1,7 +1,7 @@
 //! For how long a group lags, as its metrics say.
 
 use super::*;
-use crate::metrics::{GroupLabel, GroupPartitionLabels};
+use crate::telemetry::metrics::{GroupLabel, GroupPartitionLabels};
 
 async fn produce(node: &Node, records: &[&str]) {
     let topic = TopicName::new("orders").unwrap();

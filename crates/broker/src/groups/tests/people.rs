@@ -127,7 +127,7 @@ async fn a_rebalance_is_told_with_all_that_it_came_to() {
         let of_kind = events.iter().filter(|event| event.kind == kind);
         of_kind.map(|event| event.attributes.iter().cloned().collect::<BTreeMap<_, _>>()).collect::<Vec<_>>()
     };
-    let stable = crate::events::kind::GROUP_STABLE;
+    let stable = crate::telemetry::events::kind::GROUP_STABLE;
     let settled = async {
         while told(stable).len() < 2 {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -140,9 +140,9 @@ async fn a_rebalance_is_told_with_all_that_it_came_to() {
     assert!(ended["duration_ms"].parse::<u64>().unwrap() < 10_000);
     assert_eq!(ended["moved"].matches(" a>b").count(), 2, "{}", ended["moved"]);
     let steps: Vec<_> =
-        told(crate::events::kind::GROUP_REBALANCE).iter().map(|e| e["cause"].clone()).collect();
+        told(crate::telemetry::events::kind::GROUP_REBALANCE).iter().map(|e| e["cause"].clone()).collect();
     assert_eq!(steps, ["joined", "joined", "acknowledged"]);
-    let leaders = told(crate::events::kind::LEADER_CHANGE);
+    let leaders = told(crate::telemetry::events::kind::LEADER_CHANGE);
     let of_orders = leaders.iter().filter(|event| event.get("topic").is_some_and(|topic| topic == "orders"));
     assert_eq!(of_orders.count(), 4);
     assert!(leaders.iter().any(|event| event["role"] == "coordinator" && event["leader"] == "1"));
@@ -157,8 +157,8 @@ async fn groups_are_measured() {
     assert_eq!(commit(&node, Some(("a", a.member_epoch)), vec![offset("orders", 0, 1)]).await, []);
     node.broker.groups.measure_groups().await;
     let metrics = &node.broker.core.metrics;
-    let label = crate::metrics::GroupLabel { group: "g".to_owned() };
-    let state = |state| metrics.groups.get_or_create(&crate::metrics::StateLabel { state }).get();
+    let label = crate::telemetry::metrics::GroupLabel { group: "g".to_owned() };
+    let state = |state| metrics.groups.get_or_create(&crate::telemetry::metrics::StateLabel { state }).get();
     assert_eq!((state("stable"), state("empty"), metrics.group_members.get()), (1, 0, 1));
     assert_eq!(metrics.group_lag.get_or_create(&label).get(), 2);
     assert_eq!(metrics.group_epoch.get_or_create(&label).get(), 1);
@@ -205,7 +205,7 @@ async fn a_group_without_offsets_is_measured_too() {
     send(&node, join("b", &["orders"])).await.unwrap();
     node.broker.groups.measure_groups().await;
     let metrics = &node.broker.core.metrics;
-    let label = crate::metrics::GroupLabel { group: "g".to_owned() };
+    let label = crate::telemetry::metrics::GroupLabel { group: "g".to_owned() };
     let shown = |family: &prometheus_client::metrics::family::Family<_, Gauge>| {
         family.get(&label).map(|gauge| gauge.get())
     };
@@ -255,7 +255,7 @@ async fn lag_of_partitions_that_cannot_be_reached_is_unknown() {
 
     let broker = cluster.broker(cluster.coordinator(&group()).await);
     broker.groups.measure_groups().await;
-    let label = crate::metrics::GroupLabel { group: "g".to_owned() };
+    let label = crate::telemetry::metrics::GroupLabel { group: "g".to_owned() };
     let unknown = of_victim.iter().filter(|of_victim| **of_victim).count() as i64;
     assert_eq!(broker.core.metrics.group_lag_unknown.get_or_create(&label).get(), unknown);
     assert_eq!(

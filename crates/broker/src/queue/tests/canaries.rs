@@ -5,7 +5,7 @@ use super::filters::{keyed, set};
 use super::sweeps::fill;
 use super::*;
 use crate::groups::cause;
-use crate::metrics::CanaryLabels;
+use crate::telemetry::metrics::CanaryLabels;
 use crate::testing::Cluster;
 use Side::{Canary, Stable};
 use flotilla_types::{FeatureLevel, LevelRange};

@@ -6,7 +6,7 @@ use super::backlogs::Step::{
 use super::backlogs::{HOUR_MS, by_key, node_after, summary};
 use super::*;
 use crate::groups::ListGroups;
-use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
+use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
 
 const STATES: [&str; 6] = ["available", "acquired", "delayed", "blocked", "archiving", "in_transaction"];
 /// Several sweeps and updates of the metrics, and less than a lease.

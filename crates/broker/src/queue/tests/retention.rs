@@ -1,13 +1,12 @@
 //! A record leaves a queue only by a settlement or as a dead letter; where a size limit wins, that is reported.
 
 use super::*;
-use crate::Config;
 use crate::admin::{Trim, UpdateTopic};
 use crate::core::{DropCause, ForcedTrim};
 use crate::groups::ListGroups;
 use crate::health::Status;
-use crate::metrics::{CauseLabel, GroupPartitionLabels};
-use crate::produce;
+use crate::telemetry::metrics::{CauseLabel, GroupPartitionLabels};
+use crate::{Config, produce};
 use flotilla_machine::queue::DEAD_MAX;
 use flotilla_store::DiskUsage;
 use flotilla_types::Clock;

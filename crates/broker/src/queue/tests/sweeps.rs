@@ -6,9 +6,9 @@ use super::backlogs::{
 use super::leaders::leader_now;
 use super::*;
 use crate::admin::CreateTopic;
-use crate::metrics::SourceLabel;
 use crate::queue::partition::read_queue;
 use crate::queue::timeline::RUNS_MAX;
+use crate::telemetry::metrics::SourceLabel;
 use crate::testing::{Cluster, create};
 use flotilla_machine::queue::Queue;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};

@@ -7,7 +7,7 @@ use super::backlogs::Step::{Keyed, Plain};
 use super::backlogs::{add_partition_with, by_key, node_after, summary};
 use super::*;
 use crate::groups::{Holder, cause};
-use crate::metrics::OutcomeLabel;
+use crate::telemetry::metrics::OutcomeLabel;
 use crate::transactions::{GroupSettlements, InitProducer};
 use flotilla_types::{Action, FeatureLevel, ProducerStamp, Sequence, TransactionalId};
 use tokio::time::sleep;

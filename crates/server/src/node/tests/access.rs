@@ -143,7 +143,7 @@ pub(super) async fn throttled<T>(broker: &Broker, principal: &str, request: impl
     };
     set_quota(1).await;
     charge(broker, principal, Used::Requests, 10_000);
-    let label = flotilla_broker::metrics::BoundLabel { bound: "requests" };
+    let label = flotilla_broker::telemetry::metrics::BoundLabel { bound: "requests" };
     let waits = broker.metrics().quota_waits.get_or_create(&label).clone();
     let before = waits.get();
     tokio::pin!(request);

@@ -1,7 +1,7 @@
 //! Spans with exact times, added directly to a node's ring.
 
 use super::site::Site;
-use flotilla_broker::span_ring::PRODUCE;
+use flotilla_broker::telemetry::span_ring::PRODUCE;
 use flotilla_types::trace::{Span, SpanId, SpanIds, SpanKind, TraceContext, TraceId};
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use super::site::Site;
 use super::topics::{create, fill};
 use super::trace_data::{add, at, context, span};
 use flotilla_broker::monitor::SPANS_PER_NODE;
-use flotilla_broker::span_ring::PRODUCE;
+use flotilla_broker::telemetry::span_ring::PRODUCE;
 use flotilla_broker::testing::{batch_of, body, record};
 use flotilla_types::Compression;
 use flotilla_types::record::add_header;

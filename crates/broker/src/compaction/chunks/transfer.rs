@@ -6,8 +6,8 @@
 use super::{ChunkReplicator, with_files};
 use crate::admin;
 use crate::core::Core;
-use crate::damage::Change;
-use crate::disk::DiskState;
+use crate::core::damage::Change;
+use crate::core::disk::DiskState;
 use crate::forward::{PeerError, Wire, declare_request};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

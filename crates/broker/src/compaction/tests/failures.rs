@@ -2,9 +2,9 @@
 
 use super::fixture::{Fixture, RETENTION, compacted, manual, small};
 use crate::admin::Trim;
-use crate::seal::error::Error;
-use crate::seal::goal::Scope;
-use crate::seal::pass::{self, Totals};
+use crate::compaction::error::Error;
+use crate::compaction::goal::Scope;
+use crate::compaction::pass::{self, Totals};
 use crate::testing::context;
 use flotilla_machine::partitions::Partition;
 use flotilla_store::{DiskUsage, Store};

@@ -6,10 +6,10 @@
 
 use crate::groups::GroupCoordinator;
 use crate::groups::slowest::Slowest;
-use crate::metrics::GroupPartitionLabels;
 use crate::produce::Error;
 use crate::queue::LETTERS_GROUP;
 use crate::routes::{Routes, TopicRoute};
+use crate::telemetry::metrics::GroupPartitionLabels;
 use flotilla_machine::Append;
 use flotilla_machine::groups::TopicPartition;
 use flotilla_machine::partitions::Partition;

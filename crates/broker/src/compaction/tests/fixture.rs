@@ -2,11 +2,11 @@
 //! key.
 
 use crate::admin::{CreateTopic, UpdateTopic};
+use crate::compaction::CompactionStatus;
+use crate::compaction::routing::Target;
 use crate::config::CompactionConfig;
 use crate::fetch::{self, Isolation};
-use crate::metrics::OutcomeLabel;
-use crate::seal::CompactionStatus;
-use crate::seal::routing::Target;
+use crate::telemetry::metrics::OutcomeLabel;
 use crate::testing::{Cluster, batch_of, body, context, create, fetch_request};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce};

@@ -3,7 +3,7 @@
 //! Bounded twice: how many run at once, and how many may wait for it. Under a simulation everything runs
 //! in place, so that one seed gives one order.
 
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Semaphore;

@@ -63,7 +63,7 @@ fn key(shard: ShardId, stored: &FetchedBatch) -> Key {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tail::tests::batch;
+    use crate::fetch::tail::tests::batch;
 
     #[test]
     fn the_oldest_entries_are_evicted_and_the_newest_is_kept() {

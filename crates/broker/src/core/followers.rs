@@ -1,6 +1,6 @@
 //! How far the replicas of the partitions led here are behind: since when, and per node as metrics.
 
-use crate::metrics::{Metrics, PeerLabel};
+use crate::telemetry::metrics::{Metrics, PeerLabel};
 use flotilla_raft::ReplicaStatus;
 use flotilla_types::{Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! What the shards of this node make known, for all its parts.
 
-use crate::damage::{ChunkNotices, DamagedEntries};
-use crate::events::Events;
+use super::damage::{ChunkNotices, DamagedEntries};
+use crate::telemetry::events::Events;
 use flotilla_machine::queue::Resolved;
 use flotilla_raft::BrokenCause;
 use flotilla_types::{GroupId, NodeId, ShardId};

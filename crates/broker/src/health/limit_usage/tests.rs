@@ -3,7 +3,7 @@
 use crate::admin::{CreateTopic, NewToken};
 use crate::groups::{CommitOffsets, OffsetCommit};
 use crate::health::Status;
-use crate::metrics::{GroupLabel, LimitLabel, MetricLabel};
+use crate::telemetry::metrics::{GroupLabel, LimitLabel, MetricLabel};
 use crate::testing::{Node, administrator, batch, config, context, create, offset_commit};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Config, produce, retention};

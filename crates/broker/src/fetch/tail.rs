@@ -10,7 +10,7 @@ mod converted;
 pub(crate) use converted::Converted;
 pub use flotilla_types::StoredBatch as FetchedBatch;
 
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use flotilla_types::{Offset, ShardId, TimestampMs};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};

@@ -4,11 +4,11 @@
 //! blocks: it runs on the shards' own tasks.
 
 use crate::config::Config;
-use crate::damage::Change;
+use crate::core::damage::Change;
+use crate::core::notices::Notices;
+use crate::fetch::tail::{FetchedBatch, Tail};
 use crate::fetch::{Deliveries, Noted};
-use crate::metrics::Metrics;
-use crate::notices::Notices;
-use crate::tail::{FetchedBatch, Tail};
+use crate::telemetry::metrics::Metrics;
 use crate::{groups, transactions};
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::{AppliedEntry, BrokenCause, Host, Leadership, Observer};

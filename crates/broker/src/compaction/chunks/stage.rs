@@ -8,7 +8,7 @@ use super::transfer::{Rate, describe, pull_at};
 use super::{ChunkReplicator, with_files};
 use crate::admin;
 use crate::core::Core;
-use crate::damage::Change;
+use crate::core::damage::Change;
 use crate::forward::{Component, Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_types::{Chunk, ChunkId, NodeId, ReplicaId, ShardId};

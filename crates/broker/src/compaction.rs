@@ -3,6 +3,7 @@
 //! `schedule` selects partitions, `pass` compacts one, and `request` serves operators. The reasons for the design are in
 //! `docs/internals/decisions/compaction.md`.
 
+pub(crate) mod chunks;
 mod error;
 mod goal;
 mod key_map;
@@ -18,10 +19,10 @@ pub use request::{CompactionPage, CompactionStatus, PartitionCompaction};
 pub use segments::SEGMENTS_LABEL;
 
 use crate::admin::Admin;
-use crate::chunks::ChunkReplicator;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::forward::Handler;
+use chunks::ChunkReplicator;
 use parking_lot::Mutex;
 use routing::Target;
 use schedule::Schedule;

@@ -7,7 +7,7 @@ mod latency;
 
 pub(crate) use latency::Latencies;
 
-use crate::metrics::Metrics;
+use super::metrics::Metrics;
 use flotilla_types::Monotonic;
 use latency::LatencyCounters;
 use parking_lot::Mutex;

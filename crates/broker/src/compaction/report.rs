@@ -6,7 +6,7 @@ use super::goal::Scope;
 use super::pass::{self, Totals};
 use super::routing::Target;
 use crate::context::{Traced, traced};
-use crate::metrics::OutcomeLabel;
+use crate::telemetry::metrics::OutcomeLabel;
 use flotilla_types::trace::SpanKind;
 
 impl Compactor {

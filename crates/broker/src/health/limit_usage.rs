@@ -2,9 +2,9 @@
 //! would be evicted to make room do not count.
 
 use crate::core::Core;
+use crate::core::notices::Usage;
 use crate::groups::offsets_budget::offsets_bytes;
-use crate::metrics::LimitLabel;
-use crate::notices::Usage;
+use crate::telemetry::metrics::LimitLabel;
 use crate::transactions::eviction::evictable;
 use flotilla_machine::controller::{self, Controller};
 use flotilla_machine::coordinator::Coordinator;

@@ -2,9 +2,9 @@
 //!
 //! Counters get the suffix `_total` when they are shown, and a unit stands in the name.
 
-use crate::exemplar::{Exemplar, Seconds};
-use crate::newest::Newest;
-use crate::quotas::Used;
+use super::exemplar::{Exemplar, Seconds};
+use super::newest::Newest;
+use crate::access::quotas::Used;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -22,9 +22,9 @@ pub(crate) use transfer::pull;
 
 use crate::admin::{self, Admin};
 use crate::core::Core;
-use crate::damage::Change;
+use crate::core::damage::Change;
+use crate::core::pool::WhenFull;
 use crate::forward::{Component, Handler, Peers};
-use crate::pool::WhenFull;
 use flotilla_raft::Shard;
 use flotilla_store::{ChunkError, Chunks};
 use flotilla_types::{FeatureLevel, ShardId};

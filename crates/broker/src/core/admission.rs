@@ -8,7 +8,7 @@
 mod capacity;
 
 use crate::config::Config;
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use capacity::Capacity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Monotonic, ShardId};

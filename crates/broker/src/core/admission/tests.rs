@@ -125,7 +125,8 @@ async fn a_timeout_ends_the_wait_at_every_limit_and_counts_as_shedding() {
         };
         let results = futures::future::join_all((0..10).map(|_| request())).await;
         let admitted = results.iter().filter(|result| result.is_ok()).count();
-        let shed = admission.metrics.shed.get_or_create(&crate::metrics::BoundLabel { bound }).get();
+        let shed =
+            admission.metrics.shed.get_or_create(&crate::telemetry::metrics::BoundLabel { bound }).get();
         assert_eq!((admitted, shed), (4, 6), "{bound}");
     }
 }
