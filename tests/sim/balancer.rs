@@ -2,10 +2,9 @@
 
 use crate::calls::{Caller, context};
 use crate::cluster::Cluster;
-use crate::operator;
-use crate::placement;
 use crate::scenario::Scenario;
-use flotilla_broker::admin::{CancelMoves, UpdateBalancer};
+use crate::{operator, placement};
+use flotilla_broker::membership::{CancelMoves, UpdateBalancer};
 use flotilla_types::{FeatureLevel, Generation, NodeId, ShardId};
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 use crate::calls::context;
 use crate::cluster::Cluster;
 use crate::params::WITH_RECOVERY;
-use flotilla_broker::admin::FeatureUpdate;
+use flotilla_broker::membership::FeatureUpdate;
 use flotilla_tests::dice::Dice;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 use parking_lot::Mutex;

@@ -1,15 +1,13 @@
 //! Faults that add, drain and remove nodes, and an operator's other changes of the placement.
 
-use crate::balancer;
 use crate::calls::context;
 use crate::cluster::{Cluster, End};
-use crate::moves;
 use crate::operator::{self, Outcome};
-use crate::placement;
-use crate::redundancy;
 use crate::registration::{Origin, Status};
 use crate::scenario::Scenario;
-use flotilla_broker::admin::{MovePartition, NodeAction, UpdateTopic};
+use crate::{balancer, moves, placement, redundancy};
+use flotilla_broker::admin::UpdateTopic;
+use flotilla_broker::membership::{MovePartition, NodeAction};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{FeatureLevel, NodeId, PartitionId, ShardId, TopicName};
 use std::collections::BTreeMap;

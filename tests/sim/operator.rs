@@ -3,8 +3,8 @@
 use crate::calls::{Caller, PATIENCE, Unanswered, context};
 use crate::placement;
 use crate::registration::join_request;
-use flotilla_broker::Broker;
-use flotilla_broker::admin::{self, ChangeNodes, NodeAction};
+use flotilla_broker::membership::{ChangeNodes, NodeAction};
+use flotilla_broker::{Broker, admin};
 use flotilla_machine::controller::NodeState;
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Reason, StoreId};

@@ -1,8 +1,8 @@
 //! The server's part in healing and joining: before a node starts on another store, a peer registers that store.
 
 use crate::cluster::Cluster;
-use flotilla_broker::admin::{self, JoinNode, Joined, RegisterStore};
-use flotilla_broker::{Broker, Registration};
+use flotilla_broker::membership::{JoinNode, Joined, RegisterStore};
+use flotilla_broker::{Broker, Registration, admin};
 use flotilla_tests::dice::Dice;
 use flotilla_types::{NodeId, StoreId};
 use std::fmt::Debug;

@@ -1,84 +1,44 @@
-//! Topics: make, describe, change, delete, trim; tokens, access rules and quotas. Any node answers; the controller's
-//! leader decides.
+//! Topics, partitions, tokens, ACLs and quotas. Any node accepts a request, and the controller's leader decides it.
 
 pub(crate) mod access;
 pub(crate) mod assigned;
-pub(crate) mod balancer;
-mod cancel;
-mod capacity;
-mod catch_up;
 pub(crate) mod clocks;
 pub(crate) mod compaction;
 pub(crate) mod controller;
-pub(crate) mod copies;
 pub(crate) mod edit;
-mod error;
-pub(crate) mod full_replicas;
-mod join;
-pub(crate) mod kafka_address;
-mod links;
-pub(crate) mod load;
 pub(crate) mod log_time;
 mod mask;
-mod move_list;
-pub(crate) mod moves;
-mod node_list;
-pub(crate) mod nodes;
 pub mod partitions;
-pub(crate) mod placement;
-mod progress;
-pub(crate) mod reports;
 mod request;
-pub(crate) mod routing;
-pub mod schemas;
-mod stop_check;
-mod stores;
-mod upgrade;
 mod validate;
 mod wire;
 
-pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
-pub use balancer::{BalancerPlan, BalancerStatus, UpdateBalancer};
-pub use cancel::{CancelMoves, CancelledMoves};
-pub use compaction::Compacted;
-pub use error::Error;
-pub use join::{JoinNode, Joined};
+pub use crate::core::AccessPage;
+pub use crate::core::control::Error;
+pub use crate::core::control::shard_state::Compacted;
+pub use access::{ListAccess, NewToken, Rule, TokenInfo};
 pub use log_time::LogTimeReset;
-pub use move_list::{MoveCause, MoveDescription, MoveList};
-pub use moves::MovePartition;
-pub use node_list::{ControllerRole, NodeDescription, NodeStatus};
-pub use nodes::{ChangeNodes, NodeAction, NodePlan};
-pub use progress::{MoveProgress, MoveScope};
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
-pub use stop_check::StopCheck;
-pub use stores::RegisterStore;
-pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
 use crate::context::Context;
+use crate::core::control::{ControlComponent, find_topic};
 use crate::core::{Core, page_size};
 use crate::forward::{Component, Handler, RequestError};
+use crate::membership::MembershipManager;
 use crate::routes::{Routes, TopicRoute};
-use crate::telemetry::metrics;
+use crate::schemas::SchemaRegistry;
 use controller::{
-    AllocateProducerIds, Constraint, CreateTopicRequest, DeleteTopic, GetVersion, TopicResponse,
-    TrimPartition, UpdateTopicRequest,
+    AllocateProducerIds, Constraint, CreateTopicRequest, DeleteTopic, TopicResponse, TrimPartition,
+    UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{
-    LogIndex, NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName,
-};
+use flotilla_types::{NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// Producer ids taken from the controller at once.
 const PRODUCER_ID_BLOCK: u32 = 1000;
-/// How long a description waits to be fresh before it is refused.
-const FRESH_WAIT: Duration = Duration::from_secs(2);
-/// Pause before a node that has just started asks the controller again.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Admin>] = &[
@@ -90,32 +50,9 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<DeleteTopic>(),
     Handler::of::<TrimPartition>(),
     Handler::of::<AllocateProducerIds>(),
-    Handler::of::<GetVersion>(),
-    Handler::of::<controller::RegisterNode>(),
-    Handler::of::<controller::TransferLeadership>(),
-    Handler::of::<controller::PreferLeader>(),
-    Handler::of::<reports::GetReport>(),
-    Handler::of::<full_replicas::FindTrims>(),
     Handler::of::<access::Change>(),
-    Handler::of::<access::AwaitVersion>(),
-    Handler::of::<FeatureUpdate>(),
     Handler::of::<clocks::ReadClock>(),
     Handler::of::<log_time::ResetLogTime>(),
-    Handler::of::<moves::MoveReplicas>(),
-    Handler::of::<moves::ReportMembership>(),
-    Handler::of::<RegisterStore>(),
-    Handler::of::<JoinNode>(),
-    Handler::of::<ChangeNodes>(),
-    Handler::of::<MovePartition>(),
-    Handler::of::<moves::RebuildReplica>(),
-    Handler::of::<copies::ReserveCopies>(),
-    Handler::of::<load::GetLoad>(),
-    Handler::of::<CancelMoves>(),
-    Handler::of::<UpdateBalancer>(),
-    Handler::of::<schemas::RegisterSchema>(),
-    Handler::of::<schemas::UpdateSubject>(),
-    Handler::of::<schemas::DeleteVersions>(),
-    Handler::of::<kafka_address::SetKafkaAddress>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
@@ -123,17 +60,8 @@ pub(crate) struct Admin {
     core: Arc<Core>,
     /// Producer ids from the controller that were not given out yet.
     producer_ids: Mutex<(ProducerId, u32)>,
-    upgrade: upgrade::Upgrade,
-    /// Serializes decisions about nodes and moves on the controller's leader, so that each sees the result of the last.
-    pub(crate) placement_decision: Mutex<()>,
-    pub(crate) copies: copies::Copies,
-    /// Written by the planner, and empty unless this node leads the controller.
-    pub(crate) observed: parking_lot::Mutex<balancer::Observed>,
-    pub(crate) registry: schemas::Registry,
-    /// The `replicas_max` that each node has last reported.
-    replica_limits: parking_lot::Mutex<std::collections::BTreeMap<flotilla_types::NodeId, u32>>,
-    /// The desired registration of this node. `None` until the server has reported it.
-    kafka_address: parking_lot::Mutex<Option<kafka_address::SetKafkaAddress>>,
+    pub membership: Arc<MembershipManager>,
+    schemas: Arc<SchemaRegistry>,
 }
 
 impl Deref for Admin {
@@ -144,19 +72,15 @@ impl Deref for Admin {
     }
 }
 
+impl ControlComponent for Admin {
+    fn core(&self) -> &Core {
+        &self.core
+    }
+}
+
 impl Admin {
-    pub fn new(core: Arc<Core>) -> Self {
-        Self {
-            registry: schemas::Registry::new(&core.metrics),
-            core,
-            producer_ids: Mutex::default(),
-            upgrade: upgrade::Upgrade::default(),
-            placement_decision: Mutex::default(),
-            copies: copies::Copies::default(),
-            observed: parking_lot::Mutex::default(),
-            kafka_address: parking_lot::Mutex::default(),
-            replica_limits: parking_lot::Mutex::default(),
-        }
+    pub fn new(core: Arc<Core>, membership: Arc<MembershipManager>, schemas: Arc<SchemaRegistry>) -> Self {
+        Self { core, producer_ids: Mutex::default(), membership, schemas }
     }
 
     pub async fn create_topic(
@@ -202,7 +126,7 @@ impl Admin {
     async fn try_get(&self, name: &TopicName) -> Result<Topic, Error> {
         self.freshen().await?;
         let routes = self.routes();
-        let route = find(&routes, name)?;
+        let route = find_topic(&routes, name)?;
         let wanted: Vec<_> = (0..).map(flotilla_types::PartitionId).zip(&route.partitions).collect();
         let partitions = wanted.into_iter().map(|(number, placed)| (route, number, placed)).collect();
         let partitions = self.states(&routes, partitions).await;
@@ -285,7 +209,7 @@ impl Admin {
     ) -> Result<(), Error> {
         // With the id, a retry deletes no other topic, and "not found" means that an earlier attempt succeeded.
         let id = match id {
-            None if self.freshen().await.is_ok() => Some(find(&self.routes(), name)?.id),
+            None if self.freshen().await.is_ok() => Some(find_topic(&self.routes(), name)?.id),
             id => id,
         };
         let version = self.call(DeleteTopic { name: name.clone(), id }).await?.version;
@@ -357,42 +281,6 @@ impl Admin {
         Ok(id)
     }
 
-    /// Waits until this node knows what the controller knew when it was asked. What it knew before may be
-    /// long out of date, after a restart or behind a network partition, without any sign of it.
-    pub(crate) async fn freshen(&self) -> Result<(), Error> {
-        self.serving().map_err(Error::quarantined)?;
-        let version = match tokio::time::timeout(FRESH_WAIT, self.call(GetVersion)).await {
-            Ok(response) => response?.version,
-            Err(_) => {
-                let timeout = flotilla_types::duration::format(FRESH_WAIT);
-                return Err(Error::ControllerAway(format!("no response within {timeout}")));
-            }
-        };
-        if self.await_version(version, FRESH_WAIT).await {
-            self.has_caught_up.store(true, Ordering::Relaxed);
-            return Ok(());
-        }
-        let here = self.routes().version;
-        Err(Error::ControllerAway(format!(
-            "this node has applied the controller's log up to {here} of {version}: try another node"
-        )))
-    }
-
-    /// Asks the controller once somebody was refused for what may only be missing here.
-    pub(crate) async fn catch_up(self: Arc<Self>) {
-        self.must_catch_up.notified().await;
-        while self.freshen().await.is_err() {
-            tokio::time::sleep(CATCH_UP_PAUSE).await;
-        }
-    }
-
-    /// Whether this node came to know `version` in time.
-    async fn await_version(&self, version: LogIndex, wait: Duration) -> bool {
-        let mut routes = self.watch_routes();
-        let known = tokio::time::timeout(wait, routes.wait_for(|routes| routes.version >= version)).await;
-        matches!(known, Ok(Ok(_)))
-    }
-
     async fn await_leaders(&self, context: &Context, name: &TopicName, id: TopicId) {
         let wait = context.remaining(self.clock.monotonic(), self.config.create_wait);
         let led = |routes: &Arc<Routes>| {
@@ -405,18 +293,6 @@ impl Admin {
             tracing::warn!(topic = %name, "not all partitions have a leader yet");
         }
     }
-
-    pub(crate) fn counted<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
-        if let Err(error) = &answer {
-            metrics::count(&self.metrics.admin_errors, error.describe().reason);
-        }
-        answer
-    }
-}
-
-pub(crate) fn find<'a>(routes: &'a Routes, name: &TopicName) -> Result<&'a Arc<TopicRoute>, Error> {
-    let route = routes.topics.get(name);
-    route.ok_or_else(|| Error::NotFound { what: "topic", name: name.to_string() })
 }
 
 /// Without its partitions' states.

@@ -27,15 +27,18 @@ use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermar
 use crate::fetch::Reader;
 use crate::forward::{Forward, Peers};
 use crate::groups::GroupCoordinator;
+use crate::membership::MembershipManager;
+use crate::membership::mover::{CopyScheduler, Mover};
+use crate::membership::planner::keep_planning;
+use crate::membership::reconcile::Reconciler;
 use crate::monitor::Monitor;
-use crate::moves::{CopyScheduler, Mover};
-use crate::planner::keep_planning;
 use crate::produce::Writer;
 use crate::produce::backlog_limit::BacklogLimiter;
 use crate::queue::{self, QueueManager};
-use crate::reconcile::Reconciler;
+use crate::recovery::RecoveryManager;
 use crate::repair::Repairer;
 use crate::retention::keep_retention;
+use crate::schemas::SchemaRegistry;
 use crate::telemetry::span_ring::Ring;
 use crate::telemetry::traffic::TrafficRecorder;
 use crate::transactions::TransactionCoordinator;
@@ -82,6 +85,9 @@ pub struct Parts {
 pub struct Broker {
     pub(crate) core: Arc<Core>,
     pub(crate) admin: Arc<Admin>,
+    pub(crate) membership: Arc<MembershipManager>,
+    schemas: Arc<SchemaRegistry>,
+    recovery: Arc<RecoveryManager>,
     pub(crate) reader: Arc<Reader>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
@@ -112,7 +118,8 @@ impl Broker {
         if let Ok(serving) = core.serving().cloned() {
             observer.attach(&serving.host, &core.clock);
             let reconciler = Arc::new(Reconciler {
-                admin: broker.admin.clone(),
+                core: core.clone(),
+                manager: broker.membership.clone(),
                 tail: broker.reader.tail.clone(),
                 groups: broker.groups.local.clone(),
                 stored: Mutex::default(),
@@ -126,18 +133,18 @@ impl Broker {
             let on = &core.runtime;
             tasks.spawn_on(core.clone().keep_routes(), on);
             tasks.spawn_on(reconciler.keep_reconciled(), on);
-            tasks.spawn_on(Mover::new(broker.admin.clone()).run(), on);
-            tasks.spawn_on(CopyScheduler::new(broker.admin.clone()).run(), on);
-            tasks.spawn_on(keep_planning(broker.admin.clone()), on);
+            tasks.spawn_on(Mover::new(broker.membership.clone()).run(), on);
+            tasks.spawn_on(CopyScheduler::new(broker.membership.clone()).run(), on);
+            tasks.spawn_on(keep_planning(broker.membership.clone()), on);
             tasks.spawn_on(keep_retention(broker.queues.clone()), on);
             tasks.spawn_on(core.clone().keep_watching_disk(), on);
-            tasks.spawn_on(broker.admin.clone().catch_up(), on);
-            tasks.spawn_on(broker.admin.clone().await_catch_up(), on);
-            tasks.spawn_on(broker.admin.clone().observe_followers(), on);
-            tasks.spawn_on(broker.admin.clone().run_link_checks(), on);
-            tasks.spawn_on(broker.admin.clone().run_full_replicas(), on);
+            tasks.spawn_on(core.clone().run_controller_catch_up(), on);
+            tasks.spawn_on(broker.membership.clone().await_catch_up(), on);
+            tasks.spawn_on(broker.membership.clone().observe_followers(), on);
+            tasks.spawn_on(broker.membership.clone().run_link_checks(), on);
+            tasks.spawn_on(broker.membership.clone().run_full_replicas(), on);
             tasks.spawn_on(core.clone().run_limit_measurements(), on);
-            tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
+            tasks.spawn_on(broker.membership.clone().run_upgrades(), on);
             tasks.spawn_on(broker.admin.clone().run_clock_comparisons(serving.host.clone()), on);
             let clock = || core.cluster_clock.clone();
             tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_groups()), on);
@@ -223,6 +230,7 @@ impl Broker {
             orphans: Mutex::default(),
             suspects: Mutex::default(),
             expired: Mutex::default(),
+            replica_limits: Mutex::default(),
             trims: Trims::default(),
             watermarks: Watermarks::default(),
             requires_auth,
@@ -235,7 +243,10 @@ impl Broker {
             routes: ArcSwap::default(),
             published: watch::Sender::new(Arc::default()),
         });
-        let admin = Arc::new(Admin::new(core.clone()));
+        let membership = Arc::new(MembershipManager::new(core.clone()));
+        let schemas = Arc::new(SchemaRegistry::new(core.clone()));
+        let admin = Arc::new(Admin::new(core.clone(), membership.clone(), schemas.clone()));
+        let recovery = Arc::new(RecoveryManager { core: core.clone(), membership: membership.clone() });
         let (tail, deliveries) = (observer.tail.clone(), observer.deliveries.clone());
         let reader = Arc::new(Reader::new(core.clone(), tail, deliveries));
         let groups = Arc::new(GroupCoordinator {
@@ -263,16 +274,19 @@ impl Broker {
             core: core.clone(),
             transactions: transactions.clone(),
             backlogs,
-            admin: admin.clone(),
+            schemas: schemas.cache.clone(),
         });
-        let chunks = Arc::new(ChunkReplicator::new(admin.clone()));
-        let compactor = Arc::new(Compactor::new(core.clone(), admin.clone(), reader.clone(), chunks.clone()));
-        let repairer = Arc::new(Repairer::new(admin.clone()));
-        let browser = Browser::new(reader.clone(), admin.registry.cache.clone());
+        let chunks = Arc::new(ChunkReplicator::new(core.clone()));
+        let compactor = Arc::new(Compactor::new(core.clone(), reader.clone(), chunks.clone()));
+        let repairer = Arc::new(Repairer::new(core.clone()));
+        let browser = Browser::new(reader.clone(), schemas.cache.clone());
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
         Self {
             core,
             admin,
+            membership,
+            schemas,
+            recovery,
             reader,
             groups,
             transactions,

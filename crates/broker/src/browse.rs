@@ -23,7 +23,7 @@ use crate::admin::Error;
 use crate::core::Core;
 use crate::fetch::{self, Reader};
 use crate::forward::{Component, Handler, Peers, RequestError};
-use crate::schema_cache::SchemaCache;
+use crate::schemas::cache::SchemaCache;
 use flotilla_types::error::Describe;
 use std::ops::Deref;
 use std::sync::Arc;

@@ -18,7 +18,6 @@ mod segments;
 pub use request::{CompactionPage, CompactionStatus, PartitionCompaction};
 pub use segments::SEGMENTS_LABEL;
 
-use crate::admin::Admin;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::forward::Handler;
@@ -35,7 +34,6 @@ pub(crate) const HANDLERS: &[Handler<Compactor>] = &[Handler::of::<request::Comp
 /// Compacts the partitions that this node leads, one at a time.
 pub(crate) struct Compactor {
     core: Arc<Core>,
-    admin: Arc<Admin>,
     reader: Arc<Reader>,
     replicator: Arc<ChunkReplicator>,
     /// At most one entry per compacted partition that this node leads.
@@ -45,13 +43,8 @@ pub(crate) struct Compactor {
 }
 
 impl Compactor {
-    pub fn new(
-        core: Arc<Core>,
-        admin: Arc<Admin>,
-        reader: Arc<Reader>,
-        replicator: Arc<ChunkReplicator>,
-    ) -> Self {
-        Self { core, admin, reader, replicator, schedules: Mutex::default(), requested: Notify::new() }
+    pub fn new(core: Arc<Core>, reader: Arc<Reader>, replicator: Arc<ChunkReplicator>) -> Self {
+        Self { core, reader, replicator, schedules: Mutex::default(), requested: Notify::new() }
     }
 }
 

@@ -8,6 +8,7 @@ mod background;
 pub(crate) mod clock;
 mod condition;
 mod confirm;
+pub(crate) mod control;
 mod coordinator;
 pub(crate) mod damage;
 pub(crate) mod disk;
@@ -30,6 +31,7 @@ mod watermarks;
 pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use level::INITIAL;
+pub use paging::AccessPage;
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
@@ -118,6 +120,8 @@ pub(crate) struct Core {
     pub(crate) suspects: Mutex<BTreeMap<ShardId, String>>,
     /// Partitions led here that still have records past their retention time, and where those end.
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
+    /// The `replicas_max` that each node has last reported.
+    pub(crate) replica_limits: Mutex<BTreeMap<NodeId, u32>>,
     pub(crate) trims: Trims,
     pub(crate) watermarks: Watermarks,
     /// Whether callers must say who they are.

@@ -570,6 +570,4 @@ impl FetchedPartition {
 }
 
 #[cfg(test)]
-pub(crate) mod gap_tests;
-#[cfg(test)]
-mod tests;
+pub(crate) mod tests;

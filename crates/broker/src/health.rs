@@ -20,10 +20,10 @@ pub(crate) use heal_request::check_heal_request;
 
 use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
-use crate::admin::reports::NodeReport;
 use crate::config::DiskConfig;
 use crate::context::Context;
 use crate::core::Core;
+use crate::core::control::reports::NodeReport;
 use crate::core::disk::{self, DiskState};
 use crate::queue::LETTERS_GROUP;
 use crate::routes::{PartitionRoute, Routes};
@@ -492,7 +492,7 @@ const UPGRADE: Kind =
 
 /// Mixed builds are healthy, because a rolling upgrade waits for that after each node.
 fn check_upgrade(admin: &Admin) -> Check {
-    match admin.features() {
+    match admin.membership.features() {
         Ok(features) if features.outdated().next().is_none() => {
             check(UPGRADE, Status::Healthy, features.detail())
         }

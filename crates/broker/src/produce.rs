@@ -26,12 +26,12 @@ pub use session::KafkaSession;
 pub use single::{NewRecord, Sent};
 pub use trace::ProduceTrace;
 
-use crate::admin::Admin;
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::admission::Overloaded;
 use crate::core::disk::DiskState;
 use crate::core::pool::WhenFull;
+use crate::schemas::cache::SchemaCache;
 use crate::telemetry::metrics;
 use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
 use backlog_limit::BacklogLimiter;
@@ -53,7 +53,7 @@ pub(crate) struct Writer {
     /// Asked before a transaction's first batch to a partition.
     pub transactions: Arc<TransactionCoordinator>,
     pub backlogs: Arc<BacklogLimiter>,
-    pub admin: Arc<Admin>,
+    pub schemas: Arc<SchemaCache>,
 }
 
 impl Deref for Writer {
@@ -234,11 +234,11 @@ impl Writer {
 
     /// Catches up with the controller before it reports an unknown schema id, which may have just been registered.
     async fn check_with_schema(&self, request: Request, rules: Rules) -> Result<(Request, Checked), Error> {
-        let (before, cache) = (self.routes(), &self.admin.registry.cache);
+        let (before, cache) = (self.routes(), &self.schemas);
         let validator = Validator::new(&before, &request.topic, cache);
         let (request, checked) = self.check(request, rules, validator).await?;
         if checked.invalid.as_ref().is_some_and(|invalid| invalid.has_unknown_id) {
-            let caught_up = self.admin.freshen().await;
+            let caught_up = self.freshen().await;
             caught_up.map_err(|error| Error::Unavailable(format!("cannot look up a schema id: {error}")))?;
             let routes = self.routes();
             if routes.version != before.version {

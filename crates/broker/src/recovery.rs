@@ -28,15 +28,18 @@ mod tests;
 
 pub use report::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
 
-use crate::admin::Admin;
+use crate::core::Core;
+use crate::core::control::ControlComponent;
 use crate::forward::Handler;
+use crate::membership::MembershipManager;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout of each request to a survivor, and of each wait.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The requests between nodes that this module handles.
-pub(crate) const HANDLERS: &[Handler<Admin>] = &[
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<RecoveryManager>] = &[
     Handler::of::<survey::SurveyReplicas>(),
     Handler::of::<survey::ReadTopology>(),
     Handler::of::<contents::ReadContents>(),
@@ -50,3 +53,14 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<apply::AwaitFence>(),
     Handler::of::<apply::ForceReplica>(),
 ];
+
+pub(crate) struct RecoveryManager {
+    pub core: Arc<Core>,
+    pub membership: Arc<MembershipManager>,
+}
+
+impl ControlComponent for RecoveryManager {
+    fn core(&self) -> &Core {
+        &self.core
+    }
+}

@@ -19,9 +19,9 @@ mod scrub;
 pub use request::{ScrubPage, ScrubbedReplica};
 pub use schedule::ScrubProgress;
 
-use crate::admin::{self, Admin};
 use crate::core::Core;
-use crate::forward::{Component, Handler, Peers};
+use crate::core::control::ControlComponent;
+use crate::forward::Handler;
 use flotilla_store::Store;
 use flotilla_types::{LogId, Monotonic, ShardId};
 use parking_lot::Mutex;
@@ -32,11 +32,12 @@ use std::sync::Arc;
 pub(crate) const HANDLERS: &[Handler<Repairer>] = &[
     Handler::of::<entry::FetchEntry>(),
     Handler::of::<rebuild::GetIntegrity>(),
+    Handler::of::<rebuild::RebuildReplica>(),
     Handler::of::<request::ScrubNode>(),
 ];
 
 pub(crate) struct Repairer {
-    admin: Arc<Admin>,
+    core: Arc<Core>,
     /// Held during the repair of an entry, so that a scrub and a reader do not both repair it.
     repairing: tokio::sync::Mutex<()>,
     /// When the rate limit allows the next read. All scrubs share it.
@@ -48,22 +49,20 @@ impl Deref for Repairer {
     type Target = Core;
 
     fn deref(&self) -> &Core {
-        &self.admin
+        &self.core
     }
 }
 
-impl Component for Repairer {
-    type Error = admin::Error;
-
-    fn peers(&self) -> &Peers {
-        &self.peers
+impl ControlComponent for Repairer {
+    fn core(&self) -> &Core {
+        &self.core
     }
 }
 
 impl Repairer {
-    pub fn new(admin: Arc<Admin>) -> Self {
+    pub fn new(core: Arc<Core>) -> Self {
         Self {
-            admin,
+            core,
             repairing: tokio::sync::Mutex::new(()),
             next_read_at: Mutex::default(),
             progress: Mutex::default(),

@@ -140,7 +140,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
             past_retention.push((GroupPartitionLabels { group, topic, partition }, records as i64));
         }
     }
-    let mut confirmation = Confirmation::new(&queues.admin);
+    let mut confirmation = Confirmation::new(&queues.core);
     for (topic, shard, records) in due {
         let memory = memories.entry(shard.id()).or_default();
         delete(queues, &shard, topic, records, memory, &mut confirmation).await;

@@ -6,7 +6,7 @@ use crate::node_page::names;
 use crate::params::Params;
 use crate::request::Request;
 use crate::url::{HOME, Url};
-use flotilla_broker::admin::{CancelMoves, MoveDescription};
+use flotilla_broker::membership::{CancelMoves, MoveDescription};
 use flotilla_types::format::size;
 use flotilla_types::{PartitionId, TopicName, shell};
 use maud::{Markup, html};

@@ -5,7 +5,7 @@ use crate::params::Params;
 use crate::request::Request;
 use crate::ui::{self, Page};
 use crate::url::Url;
-use flotilla_broker::admin::schemas::{Format, RegistryView};
+use flotilla_broker::schemas::{Format, RegistryView};
 use flotilla_types::{Operation, Resource, SchemaVersion, SubjectName};
 use maud::{Markup, html};
 use std::num::NonZeroU32;

@@ -6,7 +6,7 @@ use crate::calls::{PATIENCE, Unanswered, context};
 use crate::clock::now;
 use crate::cluster::End;
 use crate::scenario::Scenario;
-use flotilla_broker::admin::RegisterStore;
+use flotilla_broker::membership::RegisterStore;
 use flotilla_broker::recovery::RecoveryPlan;
 use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, NodeId, ShardId};

@@ -1,26 +1,21 @@
 //! Tokens, access rules and quotas: any node takes a change, the controller's leader makes it, and the answer comes
 //! once the other nodes know.
 
-use super::controller::{Version, look};
-use super::routing::ControllerLeader;
-use super::schemas::Readers;
 use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
-use crate::core::page_size;
+use crate::core::control::{ControllerLeader, Version, look};
+use crate::core::{AccessPage, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::schemas::Readers;
 use flotilla_machine::controller::{Access, Command, TOKENS_MAX, Token};
 use flotilla_types::{
     FeatureLevel, LogIndex, NodeId, Operation, Operations, Quota, Resource, ResourceClass, ResourcePattern,
     SubjectName, TimestampMs, TokenHash, TokenId,
 };
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
-
-/// How long a change waits for nodes that are slow to hear of it.
-const TOLD_WAIT: Duration = Duration::from_secs(2);
 
 /// A token as administrators see it: neither its secret nor its hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,15 +72,6 @@ pub struct ListAccess {
     pub page_token: String,
 }
 
-/// One page.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessPage<T> {
-    /// In the order of their ids.
-    pub items: Vec<T>,
-    /// For the next page; empty = this was the last.
-    pub next_page_token: String,
-}
-
 /// A change on its way to the controller's leader, whose clock counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
@@ -113,13 +99,6 @@ declare_request! {
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::InDoubt,
     handle: |change, admin: &Admin| -> Changed { admin.change_access_here(change).await }
-}
-
-declare_request! {
-    /// Returns once the node has applied the controller's log up to `version`.
-    struct AwaitVersion { version: LogIndex }
-    wire: Wire::new("Reach", "Done"),
-    handle: |request, admin: &Admin| -> Version { admin.reach(request.version).await }
 }
 
 impl TokenInfo {
@@ -298,27 +277,6 @@ impl Admin {
             );
         }
         Ok((changed, unreached))
-    }
-
-    /// Waits until the nodes have applied the controller's log up to `version`. Returns those that did not confirm it.
-    pub(crate) async fn spread(&self, version: LogIndex) -> Vec<NodeId> {
-        let nodes: Vec<(NodeId, bool)> =
-            self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
-        let told = nodes.into_iter().map(|(node, is_online)| async move {
-            let told = async { self.send(node, AwaitVersion { version }).await.is_ok() };
-            let is_told = is_online && tokio::time::timeout(TOLD_WAIT, told).await.unwrap_or(false);
-            (!is_told).then_some(node)
-        });
-        join_all(told).await.into_iter().flatten().collect()
-    }
-
-    /// Waits until this node knows the controller's log up to `version`.
-    async fn reach(&self, version: LogIndex) -> Result<Version, Error> {
-        if self.await_version(version, TOLD_WAIT).await {
-            Ok(Version { version })
-        } else {
-            Err(Error::ControllerAway("this node has not caught up with the controller's log".to_owned()))
-        }
     }
 
     /// Makes a change. The controller must be led here.

@@ -2,7 +2,7 @@
 
 use super::Admin;
 use super::controller::{Constraint, CreateTopicRequest, TopicResponse, UpdateTopicRequest};
-use super::routing::ControllerLeader;
+use crate::core::control::ControllerLeader;
 use crate::forward::{LeaderRequest, Wire, declare_request};
 use flotilla_types::NodeId;
 

@@ -1,34 +1,9 @@
-//! The rules for the compaction settings of a topic, and the compaction status of a partition.
+//! The rules for the compaction settings of a topic.
 
 use super::{Error, UpdateTopic};
-use flotilla_machine::partitions::Partition;
-use flotilla_types::Offset;
 use flotilla_types::topic::{SETTINGS, Setting, TopicSettings, Value};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// The compacted range of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compacted {
-    /// The records before this offset are compacted.
-    pub end: Offset,
-    /// The number of chunks.
-    pub chunks: u32,
-    /// The total size of the chunks.
-    pub bytes: u64,
-}
-
-impl Compacted {
-    pub(super) fn of(partition: &Partition) -> Option<Self> {
-        let chunks = partition.chunks();
-        (!chunks.is_empty()).then(|| Self {
-            end: partition.sealed_to(),
-            chunks: chunks.len() as u32,
-            bytes: chunks.bytes(),
-        })
-    }
-}
 
 /// Rejects a requested retention limit that would have no effect.
 pub(crate) fn check_retention(

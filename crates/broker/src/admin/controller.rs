@@ -1,34 +1,24 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
-use super::capacity::gained;
-use super::placement::{self, Candidate};
-use super::routing::{ControllerLeader, ShardLeader};
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
 use crate::core::DropCause;
+use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, look, refused};
 use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Outcome, Refusal};
-use flotilla_machine::{Command as Entry, Outcome as Applied};
-use flotilla_raft::{Proposal, ProposeError, Shard};
+use crate::membership::capacity::gained;
+use crate::membership::placement::{self, Candidate};
+use flotilla_machine::Outcome as Applied;
+use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{
-    Failure, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, StoreId, TopicId, TopicName,
-};
+use flotilla_types::{Failure, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest time that a trim waits for a replay of dead letters into its partition.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLAY_POLL: Duration = Duration::from_millis(20);
-
-/// The position in the controller's log that a response reflects.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Version {
-    pub version: LogIndex,
-}
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TopicResponse {
@@ -129,18 +119,6 @@ declare_request! {
 }
 
 declare_request! {
-    struct RegisterNode { id: NodeId, peer: String, client: String, rack: Option<String>, store: StoreId }
-    wire: Wire::new("RegisterNode", "Done"),
-    leader: ControllerLeader = |_| ControllerLeader,
-    retry: |_| Retry::InDoubt,
-    handle: |request, admin: &Admin| -> Version {
-        let RegisterNode { id, peer, client, rack, store } = request;
-        admin.command(Command::RegisterNode { node: NodeSpec { id, peer, client, rack }, store }).await?;
-        Ok(admin.done())
-    }
-}
-
-declare_request! {
     struct AllocateProducerIds { count: u32 }
     wire: Wire::new("AllocateProducerIds", "ProducerIds"),
     leader: ControllerLeader = |_| ControllerLeader,
@@ -151,33 +129,6 @@ declare_request! {
             _ => Err(Error::unexpected("allocating producer ids")),
         }
     }
-}
-
-/// Returns what the controller's leader has applied, confirmed by a majority.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GetVersion;
-
-declare_request! {
-    type GetVersion;
-    wire: Wire::new("Version", "Version"),
-    leader: ControllerLeader = |_| ControllerLeader,
-    retry: |_| Retry::Safe,
-    handle: |_, admin: &Admin| -> Version { admin.version_here().await }
-}
-
-declare_request! {
-    struct TransferLeadership { shard: ShardId, to: Option<NodeId> }
-    wire: Wire::new("Transfer", "Done"),
-    handle: |request, admin: &Admin| -> Version { admin.transfer_here(request.shard, request.to).await }
-}
-
-declare_request! {
-    /// Makes a replica its partition's preferred leader.
-    struct PreferLeader { shard: ShardId, leader: NodeId }
-    wire: Wire::new("Prefer", "Done"),
-    leader: ControllerLeader = |_| ControllerLeader,
-    retry: |_| Retry::InDoubt,
-    handle: |request, admin: &Admin| -> Version { admin.prefer_here(request.shard, request.leader).await }
 }
 
 impl Admin {
@@ -193,14 +144,14 @@ impl Admin {
             return Err(Error::DiskFull(self.info.id.get()));
         }
         let (existing, candidates) = look(&controller, |intent| {
-            (intent.topics().get(&wanted.name).map(|topic| topic.request), self.candidates(intent))
+            (intent.topics().get(&wanted.name).map(|topic| topic.request), self.membership.candidates(intent))
         })?;
         if existing.is_some_and(|made_by| made_by != request) {
             return Err(Error::Exists(wanted.name.to_string()));
         }
         look(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
         let schemas = look(&controller, |intent| intent.schemas().clone())?;
-        self.check_message(schemas, &wanted.config).await?;
+        self.schemas.check_message(schemas, &wanted.config).await?;
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
         let replication = match wanted.replication_factor {
@@ -213,7 +164,7 @@ impl Admin {
         };
         // A retry finds the replicas of its first attempt.
         if existing.is_none() {
-            self.check_capacity(&candidates, &placement)?;
+            self.membership.check_capacity(&candidates, &placement)?;
         }
         let now = self.clock.wall();
         let mut topic = Topic { partition_count, replication_factor: replication, created_at: now, ..wanted };
@@ -244,10 +195,10 @@ impl Admin {
         update: &UpdateTopic,
         constraint: Option<Constraint<'_>>,
     ) -> Result<TopicResponse, Error> {
-        let _decision = self.placement_decision.lock().await;
+        let _decision = self.membership.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
         let (current, candidates) = look(&controller, |intent| {
-            (intent.topics().get(&update.name).cloned(), self.candidates(intent))
+            (intent.topics().get(&update.name).cloned(), self.membership.candidates(intent))
         })?;
         let current =
             current.ok_or_else(|| Error::NotFound { what: "topic", name: update.name.to_string() })?;
@@ -271,15 +222,15 @@ impl Admin {
             || config.schema_message != current.config.schema_message
         {
             let schemas = look(&controller, |intent| intent.schemas().clone())?;
-            self.check_message(schemas, &config).await?;
+            self.schemas.check_message(schemas, &config).await?;
         }
-        validate::labels(&labels)?;
+        check_labels(&labels)?;
         let before = current.partitions.len() as u32;
         let after = count.unwrap_or(before);
         check_count(&config, before, after)?;
         let factor = update.new_replication_factor();
         let moves = match factor {
-            Some(factor) => self.plan_factor(&current, factor).await?,
+            Some(factor) => self.membership.plan_factor(&current, factor).await?,
             None => Vec::new(),
         };
         let replicas =
@@ -296,13 +247,14 @@ impl Admin {
             _ => place(&candidates, after - before, replicas)?,
         };
         let copies = moves.iter().map(|planned| gained(&planned.from, &planned.to));
-        self.check_capacity(&candidates, &copies.chain(placement.iter().cloned()).collect::<Vec<_>>())?;
+        self.membership
+            .check_capacity(&candidates, &copies.chain(placement.iter().cloned()).collect::<Vec<_>>())?;
         if !update.validate_only {
             if config != current.config || labels != current.labels {
                 let (config, labels) = (config.clone(), labels.clone());
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
-            self.start_moves(moves).await?;
+            self.membership.start_moves(moves).await?;
             if after > before {
                 let from = before;
                 self.command(Command::AddPartitions { topic: current.id, from, placement }).await?;
@@ -361,168 +313,6 @@ impl Admin {
             _ => Err(Error::unexpected("a trim")),
         }
     }
-
-    /// Hands over the leadership of a shard that this node leads.
-    async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Version, Error> {
-        let shard = self.confirmed_shard(id).await;
-        let shard = shard.ok_or_else(|| Error::shard_unavailable(id, "leadership moved"))?;
-        let own = self.info.id;
-        if to == Some(own) {
-            return Ok(self.done());
-        }
-        let replicas = shard.replicas();
-        let fit = replicas.iter().filter(|r| r.voter && r.node != own && self.is_online(r.node));
-        let best = match to {
-            None => fit.max_by_key(|r| r.matched).map(|r| r.node),
-            Some(node) => fit.map(|r| r.node).find(|fit| *fit == node),
-        };
-        let Some(best) = best else {
-            let node = to.unwrap_or(own).get();
-            return Err(Error::NotTransferable {
-                node,
-                why: "it is not a reachable voter of the partition".to_owned(),
-            });
-        };
-        let moved = tokio::time::timeout(self.config.forward_timeout, shard.transfer_leadership(best)).await;
-        match moved {
-            Ok(Ok(())) => Ok(self.done()),
-            Ok(Err(flotilla_raft::Error::Lagging { node, entries, .. })) => {
-                Err(Error::Lagging { node: node.get(), entries })
-            }
-            Ok(Err(error)) => Err(Error::NotTransferable { node: best.get(), why: error.to_string() }),
-            Err(_) => Err(Error::outcome_unknown("the leadership transfer timed out and may still complete")),
-        }
-    }
-
-    async fn prefer_here(&self, shard: ShardId, leader: NodeId) -> Result<Version, Error> {
-        let controller = self.confirmed_controller().await?;
-        let placed: Option<Vec<NodeId>> = look(&controller, |intent| {
-            intent.partition_of(shard).map(|(_, _, placed)| placed.nodes().collect())
-        })?;
-        let from = placed.filter(|nodes| nodes.contains(&leader)).ok_or_else(|| Error::NotFound {
-            what: "replica",
-            name: format!("of shard {shard} on node {leader}"),
-        })?;
-        let others = from.iter().copied().filter(|node| *node != leader);
-        let replicas = std::iter::once(leader).chain(others).collect();
-        self.command(Command::PlaceReplicas { shard, from: Some(from), replicas }).await?;
-        Ok(self.done())
-    }
-
-    pub(super) async fn version_here(&self) -> Result<Version, Error> {
-        let controller = self.controller()?;
-        let confirmed = tokio::time::timeout(self.config.forward_timeout, controller.read_barrier()).await;
-        match confirmed {
-            Ok(Ok(_)) => {
-                let version = look(&controller, Controller::version)?;
-                Ok(Version { version })
-            }
-            Ok(Err(error)) => Err(self.propose_error(ShardId::CONTROLLER, error)),
-            Err(_) => {
-                Err(Error::ControllerAway("a majority of its replicas did not respond in time".to_owned()))
-            }
-        }
-    }
-
-    /// Proposes to the controller, which must be led here.
-    pub(crate) async fn command(&self, command: Command) -> Result<Outcome, Error> {
-        let controller = self.controller()?;
-        match self.outcome(&controller, Entry::Controller(command)).await? {
-            Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
-            Applied::Controller(outcome) => Ok(outcome),
-            _ => Err(Error::unexpected("a controller command")),
-        }
-    }
-
-    /// Proposes and waits for the outcome, within the time of a control call.
-    pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
-        self.outcome_of(shard.id(), shard.propose(command, bytes::Bytes::new())).await
-    }
-
-    async fn outcome_of(&self, shard: ShardId, proposal: Proposal) -> Result<Applied, Error> {
-        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(error)) => Err(self.propose_error(shard, error)),
-            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
-        }
-    }
-
-    fn propose_error(&self, shard: ShardId, error: ProposeError) -> Error {
-        match error {
-            ProposeError::NotLeader { leader } if shard == ShardId::CONTROLLER => {
-                Error::NotController(self.routes().hint(leader))
-            }
-            ProposeError::NotLeader { leader } => {
-                let failure =
-                    Failure::new(Reason::NotLeader, format!("shard {shard} is led by another node"));
-                Error::remote(failure.leader(self.routes().hint(leader)))
-            }
-            error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
-            ProposeError::Broken { why } => Error::Refused(why),
-            ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
-            error => Error::shard_unavailable(shard, error.to_string()),
-        }
-    }
-
-    pub(super) fn controller(&self) -> Result<Arc<Shard>, Error> {
-        self.led(ShardId::CONTROLLER).ok_or_else(|| {
-            let routes = self.routes();
-            let other = routes.controller.filter(|(node, _)| *node != self.info.id);
-            Error::NotController(routes.hint(other))
-        })
-    }
-
-    /// For requests that may be refused, validated or found to change nothing by the controller's state alone.
-    pub(crate) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
-        self.controller()?
-            .confirm_leadership()
-            .await
-            .map_err(|error| self.propose_error(ShardId::CONTROLLER, error))?;
-        self.controller()
-    }
-
-    /// Reads this node's replica of the controller, which may lag.
-    pub(crate) fn read_controller<T>(&self, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
-        let stopped = || Error::ControllerAway("it is stopped on this node".to_owned());
-        look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
-    }
-
-    pub(crate) fn done(&self) -> Version {
-        Version { version: self.version() }
-    }
-
-    fn version(&self) -> LogIndex {
-        let controller = self.shard(ShardId::CONTROLLER);
-        let version = controller.map(|shard| shard.read(|s| s.controller().map(Controller::version)));
-        version.flatten().unwrap_or_default()
-    }
-
-    /// Where new replicas can go: the active nodes.
-    pub(super) fn candidates(&self, intent: &Controller) -> Vec<Candidate> {
-        let mut loads: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
-        for topic in intent.topics().values() {
-            for placed in &topic.partitions {
-                for (place, node) in placed.nodes().enumerate() {
-                    let load = loads.entry(node).or_default();
-                    load.0 += 1;
-                    load.1 += u32::from(place == 0);
-                }
-            }
-        }
-        let usable =
-            intent.nodes().iter().filter(|(id, _)| intent.node_state(**id) == Some(NodeState::Active));
-        let candidate = |(id, node): (&NodeId, &flotilla_machine::controller::Node)| {
-            let (replicas, leaders) = loads.get(id).copied().unwrap_or_default();
-            Candidate {
-                node: *id,
-                rack: node.rack.clone().unwrap_or_default(),
-                replicas,
-                leaders,
-                is_online: self.is_online(*id),
-            }
-        };
-        usable.map(candidate).collect()
-    }
 }
 
 /// A topic with only the fields that a request sets.
@@ -556,11 +346,6 @@ fn place(candidates: &[Candidate], partitions: u32, replication: u32) -> Result<
     })
 }
 
-pub(crate) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
-    let looked = controller.read(|shard| shard.controller().map(look));
-    looked.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
-}
-
 fn same(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), Error> {
     match asked {
         Some(asked) if asked != found => {
@@ -586,16 +371,4 @@ fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Er
         return Err(Error::invalid("partition_count", after, expected));
     }
     Ok(())
-}
-
-pub(super) fn refused(refusal: Refusal) -> Error {
-    match refusal {
-        Refusal::TopicExists { name, .. } => Error::Exists(name.to_string()),
-        Refusal::TopicUnknown { topic } => Error::NotFound { what: "topic", name: topic.to_wire() },
-        Refusal::NodeUnknown { node } => Error::NotFound { what: "node", name: node.to_string() },
-        Refusal::TokenUnknown { id } => Error::NotFound { what: "token", name: id.to_string() },
-        Refusal::InvalidConfig(error) => Error::Config(error),
-        Refusal::NotBootstrapped => Error::ControllerAway(refusal.to_string()),
-        other => Error::Rules(Box::new(other)),
-    }
 }

@@ -1,9 +1,9 @@
 //! Updates of a topic that depend on its current labels. A compare-and-set prevents lost updates.
 
 use super::controller::{Constraint, TopicResponse, UpdateTopicRequest};
-use super::routing::ControllerLeader;
-use super::{Admin, Error, Topic, UpdateTopic, find};
+use super::{Admin, Error, Topic, UpdateTopic};
 use crate::context::Context;
+use crate::core::control::{ControllerLeader, find_topic};
 use crate::forward::{Retry, Wire, declare_request};
 use crate::routes::TopicRoute;
 use flotilla_types::error::Describe;
@@ -39,7 +39,7 @@ impl Admin {
             attempts += 1;
             self.freshen().await?;
             let routes = self.routes();
-            let current = find(&routes, name)?;
+            let current = find_topic(&routes, name)?;
             let update = edit(current).map_err(Error::Refused)?;
             match self.try_update(context, update, Some(Constraint::Labels(&current.labels))).await {
                 Err(error) if attempts < ATTEMPTS_MAX && is_conflict(&error) => {}

@@ -84,19 +84,4 @@ impl Admin {
         tracing::info!(shard = %id, ahead_ms, "log time reset");
         Ok(())
     }
-
-    /// The shards led here whose log time is further ahead than two clocks in sync can explain, with the difference in
-    /// milliseconds.
-    pub(super) fn logs_ahead(&self) -> Vec<(ShardId, i64)> {
-        let (Ok(serving), Some(now)) = (self.serving(), self.cluster_clock.verified()) else {
-            return Vec::new();
-        };
-        let limit = now.saturating_add_unsigned(2 * self.cluster_clock.tolerance_ms());
-        let led = serving.host.shards().into_iter().filter(|shard| shard.leadership().can_serve());
-        let ahead = led.filter_map(|shard| {
-            let log_time = shard.read(flotilla_machine::Shard::log_time).filter(|time| *time > limit)?;
-            Some((shard.id(), log_time.saturating_sub(now)))
-        });
-        ahead.collect()
-    }
 }

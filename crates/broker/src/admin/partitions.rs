@@ -1,10 +1,13 @@
 //! How a partition stands: leader, replicas, offsets. Asked of leaders, gathered over the cluster.
 
-use super::controller::{PreferLeader, TransferLeadership};
-use super::reports::NodeReport;
+pub use crate::core::control::shard_state::Role;
+
 use super::{Admin, Compacted, Error};
 use crate::context::Context;
+use crate::core::control::reports::NodeReport;
+use crate::core::control::shard_state::StateDto;
 use crate::forward::{Component, RequestError};
+use crate::membership::leaders::{PreferLeader, TransferLeadership};
 use crate::routes::{Healing, PartitionRoute, Routes, TopicRoute};
 use flotilla_types::{LogIndex, NodeId, Offset, Operation, PartitionId, Resource, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,19 +61,6 @@ pub struct Replica {
     pub lag: Duration,
     /// Whether its node is reachable.
     pub online: bool,
-}
-
-/// What a replica does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Role {
-    /// Leads.
-    Leader,
-    /// Votes.
-    Follower,
-    /// Copies, does not vote.
-    Learner,
-    /// Placed but not a member yet, or lost with its store.
-    Missing,
 }
 
 /// Which partitions are asked for: all conditions must hold. Written `leaderless`, `under_replicated`,
@@ -228,7 +218,7 @@ impl Admin {
             return Err(Error::NoLeader(format!("{topic} partition {partition}")));
         };
         if to != Some(leader) {
-            self.send(leader, TransferLeadership { shard: placed.shard, to }).await?;
+            self.membership.send(leader, TransferLeadership { shard: placed.shard, to }).await?;
             tracing::info!(%topic, %partition, from = %leader, to = to.map(NodeId::get), client = %context.client, "leadership moved");
             let moved = |routes: &Arc<Routes>| {
                 let found = routes.find(topic, partition, None).ok();
@@ -239,7 +229,7 @@ impl Admin {
         }
         // Else balancing would move it back.
         if let Some(leader) = to.filter(|to| placed.replicas.first() != Some(to))
-            && let Err(error) = self.call(PreferLeader { shard: placed.shard, leader }).await
+            && let Err(error) = self.membership.call(PreferLeader { shard: placed.shard, leader }).await
         {
             tracing::warn!(%topic, %partition, %leader, %error, "leadership moved and may move back");
         }
@@ -364,6 +354,41 @@ fn page_token(token: &str) -> Result<Option<(TopicName, PartitionId)>, Error> {
     read.map(Some).ok_or_else(|| {
         Error::invalid("page_token", shown, "expected the next_page_token of a previous response")
     })
+}
+
+impl StateDto {
+    /// The partition's state for people: the asking node adds the topic, and which replicas it can reach.
+    pub fn state(
+        &self,
+        topic: &TopicName,
+        partition: PartitionId,
+        replication_factor: usize,
+        online: impl Fn(NodeId) -> bool,
+    ) -> PartitionState {
+        let replicas = self.replicas.iter().map(|replica| Replica {
+            node: replica.node,
+            role: replica.role,
+            matched: replica.matched,
+            lag_entries: replica.lag_entries,
+            lag: Duration::from_millis(replica.lag_ms),
+            online: online(replica.node),
+        });
+        PartitionState {
+            topic: topic.clone(),
+            partition,
+            shard: self.shard,
+            leader: self.leader,
+            term: self.term,
+            replicas: replicas.collect(),
+            replication_factor,
+            log_start: self.log_start,
+            last_stable: self.last_stable,
+            high_watermark: self.high_watermark,
+            size_bytes: self.size_bytes,
+            compaction: self.compaction,
+            known: true,
+        }
+    }
 }
 
 #[cfg(test)]

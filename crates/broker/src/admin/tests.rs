@@ -8,6 +8,7 @@ use crate::testing::{Cluster, Node, batch, config, context, create};
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{NodeId, PartitionId, Reason};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 fn reason<T: std::fmt::Debug>(answer: Result<T, Error>) -> Reason {
     answer.unwrap_err().describe().reason

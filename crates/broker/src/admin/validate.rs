@@ -1,13 +1,12 @@
 //! Validates admin requests before anything is proposed.
 
-use super::placement::Candidate;
 use super::{CreateTopic, Error, UpdateTopic, mask};
 use crate::core::Core;
+use crate::core::control::check_labels;
 use crate::forward::RequestError;
-use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
+use crate::membership::placement::Candidate;
 use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
 use flotilla_types::{FeatureLevel, NodeId, limits, name};
-use std::collections::BTreeMap;
 
 pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
     partition_count(create.partition_count)?;
@@ -15,7 +14,7 @@ pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
         let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
         return Err(Error::invalid("replication_factor", create.replication_factor, expected));
     }
-    labels(&create.labels)?;
+    check_labels(&create.labels)?;
     settings(core, &create.config)
 }
 
@@ -61,23 +60,6 @@ pub(crate) fn partition_count(count: u32) -> Result<(), Error> {
     if count > limits::TOPIC_MAX_PARTITIONS {
         let expected = format!("expected 1 to {}", limits::TOPIC_MAX_PARTITIONS);
         return Err(Error::invalid("partition_count", count, expected));
-    }
-    Ok(())
-}
-
-pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Result<(), Error> {
-    if labels.len() > LABELS_MAX {
-        return Err(Error::invalid("labels", labels.len(), format!("expected at most {LABELS_MAX}")));
-    }
-    for (key, value) in labels {
-        if let Err(error) = name::check(key) {
-            let key: String = key.chars().take(80).collect();
-            return Err(Error::invalid("labels", key, error.to_string()));
-        }
-        if value.len() > LABEL_VALUE_MAX {
-            let expected = format!("expected at most {LABEL_VALUE_MAX} bytes for {key}");
-            return Err(Error::invalid("labels", value.len(), expected));
-        }
     }
     Ok(())
 }

@@ -1,10 +1,4 @@
-//! The wire form of topic settings and partition states.
-
-use super::compaction::Compacted;
-use super::partitions::{PartitionState, Replica, Role};
-use flotilla_types::{LogIndex, NodeId, Offset, PartitionId, ShardId, Term, TopicName};
-use serde::{Deserialize, Serialize};
-use std::time::Duration;
+//! The wire form of topic settings.
 
 /// For `#[serde(with = ...)]` on a topic's settings: a JSON object with one field per setting, and a second one for
 /// a retention. Nodes ignore unknown fields, so senders check the feature level first (`validate::level`).
@@ -95,71 +89,6 @@ pub(super) mod config {
     }
 }
 
-/// A partition as its leader reports it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StateDto {
-    pub shard: ShardId,
-    pub leader: Option<NodeId>,
-    pub term: Term,
-    pub replicas: Vec<ReplicaDto>,
-    pub log_start: Offset,
-    pub last_stable: Offset,
-    pub high_watermark: Offset,
-    pub size_bytes: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub compaction: Option<Compacted>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ReplicaDto {
-    pub node: NodeId,
-    pub role: Role,
-    pub matched: LogIndex,
-    pub lag_entries: u64,
-    pub lag_ms: u64,
-}
-
-impl ReplicaDto {
-    pub fn is_in_sync(&self) -> bool {
-        crate::core::followers::is_in_sync(Duration::from_millis(self.lag_ms), self.lag_entries)
-    }
-}
-
-impl StateDto {
-    /// The partition's state for people: the asking node adds the topic, and which replicas it can reach.
-    pub fn state(
-        &self,
-        topic: &TopicName,
-        partition: PartitionId,
-        replication_factor: usize,
-        online: impl Fn(NodeId) -> bool,
-    ) -> PartitionState {
-        let replicas = self.replicas.iter().map(|replica| Replica {
-            node: replica.node,
-            role: replica.role,
-            matched: replica.matched,
-            lag_entries: replica.lag_entries,
-            lag: Duration::from_millis(replica.lag_ms),
-            online: online(replica.node),
-        });
-        PartitionState {
-            topic: topic.clone(),
-            partition,
-            shard: self.shard,
-            leader: self.leader,
-            term: self.term,
-            replicas: replicas.collect(),
-            replication_factor,
-            log_start: self.log_start,
-            last_stable: self.last_stable,
-            high_watermark: self.high_watermark,
-            size_bytes: self.size_bytes,
-            compaction: self.compaction,
-            known: true,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +97,8 @@ mod tests {
     use flotilla_types::error::Describe;
     use flotilla_types::topic::{Entry, Retention, SETTINGS, Setting, TopicSettings, Value};
     use flotilla_types::{FeatureLevel, Reason};
+    use serde::{Deserialize, Serialize};
+    use std::time::Duration;
 
     /// A size that a later build adds to the table.
     static ADDED: Setting = Setting { name: "added", level: FeatureLevel::LATEST.next(), ..SETTINGS[2] };

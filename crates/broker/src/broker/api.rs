@@ -31,7 +31,7 @@ macro_rules! audited {
         $(let entry = entry.map(|entry| entry.dry_run($dry_run));)?
         let permitted = $broker.core.permit($context, $needs);
         $(let permitted = match permitted {
-            Ok(()) => $broker.admin.counted($check.await),
+            Ok(()) => $broker.core.counted($check.await),
             Err(denied) => Err(denied.into()),
         };)?
         let result = match permitted {

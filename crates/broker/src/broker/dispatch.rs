@@ -3,9 +3,10 @@
 use super::{Broker, events, relay};
 use crate::compaction::{self, chunks};
 use crate::context::{Traced, traced};
+use crate::core::control;
 use crate::forward::wire::{Name, encode_failure, unreadable_request};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
+use crate::{admin, browse, groups, membership, monitor, queue, recovery, repair, schemas, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -59,10 +60,13 @@ impl Broker {
         let message = Message::parse(request)?;
         let decoded = message
             .route(admin::HANDLERS, &*self.admin)
+            .or_else(|| message.route(control::HANDLERS, &*self.core))
+            .or_else(|| message.route(membership::HANDLERS, &*self.membership))
+            .or_else(|| message.route(schemas::HANDLERS, &*self.schemas))
             .or_else(|| message.route(groups::HANDLERS, &*self.groups))
             .or_else(|| message.route(transactions::HANDLERS, &*self.transactions))
             .or_else(|| message.route(queue::HANDLERS, &*self.queues))
-            .or_else(|| message.route(recovery::HANDLERS, &*self.admin))
+            .or_else(|| message.route(recovery::HANDLERS, &*self.recovery))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
             .or_else(|| message.route(chunks::HANDLERS, &*self.chunks))
             .or_else(|| message.route(compaction::HANDLERS, &*self.compactor))

@@ -5,9 +5,10 @@
 
 use super::Broker;
 use crate::access::quotas::Used;
-use crate::admin::routing::ShardLeader;
 use crate::admin::{self, Error};
 use crate::context::Context;
+use crate::core::Core;
+use crate::core::control::{ShardLeader, find_topic};
 use crate::forward::{Component, Handler, Leader, RequestError, Retry, Wire, declare_request};
 use crate::produce::{self, NewRecord, Sent};
 use crate::routes::TopicRoute;
@@ -56,11 +57,11 @@ pub(crate) struct PartitionLeader(ShardLeader);
 
 impl Leader<Broker> for PartitionLeader {
     fn find(&self, broker: &Broker) -> Result<Option<NodeId>, Error> {
-        self.0.find(&*broker.admin)
+        self.0.find(&*broker.core)
     }
 
     fn no_leader(&self, last: Option<Error>) -> Error {
-        self.0.no_leader(last)
+        Leader::<Core>::no_leader(&self.0, last)
     }
 }
 
@@ -74,7 +75,7 @@ impl Broker {
         let core = &self.core;
         core.serving().map_err(Error::quarantined)?;
         let routes = core.routes();
-        let topic = admin::find(&routes, name)?;
+        let topic = find_topic(&routes, name)?;
         let partition = self.select_partition(topic, record)?;
         let (started, begun) = (core.clock.monotonic(), core.tracer.begin_as(record.parent(), Origin::Event));
         let trace = begun.map(|begun| begun.place.context);

@@ -9,14 +9,18 @@ mod wire;
 
 use super::{events, relay};
 use crate::compaction::{self, chunks};
+use crate::core::control;
 use crate::forward::Wire;
-use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
+use crate::{admin, browse, groups, membership, monitor, queue, recovery, repair, schemas, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
 /// Fails unless each registered request is in `covered`, and is registered once.
 fn assert_covers_all_requests(covered: &[Wire]) {
     let mut registered: Vec<Wire> = admin::HANDLERS.iter().map(|handler| handler.wire).collect();
+    registered.extend(control::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(membership::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(schemas::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(groups::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(transactions::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(queue::HANDLERS.iter().map(|handler| handler.wire));

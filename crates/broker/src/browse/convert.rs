@@ -2,10 +2,10 @@
 
 use super::{Browser, Record};
 use crate::admin::Error;
-use crate::admin::schemas::Visibility;
 use crate::context::Context;
 use crate::routes::Routes;
-use crate::schema_cache::SchemaCache;
+use crate::schemas::Visibility;
+use crate::schemas::cache::SchemaCache;
 use bytes::Bytes;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_schema::value::{self, Framed, Place};

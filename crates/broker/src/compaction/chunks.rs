@@ -20,11 +20,11 @@ mod worker;
 pub(crate) use survey::{complete_nodes, is_listed, listed, missing_on};
 pub(crate) use transfer::pull;
 
-use crate::admin::{self, Admin};
 use crate::core::Core;
+use crate::core::control::ControlComponent;
 use crate::core::damage::Change;
 use crate::core::pool::WhenFull;
-use crate::forward::{Component, Handler, Peers};
+use crate::forward::Handler;
 use flotilla_raft::Shard;
 use flotilla_store::{ChunkError, Chunks};
 use flotilla_types::{FeatureLevel, ShardId};
@@ -50,7 +50,7 @@ pub(crate) const HANDLERS: &[Handler<ChunkReplicator>] = &[
 ];
 
 pub(crate) struct ChunkReplicator {
-    admin: Arc<Admin>,
+    core: Arc<Core>,
     /// The last request of each shard's leader for new chunks.
     jobs: Mutex<BTreeMap<ShardId, stage::Job>>,
     copies: Semaphore,
@@ -58,18 +58,16 @@ pub(crate) struct ChunkReplicator {
     disk_turn: tokio::sync::Mutex<()>,
 }
 
-impl Component for ChunkReplicator {
-    type Error = admin::Error;
-
-    fn peers(&self) -> &Peers {
-        &self.admin.peers
+impl ControlComponent for ChunkReplicator {
+    fn core(&self) -> &Core {
+        &self.core
     }
 }
 
 impl ChunkReplicator {
-    pub fn new(admin: Arc<Admin>) -> Self {
+    pub fn new(core: Arc<Core>) -> Self {
         let disk_turn = tokio::sync::Mutex::new(());
-        Self { admin, jobs: Mutex::default(), copies: Semaphore::new(COPIES_MAX), disk_turn }
+        Self { core, jobs: Mutex::default(), copies: Semaphore::new(COPIES_MAX), disk_turn }
     }
 
     /// Runs a worker for each replica with chunks. Never returns.
@@ -81,15 +79,15 @@ impl ChunkReplicator {
         let mut tasks = JoinSet::new();
         let mut workers: BTreeMap<ShardId, (Arc<Notify>, AbortHandle)> = BTreeMap::new();
         loop {
-            let changes = self.admin.notices.chunks.take_changes().await;
+            let changes = self.core.notices.chunks.take_changes().await;
             while tasks.try_join_next().is_some() {}
             for (id, change) in changes {
-                let Some(shard) = self.admin.shard(id) else {
+                let Some(shard) = self.core.shard(id) else {
                     if let Some((_, task)) = workers.remove(&id) {
                         task.abort();
                     }
                     self.jobs.lock().remove(&id);
-                    self.admin.notices.chunks.forget(id);
+                    self.core.notices.chunks.forget(id);
                     continue;
                 };
                 if change == Change::Files || workers.contains_key(&id) || has_sealed(&shard) {
@@ -105,12 +103,12 @@ impl ChunkReplicator {
 
     /// Finds replicas that have started with chunks, and thus without a notification.
     async fn run_sweeps(&self) {
-        let Ok(serving) = self.admin.serving() else { return };
-        let notices = &self.admin.notices.chunks;
-        if self.admin.has_level(FeatureLevel::COMPACTION) {
+        let Ok(serving) = self.core.serving() else { return };
+        let notices = &self.core.notices.chunks;
+        if self.core.has_level(FeatureLevel::COMPACTION) {
             // A restart may have interrupted a partition's first pass, which leaves files without a list.
             let mut shards: Vec<ShardId> = serving.host.shards().iter().map(|shard| shard.id()).collect();
-            let found = with_files(&self.admin, move |files| {
+            let found = with_files(&self.core, move |files| {
                 shards.retain(|shard| files.list(*shard).is_ok_and(|ids| !ids.is_empty()));
                 Ok(shards)
             });

@@ -1,6 +1,7 @@
 //! Why a pass ended early. The chunks that it has sealed remain valid.
 
-use crate::{admin, fetch};
+use crate::core::control;
+use crate::fetch;
 use flotilla_machine::partitions::SealRefusal;
 use flotilla_raft::ProposeError;
 use flotilla_store::ChunkError;
@@ -13,7 +14,7 @@ pub(super) enum Error {
     #[error("{0}")]
     Interrupted(&'static str),
     #[error("cannot confirm the topic's settings: {0}")]
-    Settings(Box<admin::Error>),
+    Settings(Box<control::Error>),
     #[error("the disk is full")]
     DiskFull,
     #[error("a chunk is missing or damaged, and has not been copied from another replica yet")]

@@ -68,7 +68,7 @@ pub(super) async fn run(
 
 /// With outdated settings, a pass could remove records of a topic that is no longer compacted.
 async fn confirm_settings(compactor: &Compactor) -> Result<(), Error> {
-    compactor.admin.freshen().await.map_err(|error| Error::Settings(Box::new(error)))
+    compactor.core.freshen().await.map_err(|error| Error::Settings(Box::new(error)))
 }
 
 async fn compact(guard: &Guard<'_>, scope: Scope, totals: &mut Totals) -> Result<(), Error> {

@@ -6,7 +6,7 @@
 use super::Compactor;
 use super::goal::{Goal, Scope};
 use super::routing::Target;
-use crate::admin::{Error, find};
+use crate::core::control::{Error, find_topic};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, FeatureLevel, Offset, PartitionId, TopicId, TopicName};
@@ -74,9 +74,9 @@ impl Compactor {
     pub(crate) async fn compact(&self, topic: &TopicName, page_token: &str) -> Result<CompactionPage, Error> {
         self.core.require_level(FeatureLevel::COMPACTION).map_err(Error::remote)?;
         if page_token.is_empty() {
-            self.admin.freshen().await?;
+            self.core.freshen().await?;
         }
-        let route = find(&self.core.routes(), topic)?.clone();
+        let route = find_topic(&self.core.routes(), topic)?.clone();
         if !route.resolved.cleanup.is_compacted() {
             return Err(Error::Refused(format!(
                 "topic {topic} is not compacted: set its cleanup to compact first"

@@ -2,7 +2,7 @@
 
 use super::Compactor;
 use super::segments::{MAX_LAG_LABEL, Segments, number};
-use crate::admin::Error;
+use crate::core::control::Error;
 use crate::forward::{Component, Leader, Peers};
 use crate::routes::TopicRoute;
 use flotilla_machine::partitions::Partition;

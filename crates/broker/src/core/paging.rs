@@ -23,3 +23,12 @@ pub(crate) fn merge_pages<T>(
     let token = items.last().filter(|_| more).map(|last| name(last).to_owned());
     (items, token.unwrap_or_default())
 }
+
+/// A page of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccessPage<T> {
+    /// The items, ordered by id.
+    pub items: Vec<T>,
+    /// The token for the next page. Empty on the last page.
+    pub next_page_token: String,
+}

@@ -1,6 +1,8 @@
 //! On a whole node: memory and disk give the same bytes, waiting ends when there is something, and readers
 //! outside the log are told where it is.
 
+pub(crate) mod gaps;
+
 use super::*;
 use crate::admin::{CreateTopic, Trim};
 use crate::offsets::{self, Position, Query};

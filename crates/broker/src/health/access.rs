@@ -1,7 +1,7 @@
 //! The health check `access`: nodes that do not require authentication, or cannot perform it.
 
 use super::{Check, Kind, Status, check, node_list};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The health check `addresses`: advertised client addresses that do not lead to their node.
 
 use super::{Check, Kind, Status, check, listed, node_list};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! The health check `backlog`: no group throttles a topic's producers without making progress.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::routes::Routes;
 use flotilla_types::{GroupId, NodeId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! The health check `clock`: nodes whose clock is wrong, and logs whose time is ahead.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
 use crate::core::clock::approximately;
+use crate::core::control::reports::NodeReport;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! The remedy for a damaged replica of the controller, which is not rebuilt automatically.
 
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::core::damage::CONTROLLER_REMEDY;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 
 use super::limit_usage::ALL;
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::core::notices::Usage;
 use crate::routes::Routes;
 use flotilla_types::NodeId;

@@ -1,7 +1,7 @@
 //! The health check `links`: the running nodes can reach each other.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::{Check, Kind, Status, check};
 use crate::admin::Admin;
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::routes::Routes;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ const MOVES: Kind = Kind {
 };
 
 pub(super) fn check_moves(admin: &Admin, routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let mut layout = match admin.layout() {
+    let mut layout = match admin.membership.layout() {
         Ok(layout) => layout,
         Err(error) => return check(MOVES, Status::Degraded, error.to_string()),
     };

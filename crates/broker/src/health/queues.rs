@@ -1,7 +1,7 @@
 //! The health check `queues`: queue groups that keep records beyond their topic's retention time.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::queue::LETTERS_GROUP;
 use crate::routes::Routes;
 use flotilla_types::{GroupId, NodeId, TopicName};

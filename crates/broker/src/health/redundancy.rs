@@ -2,8 +2,8 @@
 
 use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
-use crate::admin::partitions::Role;
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
+use crate::core::control::shard_state::Role;
 use flotilla_types::{FeatureLevel, NodeId};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const REDUNDANCY: Kind = Kind {
 };
 
 pub(super) fn check_redundancy(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let layout = match admin.layout() {
+    let layout = match admin.membership.layout() {
         Ok(layout) => layout,
         Err(error) => return check(REDUNDANCY, Status::Degraded, error.to_string()),
     };
@@ -26,7 +26,7 @@ pub(super) fn check_redundancy(admin: &Admin, reports: &BTreeMap<NodeId, NodeRep
         .values()
         .filter(|node| node.is_active())
         .count()
-        .min(crate::layout::COORDINATOR_REPLICAS);
+        .min(crate::membership::layout::COORDINATOR_REPLICAS);
     if can_grow && voters < expected {
         let detail = format!("the controller or a coordinator has only {voters} of {expected} voters");
         return check(REDUNDANCY, Status::Degraded, detail);

@@ -1,7 +1,7 @@
 //! The health check `retention`: leaders that cannot delete records, because the controller has not confirmed the settings.
 
 use super::{Check, Kind, Status, check, listed};
-use crate::admin::reports::NodeReport;
+use crate::core::control::reports::NodeReport;
 use crate::routes::Routes;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};

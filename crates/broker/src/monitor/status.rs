@@ -2,12 +2,14 @@
 
 use super::Monitor;
 use super::query::query_nodes;
-use crate::admin::load::GetLoad;
+use crate::admin::Error;
 use crate::admin::partitions::states_from_reports;
-use crate::admin::reports::GetReport;
-use crate::admin::{Error, MoveList, NodeDescription};
 use crate::context::Context;
+use crate::core::control::ControlComponent;
+use crate::core::control::reports::GetReport;
 use crate::health::{self, Health};
+use crate::membership::load::GetLoad;
+use crate::membership::{MoveList, NodeDescription};
 use flotilla_types::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,16 +46,18 @@ impl Monitor {
         let offline: Vec<NodeId> =
             routes.nodes.keys().copied().filter(|node| !self.is_online(*node)).collect();
         let ((reports, _), (loads, _), out_of_service) = tokio::join!(
-            query_nodes::<GetReport>(self, admin, |_| GetReport { shards: None }),
-            query_nodes::<GetLoad>(self, admin, |_| GetLoad),
+            query_nodes::<GetReport>(self, admin.core(), |_| GetReport { shards: None }),
+            query_nodes::<GetLoad>(self, &*admin.membership, |_| GetLoad),
             tokio::time::timeout(PROBE_TIMEOUT, self.peers.out_of_service(offline)),
         );
-        let nodes = admin.layout().and_then(|layout| admin.describe_nodes(&layout, &reports));
+        let nodes =
+            admin.membership.layout().and_then(|layout| admin.membership.describe_nodes(&layout, &reports));
         let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
         let inputs =
             health::Inputs { routes, reports, out_of_service: out_of_service.unwrap_or_default(), states };
         let health = health::evaluate(admin, &Context::administrator(), &inputs);
-        let status = Arc::new(ClusterStatus { health, nodes, moves: admin.describe_moves(&loads) });
+        let status =
+            Arc::new(ClusterStatus { health, nodes, moves: admin.membership.describe_moves(&loads) });
         LoadedStatus { status, inputs }
     }
 }

@@ -203,7 +203,7 @@ async fn a_cached_view_shows_only_what_the_caller_may_describe() {
         .grant(&administrator(), Rule { principal: "alice".to_owned(), resource, operations })
         .await
         .unwrap();
-    broker.admin.freshen().await.unwrap();
+    broker.core.freshen().await.unwrap();
     let alice = Context { principal: Principal::Named("alice".into()), ..context() };
     assert_eq!(broker.group_lags(&administrator()).await.unwrap().groups.len(), 2);
     let lags = broker.group_lags(&alice).await.unwrap();

@@ -3,7 +3,8 @@
 use super::Monitor;
 use super::query::{MissingNodes, query_nodes};
 use crate::admin::partitions::{PartitionState, states_from_reports};
-use crate::admin::reports::GetReport;
+use crate::core::control::ControlComponent;
+use crate::core::control::reports::GetReport;
 use crate::groups::ends::Want;
 use crate::routes::TopicRoute;
 use flotilla_types::TimestampMs;
@@ -46,7 +47,7 @@ impl Monitor {
 
     async fn load_topics(&self) -> TopicStates {
         let (reports, missing) =
-            query_nodes::<GetReport>(self, &*self.admin, |_| GetReport { shards: None }).await;
+            query_nodes::<GetReport>(self, self.admin.core(), |_| GetReport { shards: None }).await;
         let routes = self.routes();
         let mut states = states_from_reports(&routes, routes.partitions().collect(), &reports).into_iter();
         let topics = routes.topics.values().map(|route| {

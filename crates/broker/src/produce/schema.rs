@@ -4,7 +4,7 @@ mod problem;
 
 use super::RecordError;
 use crate::routes::Routes;
-use crate::schema_cache::SchemaCache;
+use crate::schemas::cache::SchemaCache;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_schema::Schema;
 use flotilla_schema::value::{Encoded, Place};

@@ -1,8 +1,8 @@
 //! Derives the commands that make a partition or a coordinator consistent with the forced shards.
 
+use super::RecoveryManager;
 use super::contents::{Ends, offsets_beyond};
-use crate::admin::routing::ShardLeader;
-use crate::admin::{Admin, Error};
+use crate::core::control::{Error, ShardLeader};
 use crate::forward::{Retry, Wire, declare_request};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_machine::partitions::Marker;
@@ -45,13 +45,13 @@ declare_request! {
     wire: Wire::new("AmendShard", "Amended"),
     leader: ShardLeader = |request| ShardLeader(request.shard),
     retry: |_| Retry::InDoubt,
-    handle: |request, admin: &Admin| -> usize {
-        let shard = admin.confirmed_shard(request.shard).await;
+    handle: |request, recovery: &RecoveryManager| -> usize {
+        let shard = recovery.core.confirmed_shard(request.shard).await;
         let shard = shard.ok_or_else(|| Error::shard_unavailable(request.shard, "leadership moved"))?;
-        let commands = request.amendment.commands(shard.read(State::clone), admin.clock.wall())?;
+        let commands = request.amendment.commands(shard.read(State::clone), recovery.core.clock.wall())?;
         let count = commands.len();
         for command in commands {
-            admin.outcome(&shard, command).await?;
+            recovery.core.outcome(&shard, command).await?;
         }
         Ok(count)
     }

@@ -8,15 +8,13 @@
 //! 4. The partitions are forced, each with its markers.
 //! 5. The coordinators are forced. Only now do they forget the outcomes of their transactions.
 
-use super::STEP_TIMEOUT;
 use super::amend::{AmendShard, Amendment};
 use super::plan::{Plan, lost_nodes};
 use super::report::RecoveryPlan;
 use super::sources::Source;
-use crate::admin::controller::{Version, look};
-use crate::admin::routing::ControllerLeader;
-use crate::admin::{Admin, Error};
+use super::{RecoveryManager, STEP_TIMEOUT};
 use crate::context::Context;
+use crate::core::control::{ControllerLeader, Error, Version, look};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, DECLARED_LOST, placeholder_store};
 use flotilla_raft::Override;
@@ -37,9 +35,9 @@ declare_request! {
     /// Forces the node's replica of the controller, if its log ends at `last`.
     struct ForceController { last: Option<LogId>, term: Term, lost: BTreeSet<NodeId> }
     wire: Wire::new("ForceController", "Forced"),
-    handle: |request, admin: &Admin| -> LogId {
-        let lost = request.lost.iter().map(|node| (*node, placeholder_store(admin.random.bits()))).collect();
-        admin.force(ShardId::CONTROLLER, request.last, request.term, Override::Controller(lost)).await
+    handle: |request, recovery: &RecoveryManager| -> LogId {
+        let lost = request.lost.iter().map(|node| (*node, placeholder_store(recovery.core.random.bits()))).collect();
+        recovery.force(ShardId::CONTROLLER, request.last, request.term, Override::Controller(lost)).await
     }
 }
 
@@ -49,25 +47,25 @@ declare_request! {
     wire: Wire::new("DeclareLost", "Done"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::InDoubt,
-    handle: |request, admin: &Admin| -> Version { admin.declare_lost(request).await }
+    handle: |request, recovery: &RecoveryManager| -> Version { recovery.declare_lost(request).await }
 }
 
 declare_request! {
     /// Returns once the node has applied `version`, has durably recorded the new stores of the lost nodes, and may lead.
     struct AwaitFence { version: LogIndex, lost: BTreeSet<NodeId> }
     wire: Wire::new("AwaitFence", "Done"),
-    handle: |request, admin: &Admin| -> Version {
+    handle: |request, recovery: &RecoveryManager| -> Version {
         let is_fenced = || {
-            let routes = admin.routes();
+            let routes = recovery.core.routes();
             let mut stores = routes.stores.iter().filter(|(node, _)| request.lost.contains(node));
             routes.version >= request.version
-                && stores.all(|(node, (_, epoch))| admin.peers.has_recorded(*node, *epoch))
+                && stores.all(|(node, (_, epoch))| recovery.core.peers.has_recorded(*node, *epoch))
         };
-        wait_until(is_fenced, &format!("node {} to reject the lost data directories", admin.info.id)).await?;
-        let is_compared = || admin.cluster_clock.is_compared();
-        admin.watermarks.clear();
-        wait_until(is_compared, &format!("node {} to compare its clock", admin.info.id)).await?;
-        Ok(admin.done())
+        wait_until(is_fenced, &format!("node {} to reject the lost data directories", recovery.core.info.id)).await?;
+        let is_compared = || recovery.core.cluster_clock.is_compared();
+        recovery.core.watermarks.clear();
+        wait_until(is_compared, &format!("node {} to compare its clock", recovery.core.info.id)).await?;
+        Ok(recovery.core.done())
     }
 }
 
@@ -75,7 +73,7 @@ declare_request! {
     /// Amends the node's replica without consensus, if its log ends at `last`. With `lead`, it becomes the only voter.
     struct ForceReplica { shard: ShardId, last: Option<LogId>, term: Term, amendment: Amendment, lead: bool }
     wire: Wire::new("ForceReplica", "Forced"),
-    handle: |request, admin: &Admin| -> LogId { admin.force_replica(request).await }
+    handle: |request, recovery: &RecoveryManager| -> LogId { recovery.force_replica(request).await }
 }
 
 /// Gives up before the sender's timeout, so that the error names the cause.
@@ -89,19 +87,19 @@ async fn wait_until(condition: impl Fn() -> bool, what: &str) -> Result<(), Erro
     tokio::time::timeout(STEP_TIMEOUT * 2 / 3, reached).await.map_err(timed_out)
 }
 
-impl Admin {
+impl RecoveryManager {
     /// Continues in the background if the caller disconnects.
     pub async fn apply_recovery(
         self: &Arc<Self>,
         context: &Context,
         id: &str,
     ) -> Result<RecoveryPlan, Error> {
-        let plan = self.counted(self.current_plan(id).await)?;
+        let plan = self.core.counted(self.current_plan(id).await)?;
         let shards = plan.report.shards.len();
         tracing::warn!(plan = id, shards, client = %context.client, "starting a forced recovery");
-        let (admin, (done, result)) = (Arc::clone(self), oneshot::channel());
-        self.background.spawn(async move {
-            let applied = admin.apply_plan(&plan).await.map_err(|error| {
+        let (recovery, (done, result)) = (Arc::clone(self), oneshot::channel());
+        self.core.background.spawn(async move {
+            let applied = recovery.apply_plan(&plan).await.map_err(|error| {
                 Error::Refused(format!(
                     "the recovery is incomplete: {error}; create a new plan for the remaining shards"
                 ))
@@ -113,7 +111,7 @@ impl Admin {
             }
             done.send(applied.map(|()| plan.report))
         });
-        self.counted(
+        self.core.counted(
             result
                 .await
                 .unwrap_or_else(|_| Err(Error::outcome_unknown("the node stopped during the recovery"))),
@@ -131,7 +129,7 @@ impl Admin {
             return Err(Error::Refused(format!("plan {id} is outdated: {why}")));
         }
         if plan.controller.is_none() {
-            self.require_level(FeatureLevel::GENERATIONS).map_err(Error::remote)?;
+            self.core.require_level(FeatureLevel::GENERATIONS).map_err(Error::remote)?;
         }
         Ok(plan)
     }
@@ -142,9 +140,9 @@ impl Admin {
             let request = ForceController { last, term, lost: plan.report.lost_nodes.clone() };
             let at = self.send_within(node, request, STEP_TIMEOUT).await?;
             let is_led = || {
-                self.cluster_clock.is_compared()
-                    && self.routes().version >= at.index
-                    && self.routes().controller.is_some_and(|(_, of)| of > at.term)
+                self.core.cluster_clock.is_compared()
+                    && self.core.routes().version >= at.index
+                    && self.core.routes().controller.is_some_and(|(_, of)| of > at.term)
             };
             wait_until(is_led, "the controller's leader").await?;
         }
@@ -192,7 +190,7 @@ impl Admin {
 
         // The shards are forced, and become available even if this wait ends first.
         let is_available = || {
-            self.routes().placed().all(|placed| {
+            self.core.routes().placed().all(|placed| {
                 !forced.contains_key(&placed.shard) || placed.leader.is_some_and(|(_, of)| of > term)
             })
         };
@@ -221,47 +219,52 @@ impl Admin {
     }
 
     async fn declare_lost(&self, request: DeclareLost) -> Result<Version, Error> {
-        let _decision = self.placement_decision.lock().await;
-        let controller = self.confirmed_controller().await?;
+        let _decision = self.membership.placement_decision.lock().await;
+        let controller = self.core.confirmed_controller().await?;
         for (node, store) in request.stores {
             let is_unchanged = look(&controller, |state| {
                 !state.is_declared_lost(node)
                     && state.nodes().get(&node).is_some_and(|known| known.store == store)
             })?;
             if is_unchanged {
-                let store = placeholder_store(self.random.bits());
-                self.command(Command::ReplaceStore {
-                    node,
-                    store,
-                    last_batch: None,
-                    replaced_batch: DECLARED_LOST,
-                })
-                .await?;
+                let store = placeholder_store(self.core.random.bits());
+                self.core
+                    .command(Command::ReplaceStore {
+                        node,
+                        store,
+                        last_batch: None,
+                        replaced_batch: DECLARED_LOST,
+                    })
+                    .await?;
             }
         }
         let mut commands = Vec::new();
         for (shard, to) in request.moves {
             // The topic may have been deleted since the plan.
             if let Some(from) = look(&controller, |state| state.placement(shard))? {
-                commands.push(self.command(Command::MoveReplicas { shard, from, to }));
+                commands.push(self.core.command(Command::MoveReplicas { shard, from, to }));
             }
         }
         try_join_all(commands).await?;
-        Ok(self.done())
+        Ok(self.core.done())
     }
 
     async fn force_replica(&self, request: ForceReplica) -> Result<LogId, Error> {
         let ForceReplica { shard, last, term, amendment, lead } = request;
         // The replica of a shard that is recreated empty may not have started yet.
         let is_running = || {
-            let wanted =
-                self.replica_set(shard).and_then(|set| set.member_on(self.info.id).map(|member| member.id));
-            self.shard(shard)
+            let wanted = self
+                .core
+                .replica_set(shard)
+                .and_then(|set| set.member_on(self.core.info.id).map(|member| member.id));
+            self.core
+                .shard(shard)
                 .is_some_and(|running| wanted.is_none_or(|wanted| wanted == running.replica_id()))
         };
-        wait_until(is_running, &format!("the replica of shard {shard} on node {}", self.info.id)).await?;
+        wait_until(is_running, &format!("the replica of shard {shard} on node {}", self.core.info.id))
+            .await?;
         let state = self.replay(&*self.running_shard(shard)?)?.state;
-        let commands = amendment.commands(state, self.clock.wall())?;
+        let commands = amendment.commands(state, self.core.clock.wall())?;
         for range in &amendment.lost_ranges {
             tracing::warn!(%shard, start = %range.start, end = %range.end, "forced recovery: no survivor has these offsets");
         }
@@ -282,10 +285,11 @@ impl Admin {
         change: Override,
     ) -> Result<LogId, Error> {
         let leads = !matches!(change, Override::Append(_));
-        let forced = self.serving().map_err(Error::quarantined)?.host.force(shard, last, term, change).await;
-        let at = forced.map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))?;
+        let forced =
+            self.core.serving().map_err(Error::quarantined)?.host.force(shard, last, term, change).await;
+        let at = forced.map_err(|error| Error::Refused(format!("node {}: {error}", self.core.info.id)))?;
         if leads {
-            self.metrics.forced_shards.inc();
+            self.core.metrics.forced_shards.inc();
             tracing::warn!(%shard, %at, "forced recovery: this replica is now the only voter of its shard");
         }
         Ok(at)

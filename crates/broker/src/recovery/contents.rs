@@ -1,7 +1,8 @@
 //! Reads what a recovery can make inconsistent: end offsets, open transactions and committed offsets.
 
+use super::RecoveryManager;
 use super::lost_chunks::SealedExtent;
-use crate::admin::{Admin, Error};
+use crate::core::control::Error;
 use crate::forward::{RequestError, Wire, declare_request};
 use crate::transactions::open::{Open, TransactionKey};
 use flotilla_machine::coordinator::Coordinator;
@@ -68,14 +69,14 @@ declare_request! {
     /// Reads the extents and the unfinished transactions of some of a node's replicas.
     struct ReadContents { shards: Selection }
     wire: Wire::new("ReadContents", "Contents"),
-    handle: |request, admin: &Admin| -> Contents {
+    handle: |request, recovery: &RecoveryManager| -> Contents {
         let mut contents = Contents::default();
         for (id, is_forced) in request.shards {
-            let shard = admin.running_shard(id)?;
+            let shard = recovery.running_shard(id)?;
             let committed = is_forced.then(|| shard.progress().high_watermark);
-            admin.inspect(&shard, is_forced, |state, _| {
+            recovery.inspect(&shard, is_forced, |state, _| {
                 contents.add(id, state, committed);
-                if is_forced && admin.has_level(FeatureLevel::COMPACTION) {
+                if is_forced && recovery.core.has_level(FeatureLevel::COMPACTION) {
                     contents.sealed.extend(SealedExtent::of(&shard, state).map(|extent| (id, extent)));
                 }
             })?;
@@ -89,7 +90,7 @@ declare_request! {
     /// Searches some of a node's replicas for the outcomes of transactions, and for offsets beyond `ends`.
     struct FindEvidence { shards: Selection, transactions: Vec<(TransactionKey, TimestampMs)>, ends: Ends }
     wire: Wire::new("FindEvidence", "Evidence"),
-    handle: |request, admin: &Admin| -> Evidence { admin.find_evidence(&request).await }
+    handle: |request, recovery: &RecoveryManager| -> Evidence { recovery.find_evidence(&request).await }
 }
 
 impl Contents {
@@ -183,14 +184,14 @@ fn contains_batch(
     Ok(false)
 }
 
-impl Admin {
+impl RecoveryManager {
     pub(super) fn running_shard(&self, shard: ShardId) -> Result<Arc<Shard>, Error> {
-        let why = || format!("node {} does not run a replica of shard {shard}", self.info.id);
-        self.shard(shard).ok_or_else(|| Error::Unavailable(why()))
+        let why = || format!("node {} does not run a replica of shard {shard}", self.core.info.id);
+        self.core.shard(shard).ok_or_else(|| Error::Unavailable(why()))
     }
 
     pub(super) fn replay(&self, shard: &Shard) -> Result<Replayed, Error> {
-        shard.replay().map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))
+        shard.replay().map_err(|error| Error::Refused(format!("node {}: {error}", self.core.info.id)))
     }
 
     /// Reads a replica's state, and the index rows that are not in the store.
@@ -259,7 +260,7 @@ impl Admin {
         since: TimestampMs,
         budget_bytes: &mut u64,
     ) -> Result<bool, Error> {
-        let span_ms = transaction_span_ms(&self.config);
+        let span_ms = transaction_span_ms(&self.core.config);
         let is_near = |chunk: &Chunk| {
             chunk.first_append_time <= since.saturating_add(span_ms)
                 && chunk.last_append_time >= since.saturating_sub(span_ms)
@@ -274,16 +275,16 @@ impl Admin {
                 .collect()
         })?;
         chunks.sort_by_key(|chunk| chunk.last_append_time < since);
-        let (id, files) = (shard.id(), self.serving().map_err(Error::quarantined)?.store.chunks());
+        let (id, files) = (shard.id(), self.core.serving().map_err(Error::quarantined)?.store.chunks());
         for chunk in chunks {
             let Some(rest) = budget_bytes.checked_sub(chunk.bytes) else { break };
             *budget_bytes = rest;
             let (files, key) = (files.clone(), key.clone());
-            let found = self.pool.run(move || contains_batch(&files, id, &chunk, &key)).await;
+            let found = self.core.pool.run(move || contains_batch(&files, id, &chunk, &key)).await;
             match found.map_err(|full| Error::Unavailable(full.to_string()))? {
                 Ok(true) => return Ok(true),
                 Ok(false) | Err(ChunkError::Missing { .. } | ChunkError::Damaged { .. }) => {}
-                Err(error) => return Err(Error::Refused(format!("node {}: {error}", self.info.id))),
+                Err(error) => return Err(Error::Refused(format!("node {}: {error}", self.core.info.id))),
             }
         }
         Ok(false)
@@ -295,11 +296,11 @@ impl Admin {
         key: TransactionKey,
         since: TimestampMs,
     ) -> Result<Option<IndexRow>, Error> {
-        let store = self.serving().map_err(Error::quarantined)?.store.clone();
-        let earliest = since.saturating_sub(transaction_span_ms(&self.config));
-        let found = self.pool.run(move || find_batch(&*store, shard, &key, earliest)).await;
+        let store = self.core.serving().map_err(Error::quarantined)?.store.clone();
+        let earliest = since.saturating_sub(transaction_span_ms(&self.core.config));
+        let found = self.core.pool.run(move || find_batch(&*store, shard, &key, earliest)).await;
         found
             .map_err(|full| Error::Unavailable(full.to_string()))?
-            .map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))
+            .map_err(|error| Error::Refused(format!("node {}: {error}", self.core.info.id)))
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! The list is checked in pages, so neither a message nor the duration of a request grows with the partition.
 
-use super::STEP_TIMEOUT;
-use crate::admin::{Admin, Error};
+use super::{RecoveryManager, STEP_TIMEOUT};
+use crate::core::control::Error;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_store::ChunkError;
@@ -21,8 +21,8 @@ declare_request! {
     /// Returns a page of the chunks that end after `from`, with the replica's whole log applied.
     struct ListChunks { shard: ShardId, from: Offset }
     wire: Wire::new("ListChunks", "ChunkPage"),
-    handle: |request, admin: &Admin| -> Vec<Chunk> {
-        let state = admin.replay(&*admin.running_shard(request.shard)?)?.state;
+    handle: |request, recovery: &RecoveryManager| -> Vec<Chunk> {
+        let state = recovery.replay(&*recovery.running_shard(request.shard)?)?.state;
         Ok(state.partition().map(|partition| page(partition.chunks().iter_from(request.from))).unwrap_or_default())
     }
 }
@@ -31,17 +31,17 @@ declare_request! {
     /// Returns those of `chunks` that are missing or damaged on the node.
     struct CheckChunks { shard: ShardId, chunks: Vec<Chunk> }
     wire: Wire::new("CheckChunks", "ChunkPage"),
-    handle: |request, admin: &Admin| -> Vec<Chunk> { admin.unusable_chunks(request).await }
+    handle: |request, recovery: &RecoveryManager| -> Vec<Chunk> { recovery.unusable_chunks(request).await }
 }
 
 declare_request! {
     /// Copies a chunk from another survivor, whose replica the recovery may remove. Returns its size.
     struct CollectChunk { shard: ShardId, chunk: Chunk, from: NodeId }
     wire: Wire::new("CollectChunk", "CollectedChunk"),
-    handle: |request, admin: &Admin| -> u64 {
+    handle: |request, recovery: &RecoveryManager| -> u64 {
         let CollectChunk { shard, chunk, from } = request;
-        crate::compaction::chunks::pull(admin, shard, &chunk, &[from]).await.map_err(|why| {
-            Error::Refused(format!("node {} cannot copy chunk {} of shard {shard}: {why}", admin.info.id, chunk.id))
+        crate::compaction::chunks::pull(&recovery.core, shard, &chunk, &[from]).await.map_err(|why| {
+            Error::Refused(format!("node {} cannot copy chunk {} of shard {shard}: {why}", recovery.core.info.id, chunk.id))
         })?;
         Ok(chunk.bytes)
     }
@@ -84,7 +84,7 @@ impl SealedExtent {
     }
 }
 
-impl Admin {
+impl RecoveryManager {
     /// The ranges that are lost if the shard continues from `source`. Adds the missing chunks that one of `others`
     /// has to `copies`.
     pub(super) async fn find_lost_ranges(
@@ -124,18 +124,18 @@ impl Admin {
         let CheckChunks { shard, chunks } = request;
         let suspects: BTreeSet<ChunkId> =
             self.running_shard(shard)?.missing_chunks().iter().map(|chunk| chunk.id).collect();
-        let files = self.serving().map_err(Error::quarantined)?.store.chunks();
+        let files = self.core.serving().map_err(Error::quarantined)?.store.chunks();
         let mut unusable = Vec::new();
         for chunk in chunks {
             // Reading every file would extend the outage by hours on a large node.
             let (files, is_suspect) = (files.clone(), suspects.contains(&chunk.id));
             let check =
                 move || if is_suspect { files.verify(shard, &chunk) } else { files.check(shard, &chunk) };
-            match self.pool.run(check).await.map_err(|full| Error::Unavailable(full.to_string()))? {
+            match self.core.pool.run(check).await.map_err(|full| Error::Unavailable(full.to_string()))? {
                 Ok(()) => {}
                 Err(ChunkError::Missing { .. } | ChunkError::Damaged { .. }) => unusable.push(chunk),
                 // An I/O error may be transient, so it must not cause a loss.
-                Err(error) => return Err(Error::Refused(format!("node {}: {error}", self.info.id))),
+                Err(error) => return Err(Error::Refused(format!("node {}: {error}", self.core.info.id))),
             }
         }
         Ok(unusable)

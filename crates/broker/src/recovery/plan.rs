@@ -1,6 +1,5 @@
 //! Creates a recovery plan from the surveys and the contents of the surviving replicas. It changes nothing.
 
-use super::STEP_TIMEOUT;
 use super::amend::Amendment;
 use super::contents::{Contents, Ends, Evidence, FindEvidence, ReadContents, Selection};
 use super::lost_chunks::CollectChunk;
@@ -8,10 +7,11 @@ use super::outcomes::Affected;
 use super::report::{GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
 use super::sources::{Source, Sources, best, has_majority, running_logs};
 use super::survey::{ReadTopology, ReplicaLog, Survey, Topology};
-use crate::admin::nodes::{check_count, unknown_node};
-use crate::admin::{Admin, Error};
+use super::{RecoveryManager, STEP_TIMEOUT};
 use crate::context::Context;
+use crate::core::control::Error;
 use crate::forward::Component;
+use crate::membership::nodes::{check_count, unknown_node};
 use flotilla_types::{Mutant, NodeId, ShardId, Term, TimestampMs, planted};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,22 +38,22 @@ pub(super) struct Plan {
     pub copies: Vec<(NodeId, CollectChunk)>,
 }
 
-impl Admin {
+impl RecoveryManager {
     pub async fn plan_recovery(
         &self,
         _context: &Context,
         lost: &BTreeSet<NodeId>,
     ) -> Result<RecoveryPlan, Error> {
-        self.counted(self.create_plan(lost).await).map(|plan| plan.report)
+        self.core.counted(self.create_plan(lost).await).map(|plan| plan.report)
     }
 
     pub(super) async fn create_plan(&self, lost: &BTreeSet<NodeId>) -> Result<Plan, Error> {
         if !lost.is_empty() {
             check_count(lost)?;
         }
-        let started = self.clock.monotonic();
+        let started = self.core.clock.monotonic();
         let mut plan = self.select_sources(lost).await?;
-        while !plan.leaderless().is_empty() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
+        while !plan.leaderless().is_empty() && self.core.clock.monotonic().since(started) < ELECTION_TIMEOUT {
             tokio::time::sleep(ELECTION_BACKOFF).await;
             plan = self.select_sources(lost).await?;
         }
@@ -64,7 +64,7 @@ impl Admin {
         } else {
             self.find_effects(&mut plan).await?
         };
-        plan.describe(&contents, &evidence, self.clock.wall());
+        plan.describe(&contents, &evidence, self.core.clock.wall());
         Ok(plan)
     }
 
@@ -75,10 +75,10 @@ impl Admin {
         plan.topology = if let Some(source) = plan.controller {
             self.send_within(source.node, ReadTopology, STEP_TIMEOUT).await?
         } else {
-            self.freshen().await?;
-            self.read_controller(Topology::of)?
+            self.core.freshen().await?;
+            self.core.read_controller(Topology::of)?
         };
-        plan.check_nodes(self.info.id)?;
+        plan.check_nodes(self.core.info.id)?;
         plan.sources = Sources::select(&plan.topology, &plan.surveys);
         Ok(plan)
     }

@@ -1,7 +1,7 @@
 //! Collects what the surviving nodes have: the position of every replica, and the newest metadata.
 
-use super::STEP_TIMEOUT;
-use crate::admin::{Admin, Error};
+use super::{RecoveryManager, STEP_TIMEOUT};
+use crate::core::control::Error;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::routes::log_name;
 use flotilla_machine::controller::{Controller, NodeState, ReplicaSet};
@@ -78,7 +78,7 @@ pub(crate) struct SurveyReplicas;
 declare_request! {
     type SurveyReplicas;
     wire: Wire::new("SurveyReplicas", "Survey"),
-    handle: |_, admin: &Admin| -> Survey { admin.survey_here().await }
+    handle: |_, recovery: &RecoveryManager| -> Survey { recovery.survey_here().await }
 }
 
 /// Returns the metadata in a node's whole log of the controller, committed or not.
@@ -88,8 +88,8 @@ pub(crate) struct ReadTopology;
 declare_request! {
     type ReadTopology;
     wire: Wire::new("ReadTopology", "Topology"),
-    handle: |_, admin: &Admin| -> Topology {
-        let replayed = admin.replay(&*admin.running_shard(ShardId::CONTROLLER)?)?;
+    handle: |_, recovery: &RecoveryManager| -> Topology {
+        let replayed = recovery.replay(&*recovery.running_shard(ShardId::CONTROLLER)?)?;
         Ok(replayed.state.controller().map(Topology::of).unwrap_or_default())
     }
 }
@@ -139,16 +139,16 @@ impl Topology {
     }
 }
 
-impl Admin {
+impl RecoveryManager {
     /// Surveys all nodes that are not lost. Fails if one of them does not respond.
     pub(super) async fn survey(&self, lost: &BTreeSet<NodeId>) -> Result<BTreeMap<NodeId, Survey>, Error> {
-        self.serving().map_err(Error::quarantined)?;
-        let own = self.info.id;
+        self.core.serving().map_err(Error::quarantined)?;
+        let own = self.core.info.id;
         if lost.contains(&own) {
             return Err(still_running(own, own));
         }
-        let mut nodes: BTreeSet<NodeId> = self.transport.peers().into_iter().chain([own]).collect();
-        nodes.retain(|node| !lost.contains(node) && self.is_online(*node));
+        let mut nodes: BTreeSet<NodeId> = self.core.transport.peers().into_iter().chain([own]).collect();
+        nodes.retain(|node| !lost.contains(node) && self.core.is_online(*node));
         let requests = nodes.iter().map(|node| self.send_within(*node, SurveyReplicas, STEP_TIMEOUT));
         let responses = join_all(requests.collect::<Vec<_>>()).await;
         let mut surveys = BTreeMap::new();
@@ -168,12 +168,12 @@ impl Admin {
     }
 
     async fn survey_here(&self) -> Result<Survey, Error> {
-        let serving = self.serving().map_err(Error::quarantined)?.clone();
-        let (host, peers) = (serving.host.clone(), self.transport.peers());
+        let serving = self.core.serving().map_err(Error::quarantined)?.clone();
+        let (host, peers) = (serving.host.clone(), self.core.transport.peers());
         // One list for both purposes, so that a replica that restarts meanwhile is not missing from the survey.
         let running = host.shards();
         let started: BTreeSet<ShardId> = running.iter().map(|shard| shard.id()).collect();
-        let stored = self.pool.run(move || {
+        let stored = self.core.pool.run(move || {
             let is_waiting = |shard: &ShardId| {
                 !started.contains(shard)
                     && !matches!(
@@ -190,16 +190,16 @@ impl Admin {
             .await
             .map_err(|full| Error::Unavailable(full.to_string()))?
             .map_err(|error| Error::Unavailable(error.to_string()))?;
-        let broken = self.notices.broken_by(|_| true);
+        let broken = self.core.notices.broken_by(|_| true);
         not_started.retain(|shard| !broken.contains_key(shard));
         let running = running.into_iter().filter(|shard| !broken.contains_key(&shard.id()));
         let silence = |node: &NodeId| Some((*node, host.last_contact(*node)?.as_millis() as u64));
         Ok(Survey {
-            epoch: self.info.registration.epoch,
+            epoch: self.core.info.registration.epoch,
             replicas: running.map(|shard| (shard.id(), ReplicaLog::of(&shard))).collect(),
             broken,
             not_started,
-            connected: peers.iter().copied().filter(|node| self.is_online(*node)).collect(),
+            connected: peers.iter().copied().filter(|node| self.core.is_online(*node)).collect(),
             silent_ms: peers.iter().filter_map(silence).collect(),
             peers: peers.into_iter().collect(),
         })

@@ -9,7 +9,8 @@ mod sources;
 mod transactions;
 
 use super::{GroupRewind, PartitionLoss, RecoveryPlan};
-use crate::admin::{ChangeNodes, CreateTopic, NodeAction};
+use crate::admin::CreateTopic;
+use crate::membership::{ChangeNodes, NodeAction};
 use crate::queue::{Delivery, Outcome, Pull, Settlement};
 use crate::testing::{context, create};
 use fixture::{COORDINATOR, Fixture, group, ids, name, replicate, retry, sources_of};

@@ -6,11 +6,10 @@
 //! 4. Write it, on a condition that fails if the log was truncated in the meantime, and read it back.
 
 use super::Repairer;
-use crate::admin;
-use crate::core::Serving;
+use crate::core::control::replicas::other_replicas;
 use crate::core::damage::CONTROLLER_REMEDY;
+use crate::core::{Serving, control};
 use crate::forward::{Component, Wire, declare_request};
-use crate::replicas::other_replicas;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flotilla_machine::Command;
@@ -169,7 +168,7 @@ impl Repairer {
         damaged: &Damaged,
     ) -> Option<(LogRow, Precondition)> {
         let mut responses = FuturesUnordered::new();
-        for node in other_replicas(&self.admin, shard) {
+        for node in other_replicas(&self.core, shard) {
             responses.push(self.send(node, FetchEntry { shard, index }));
         }
         while let Some(response) = responses.next().await {
@@ -185,15 +184,19 @@ impl Repairer {
         None
     }
 
-    async fn serve_entry(&self, shard: ShardId, index: LogIndex) -> Result<Option<EntryCopy>, admin::Error> {
+    async fn serve_entry(
+        &self,
+        shard: ShardId,
+        index: LogIndex,
+    ) -> Result<Option<EntryCopy>, control::Error> {
         let applied = self.applied(shard);
         let read = self.with_store(move |store| read_copy(store, shard, index, applied)).await;
-        read.map_err(admin::Error::Unavailable)?.or_else(|error| match error.damaged_entry() {
+        read.map_err(control::Error::Unavailable)?.or_else(|error| match error.damaged_entry() {
             Some(index) => {
                 self.notices.damaged_entries.report(shard, index);
                 Ok(None)
             }
-            None => Err(admin::Error::Unavailable(error.to_string())),
+            None => Err(control::Error::Unavailable(error.to_string())),
         })
     }
 }

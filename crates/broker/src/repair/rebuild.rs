@@ -5,10 +5,11 @@
 //! that has stopped for another reason is never rebuilt: it may hold the only copy of acknowledged records.
 
 use super::Repairer;
-use crate::admin::moves::RebuildReplica;
+use crate::core::control::replicas::placement;
+use crate::core::control::{ControllerLeader, Version};
 use crate::core::damage::is_damage;
-use crate::forward::{Component, Wire, declare_request};
-use crate::replicas::placement;
+use crate::forward::{Component, Retry, Wire, declare_request};
+use flotilla_machine::controller::Command;
 use flotilla_raft::BrokenCause;
 use flotilla_store::ReplicaRecord;
 use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
@@ -25,6 +26,18 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 /// Backoff between two rebuilds of one shard on one node. It doubles each time.
 pub(super) const BACKOFF_MIN: Duration = Duration::from_secs(10 * 60);
 const BACKOFF_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+declare_request! {
+    /// Replaces a damaged replica with a new generation on the same node.
+    struct RebuildReplica { shard: ShardId, replica: ReplicaId }
+    wire: Wire::new("RebuildReplica", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, repairer: &Repairer| -> Version {
+        repairer.command(Command::RebuildReplica { shard: request.shard, replica: request.replica }).await?;
+        Ok(repairer.done())
+    }
+}
 
 declare_request! {
     /// Returns the integrity of a node's replica, or `None` if it does not run or has known damage.
@@ -147,13 +160,13 @@ impl Repairer {
         let intact: Vec<Intact> =
             join_all(requests).await.into_iter().filter_map(|response| response.ok().flatten()).collect();
         check_majority(&intact, nodes.len(), self.mismatch_from(shard))?;
-        self.admin.call(RebuildReplica { shard, replica }).await.map_err(|error| error.to_string())?;
+        self.call(RebuildReplica { shard, replica }).await.map_err(|error| error.to_string())?;
         Ok(replica)
     }
 
     /// The voters that the controller has recorded. A stopped replica's own membership may be outdated.
     fn voters(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        let Some(set) = self.admin.replica_set(shard) else { return placement(&self.admin, shard) };
+        let Some(set) = self.core.replica_set(shard) else { return placement(&self.core, shard) };
         set.members.iter().filter(|member| member.is_voter).map(|member| member.id.node).collect()
     }
 

@@ -5,7 +5,7 @@
 
 use super::Repairer;
 use super::scrub::{Cursor, Slice};
-use crate::admin::{Error, find};
+use crate::core::control::{Error, find_topic};
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_types::{NodeId, ShardId, TopicName};
 use futures::future::join_all;
@@ -61,13 +61,13 @@ impl Repairer {
     ) -> Result<ScrubPage, Error> {
         self.serving().map_err(Error::quarantined)?;
         if page_token.is_empty() {
-            self.admin.freshen().await?;
+            self.core.freshen().await?;
         }
         let routes = self.routes();
         let mut nodes: BTreeSet<NodeId> = routes.nodes.keys().copied().collect();
         let mut shards: Option<BTreeSet<ShardId>> = None;
         if let Some(topic) = topic {
-            let partitions = &find(&routes, topic)?.partitions;
+            let partitions = &find_topic(&routes, topic)?.partitions;
             shards = Some(partitions.iter().map(|placed| placed.shard).collect());
             // A node that is offline matters only if it should have a replica.
             nodes.retain(|node| {

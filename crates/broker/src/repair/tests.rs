@@ -4,9 +4,9 @@ use super::rebuild::{BACKOFF_MIN, GRACE};
 use super::schedule::START_DELAY;
 use super::{ScrubProgress, ScrubbedReplica};
 use crate::admin::CreateTopic;
-use crate::admin::moves::MoveReplicas;
 use crate::fetch::FetchedPartition;
 use crate::forward::Component;
+use crate::membership::moves::MoveReplicas;
 use crate::testing::{Cluster, batch, context, create, fetch_request};
 use flotilla_store::{Damage, LogRow, Store};
 use flotilla_types::error::Describe;
@@ -249,7 +249,7 @@ async fn a_replica_that_cannot_start_is_repaired_from_leaving_replicas() {
     NODES.iter().for_each(|node| fixture.damage(*node, Damage::Entry(LogIndex(0))));
     fixture.restart(node).await;
     let broker = fixture.cluster.broker(fixture.leader().await);
-    broker.admin.call(MoveReplicas { shard, to: vec![node] }).await.unwrap();
+    broker.membership.call(MoveReplicas { shard, to: vec![node] }).await.unwrap();
     let is_placed = |cluster: &Cluster| {
         cluster
             .broker(node)

@@ -3,7 +3,7 @@
 //! A node can lead a partition while it is cut off from the controller's leader. Its copy of the settings then lacks
 //! changes that were acknowledged, without any local sign of it.
 
-use crate::admin::Admin;
+use crate::core::Core;
 use crate::core::notices::Unconfirmed;
 use crate::routes::TopicRoute;
 use flotilla_types::{Monotonic, ShardId};
@@ -14,23 +14,23 @@ const MAX_AGE: Duration = Duration::from_millis(500);
 
 /// The confirmations of one round. Create it after the round has determined what is due.
 pub(super) struct Confirmation<'a> {
-    admin: &'a Admin,
+    core: &'a Core,
     confirmed_at: Option<Monotonic>,
     /// After a failure, the rest of the round waits without further requests.
     unconfirmed: Option<Unconfirmed>,
 }
 
 impl<'a> Confirmation<'a> {
-    pub const fn new(admin: &'a Admin) -> Self {
-        Self { admin, confirmed_at: None, unconfirmed: None }
+    pub const fn new(core: &'a Core) -> Self {
+        Self { core, confirmed_at: None, unconfirmed: None }
     }
 
     /// Whether the controller has the settings of `topic`, which the caller is about to apply to `shard`.
     pub async fn confirm(&mut self, topic: &TopicRoute, shard: ShardId) -> bool {
-        let clock = &self.admin.clock;
+        let clock = &self.core.clock;
         let is_recent = self.confirmed_at.is_some_and(|at| clock.monotonic().since(at) < MAX_AGE);
         if !is_recent && self.unconfirmed.is_none() {
-            match self.admin.freshen().await {
+            match self.core.freshen().await {
                 Ok(()) => self.confirmed_at = Some(clock.monotonic()),
                 Err(error) => {
                     self.unconfirmed = Some(Unconfirmed { shards: Vec::new(), why: error.to_string() });
@@ -41,7 +41,7 @@ impl<'a> Confirmation<'a> {
             unconfirmed.shards.push(shard);
             return false;
         }
-        let routes = self.admin.routes();
+        let routes = self.core.routes();
         routes
             .topics
             .get(&topic.name)
@@ -51,8 +51,8 @@ impl<'a> Confirmation<'a> {
     /// Publishes the partitions that wait, for the health check and the metric.
     pub fn report(self) {
         let waiting = self.unconfirmed.as_ref().map_or(0, |unconfirmed| unconfirmed.shards.len());
-        self.admin.metrics.retention_waiting_partitions.set(waiting as i64);
-        let mut published = self.admin.notices.unconfirmed_retention.lock();
+        self.core.metrics.retention_waiting_partitions.set(waiting as i64);
+        let mut published = self.core.notices.unconfirmed_retention.lock();
         match (&*published, &self.unconfirmed) {
             (None, Some(Unconfirmed { why, .. })) => {
                 tracing::warn!(

@@ -3,9 +3,9 @@
 
 use super::start::spec;
 use super::{Setup, TestClock, config};
-use crate::admin::{JoinNode, Joined};
 use crate::broker::Broker;
 use crate::forward::Message;
+use crate::membership::{JoinNode, Joined};
 use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, NodeSpec, Registration};
 use bytes::Bytes;
 use flotilla_raft::memory::{MemoryNetwork, MemoryTransport, Process};

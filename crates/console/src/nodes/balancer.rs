@@ -8,7 +8,7 @@ use crate::params::Params;
 use crate::request::Request;
 use crate::ui::{self, Tone};
 use crate::url::Url;
-use flotilla_broker::admin::{BalancerStatus, UpdateBalancer};
+use flotilla_broker::membership::{BalancerStatus, UpdateBalancer};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::format::elapsed;
 use flotilla_types::plural::counted;

@@ -4,12 +4,11 @@ use super::membership::Approve;
 use super::{balancer, members, moves, upgrade};
 use crate::action::Action;
 use crate::error::Error;
-use crate::node_page;
-use crate::partial;
 use crate::request::Request;
 use crate::response::Response;
 use crate::ui::{self, Column, Page};
-use flotilla_broker::admin::NodeDescription;
+use crate::{node_page, partial};
+use flotilla_broker::membership::NodeDescription;
 use flotilla_types::format::size;
 use maud::{Markup, Render, html};
 

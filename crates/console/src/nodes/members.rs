@@ -3,8 +3,8 @@
 use crate::error::Error;
 use crate::node_page::{self, DETAIL};
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::admin::{ControllerRole, NodeDescription, NodeStatus};
 use flotilla_broker::health::{DISK, Health, LEADERS};
+use flotilla_broker::membership::{ControllerRole, NodeDescription, NodeStatus};
 use flotilla_broker::monitor::ClusterStatus;
 use flotilla_types::NodeId;
 use flotilla_types::format::size;

@@ -8,7 +8,7 @@ use crate::params::Params;
 use crate::request::Request;
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::admin::{ChangeNodes, NodeAction, NodePlan};
+use flotilla_broker::membership::{ChangeNodes, NodeAction, NodePlan};
 use flotilla_types::NodeId;
 use flotilla_types::plural::counted_as;
 use http::StatusCode;

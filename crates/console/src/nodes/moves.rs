@@ -3,7 +3,8 @@
 use crate::cancel_move::CancelMove;
 use crate::error::Error;
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::admin::{self, MoveCause, MoveDescription, MoveList};
+use flotilla_broker::admin;
+use flotilla_broker::membership::{MoveCause, MoveDescription, MoveList};
 use flotilla_types::NodeId;
 use flotilla_types::format::{elapsed, size};
 use flotilla_types::plural::counted;

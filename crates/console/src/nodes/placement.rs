@@ -8,7 +8,7 @@ use crate::request::Request;
 use crate::topic_page::{self, PARTITIONS, TOPIC};
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::admin::MovePartition;
+use flotilla_broker::membership::MovePartition;
 use flotilla_broker::routes::PartitionRoute;
 use flotilla_types::format::size;
 use flotilla_types::{NodeId, PartitionId, Reason, TopicName, shell};

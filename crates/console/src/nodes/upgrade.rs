@@ -7,7 +7,7 @@ use crate::params::Params;
 use crate::request::Request;
 use crate::ui::{self, Tone};
 use crate::url::Url;
-use flotilla_broker::admin::{FeatureUpdate, Features, UpgradeState};
+use flotilla_broker::membership::{FeatureUpdate, Features, UpgradeState};
 use flotilla_types::NodeSupport;
 use flotilla_types::format::elapsed;
 use maud::{Markup, Render, html};

@@ -1,9 +1,8 @@
 //! The key figures at the top of the overview.
 
 use crate::nodes::members;
-use crate::partial;
-use crate::ui;
-use flotilla_broker::admin::NodeDescription;
+use crate::{partial, ui};
+use flotilla_broker::membership::NodeDescription;
 use flotilla_broker::monitor::GroupLags;
 use flotilla_broker::routes::Routes;
 use maud::{Markup, html};

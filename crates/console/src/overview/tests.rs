@@ -2,10 +2,11 @@
 
 use super::{health, lag, members, moves, traffic};
 use crate::url::{HOME, Url};
-use flotilla_broker::admin::{
-    self, BalancerStatus, ControllerRole, MoveCause, MoveDescription, MoveList, NodeDescription, NodeStatus,
-};
+use flotilla_broker::admin;
 use flotilla_broker::health::{Check, Health, Status};
+use flotilla_broker::membership::{
+    BalancerStatus, ControllerRole, MoveCause, MoveDescription, MoveList, NodeDescription, NodeStatus,
+};
 use flotilla_broker::monitor::{
     ClusterStatus, GroupLag, GroupLags, MissingNodes, NodeFailure, Throughput, Traffic, TrafficPoint,
 };

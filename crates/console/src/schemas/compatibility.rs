@@ -7,7 +7,7 @@ use crate::request::Request;
 use crate::subject_page::{self, SUBJECT};
 use crate::ui;
 use crate::url::Url;
-use flotilla_broker::admin::schemas::{Compatibility, SubjectInfo, UpdateSubject};
+use flotilla_broker::schemas::{Compatibility, SubjectInfo, UpdateSubject};
 use flotilla_types::schema::SubjectSetting;
 use flotilla_types::{SubjectName, shell};
 use maud::{Markup, html};

@@ -8,7 +8,7 @@ use crate::subject_page::{self, DETAIL, LIST, SUBJECT, VERSION};
 use crate::url::Url;
 use crate::{group_page, ui};
 use flotilla_broker::admin;
-use flotilla_broker::admin::schemas::DeleteSchema;
+use flotilla_broker::schemas::DeleteSchema;
 use flotilla_types::plural::counted;
 use flotilla_types::{SchemaVersion, SubjectName, shell};
 use http::StatusCode;

@@ -9,7 +9,7 @@ use crate::response::Response;
 use crate::subject_page::{self, DETAIL, SUBJECT, VERSION, format_label, version_link};
 use crate::ui::{self, Tone};
 use crate::{catalog, group_page, record_view};
-use flotilla_broker::admin::schemas::{SchemaInfo, SubjectInfo, VersionEntry};
+use flotilla_broker::schemas::{SchemaInfo, SubjectInfo, VersionEntry};
 use flotilla_types::{Operation, SubjectName, shell};
 use maud::{Markup, Render, html};
 

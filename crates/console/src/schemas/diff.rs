@@ -3,7 +3,7 @@
 use super::source::format_reference;
 use crate::error::Error;
 use crate::ui;
-use flotilla_broker::admin::schemas::{NewSchema, RegistryView};
+use flotilla_broker::schemas::{NewSchema, RegistryView};
 use flotilla_export::diff::{Line, comparable_text, hunks};
 use flotilla_schema::Schema;
 use maud::{Markup, html};

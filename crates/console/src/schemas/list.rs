@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::subject_page::{self, DETAIL, LIST, REGISTER, format_label};
 use crate::ui::{self, Column, Page};
-use flotilla_broker::admin::schemas::SubjectInfo;
+use flotilla_broker::schemas::SubjectInfo;
 use flotilla_types::SubjectName;
 use maud::{Markup, html};
 

@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::subject_page::{self, LIST, REGISTER, SUBJECT, format_label, version_link};
 use crate::ui::{self, Column};
 use crate::url::Url;
-use flotilla_broker::admin::schemas::{
+use flotilla_broker::schemas::{
     CheckCompatibility, Compatibility, CompatibilityReport, Format, NewSchema, RegisterSchema, SchemaInfo,
 };
 use flotilla_types::{SchemaReason, SubjectName, shell};

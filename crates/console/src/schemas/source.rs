@@ -1,7 +1,7 @@
 //! The text of a schema and of its references.
 
 use crate::{record_view, subject_page, ui};
-use flotilla_broker::admin::schemas::{Format, NewSchema};
+use flotilla_broker::schemas::{Format, NewSchema};
 use flotilla_types::SchemaVersion;
 use flotilla_types::schema::SchemaReference;
 use maud::Markup;

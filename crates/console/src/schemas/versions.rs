@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::subject_page::{self, CHANGES, SUBJECT, VERSION, VERSIONS, format_label};
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::admin::schemas::SchemaInfo;
+use flotilla_broker::schemas::SchemaInfo;
 use flotilla_types::{Operation, SubjectName, shell};
 use maud::html;
 

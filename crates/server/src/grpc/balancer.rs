@@ -1,6 +1,6 @@
 //! Conversions for the `Cluster` calls that list and cancel moves and update the balancer.
 
-use flotilla_broker::admin::{
+use flotilla_broker::membership::{
     BalancerPlan, BalancerStatus, CancelMoves, CancelledMoves, MoveCause, MoveDescription, MoveList,
     UpdateBalancer,
 };

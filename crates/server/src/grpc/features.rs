@@ -1,6 +1,6 @@
 //! Conversions for `Cluster.GetFeatures` and `Cluster.UpdateFeatures`.
 
-use flotilla_broker::admin::{FeatureUpdate, Features, UpgradeState};
+use flotilla_broker::membership::{FeatureUpdate, Features, UpgradeState};
 use flotilla_proto::convert::{self, Invalid};
 use flotilla_proto::v1;
 use flotilla_proto::v1::features::State;

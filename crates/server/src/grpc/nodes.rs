@@ -1,6 +1,6 @@
 //! Conversions for the `Cluster` calls that list, check, add, drain and remove nodes.
 
-use flotilla_broker::admin::{
+use flotilla_broker::membership::{
     ChangeNodes, ControllerRole, NodeAction, NodeDescription, NodeStatus, StopCheck,
 };
 use flotilla_proto::convert::{self, Invalid};

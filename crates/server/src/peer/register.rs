@@ -3,7 +3,7 @@
 
 use super::PeerTransport;
 use crate::config::is_advertisable;
-use flotilla_broker::admin::{JoinNode, Joined, RegisterStore};
+use flotilla_broker::membership::{JoinNode, Joined, RegisterStore};
 use flotilla_broker::{Broker, Registration};
 use flotilla_proto::peer::v1 as wire;
 use flotilla_raft::Transport as _;

@@ -3,14 +3,16 @@
 use crate::access::Denied;
 use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
 use crate::admin::{
-    self, BalancerPlan, CancelMoves, CancelledMoves, ChangeNodes, CreateTopic, FeatureUpdate, Features,
-    ListTopics, LogTimeReset, MoveList, MovePartition, MoveProgress, MoveScope, NodeDescription, NodePlan,
-    StopCheck, Topic, TopicPage, Trim, TrimFailed, UpdateBalancer, UpdateTopic,
+    self, CreateTopic, ListTopics, LogTimeReset, Topic, TopicPage, Trim, TrimFailed, UpdateTopic,
 };
 use crate::broker::needs::{cluster, topic};
 use crate::broker::{Broker, audit};
 use crate::context::Context;
 use crate::health::{self, HealError, Health};
+use crate::membership::{
+    BalancerPlan, CancelMoves, CancelledMoves, ChangeNodes, FeatureUpdate, Features, MoveList, MovePartition,
+    MoveProgress, MoveScope, NodeDescription, NodePlan, StopCheck, UpdateBalancer,
+};
 use crate::recovery::RecoveryPlan;
 use crate::routes::Routes;
 use crate::telemetry::events::{Event, kind};
@@ -34,12 +36,21 @@ impl Broker {
         /// Transfers a partition's leadership to `to`, or by default to the most up-to-date replica.
         transfer_leadership(topic: &TopicName, partition: PartitionId, to: Option<NodeId>)
             -> Result<PartitionState, admin::Error>, needs [cluster(Operation::Alter)];
+        /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
+        reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
+            needs [cluster(Operation::Alter)], about if validate_only { "" } else { "reset" }, dry_run validate_only;
+    }
+
+    administered_by! { recovery:
         /// Plans a forced recovery of the shards that have no majority without the `lost` nodes. Changes nothing.
         plan_recovery(lost: &BTreeSet<NodeId>) -> Result<RecoveryPlan, admin::Error>,
             needs [cluster(Operation::Alter)];
         /// Applies a recovery plan, if it is still current, and returns it. This may lose acknowledged records.
         apply_recovery(id: &str) -> Result<RecoveryPlan, admin::Error>,
             needs [cluster(Operation::Alter)], about id.chars().take(80).collect::<String>();
+    }
+
+    administered_by! { membership:
         /// Starts to move a partition or a coordinator to the nodes `to`, the preferred leader first. A move back cancels it.
         ///
         /// Only tests and the simulation call this. Unlike [`Broker::move_partition`], it accepts destinations that are
@@ -61,15 +72,12 @@ impl Broker {
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;
-        /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
-        reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
-            needs [cluster(Operation::Alter)], about if validate_only { "" } else { "reset" }, dry_run validate_only;
     }
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
     #[crate::boxed]
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
-        self.admin.counted(admin::compaction::check_retention(&create.config, |_| true))?;
+        self.core.counted(admin::compaction::check_retention(&create.config, |_| true))?;
         self.create_topic_on(context, create, None).await
     }
 
@@ -125,7 +133,7 @@ impl Broker {
     #[crate::boxed]
     pub async fn list_moves(&self, context: &Context) -> Result<MoveList, admin::Error> {
         self.permit_cluster(context)?;
-        Ok(self.visible_moves(context, self.admin.list_moves(context).await?))
+        Ok(self.visible_moves(context, self.membership.list_moves(context).await?))
     }
 
     /// Omits the moves of the topics that the caller may not describe. The totals still include them.
@@ -144,6 +152,9 @@ impl Broker {
         list_topics(list: ListTopics) -> Result<TopicPage, admin::Error>, needs [];
         /// Lists partitions with the state that their leaders report.
         list_partitions(list: ListPartitions) -> Result<PartitionPage, admin::Error>, needs [];
+    }
+
+    handled_by! { membership:
         /// Lists the members, and the nodes that are removed or approved.
         list_nodes() -> Result<Vec<NodeDescription>, admin::Error>, needs [cluster(Operation::Describe)];
         /// Checks whether every shard keeps a caught-up majority if these nodes stop.

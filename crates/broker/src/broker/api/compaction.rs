@@ -5,6 +5,7 @@ use crate::broker::needs::topic;
 use crate::broker::{Broker, audit};
 use crate::compaction::CompactionPage;
 use crate::context::Context;
+use crate::core::control::find_topic;
 use crate::forward::RequestError;
 use flotilla_types::{FeatureLevel, Operation, TopicName};
 
@@ -19,7 +20,7 @@ impl Broker {
     ) -> Result<CompactionPage, admin::Error> {
         let needs = [topic(Operation::Alter, name)];
         let result = match self.core.permit(context, needs) {
-            Ok(()) => self.admin.counted(self.compactor.compact(name, page_token).await),
+            Ok(()) => self.core.counted(self.compactor.compact(name, page_token).await),
             Err(denied) => Err(denied.into()),
         };
         let is_poll = !page_token.is_empty() && result.is_ok();
@@ -42,7 +43,7 @@ impl Broker {
             return Ok(());
         }
         let routes = self.current_routes().await?;
-        if admin::find(&routes, &update.name)?.config.is_compacted() {
+        if find_topic(&routes, &update.name)?.config.is_compacted() {
             return Ok(());
         }
         self.check_compactable(&update.name).await

@@ -41,13 +41,13 @@ impl Broker {
     /// Registers the `host:port` of this node's Kafka listener in the background. Call it at every startup, with `None`
     /// if the listener is disabled.
     pub fn advertise_kafka(&self, address: Option<String>) {
-        self.admin.advertise_kafka(address);
+        self.membership.advertise_kafka(address);
     }
 
     /// Fails until the cluster has the required feature level and this node's Kafka address is registered.
     pub fn kafka_ready(&self) -> Result<(), Failure> {
         self.core.require_level(FeatureLevel::KAFKA)?;
-        if self.admin.is_kafka_registered() {
+        if self.membership.is_kafka_registered() {
             return Ok(());
         }
         let message = "the Kafka address of this node is not registered with the controller yet";
@@ -82,7 +82,7 @@ impl Broker {
         let permit = |name: &TopicName| self.core.permit(context, [topic(Operation::Describe, name)]);
         let is_missing = |name: &TopicName| !known.topics.contains_key(name) && permit(name).is_ok();
         let has_missing = requested.unwrap_or_default().iter().any(is_missing);
-        let catch_up_error = if has_missing { self.admin.freshen().await.err() } else { None };
+        let catch_up_error = if has_missing { self.core.freshen().await.err() } else { None };
         self.await_new_topics(context, requested.unwrap_or_default()).await;
         let routes = self.core.visible(context, &self.core.routes());
         let find = |name: &TopicName| -> Result<Arc<TopicRoute>, Failure> {

@@ -183,7 +183,7 @@ impl Broker {
     }
 
     pub(super) async fn refresh_topics(&self) -> Result<(), Error> {
-        self.admin.freshen().await.map_err(|error| {
+        self.core.freshen().await.map_err(|error| {
             Error::Other(Failure::new(Reason::CoordinatorLoading, format!("cannot look up topics: {error}")))
         })
     }

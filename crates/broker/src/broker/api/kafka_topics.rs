@@ -5,6 +5,7 @@ use crate::broker::needs::topic;
 use crate::broker::{Broker, audit};
 use crate::config::Config;
 use crate::context::Context;
+use crate::core::control::find_topic;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_types::topic::{Cleanup, Entry, TopicSettings};
 use flotilla_types::{Offset, Operation, Resource, TopicName};
@@ -33,7 +34,7 @@ impl Broker {
     /// Like [`Broker::routes`], after catching up with the controller.
     #[crate::boxed]
     pub async fn current_routes(&self) -> Result<Arc<Routes>, admin::Error> {
-        self.admin.freshen().await?;
+        self.core.freshen().await?;
         Ok(self.core.routes())
     }
 
@@ -42,7 +43,7 @@ impl Broker {
     pub async fn await_propagation(&self, topics: &[TopicName]) {
         let propagated = async {
             if let Ok(routes) = self.current_routes().await {
-                self.admin.spread(routes.version).await;
+                self.core.spread(routes.version).await;
                 self.await_topic_leaders(topics).await;
             }
         };
@@ -99,13 +100,13 @@ impl Broker {
         };
         let checked_edit = async {
             let routes = self.current_routes().await?;
-            let planned = update(admin::find(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
+            let planned = update(find_topic(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
             self.check_compacted_update(&planned).await?;
             self.admin.edit_topic(context, name, &update).await
         };
         let needs = [topic(Operation::Alter, name)];
         let result = match self.core.permit(context, needs) {
-            Ok(()) => self.admin.counted(checked_edit.await),
+            Ok(()) => self.core.counted(checked_edit.await),
             Err(denied) => Err(denied.into()),
         };
         if let Some(entry) = audit::Entry::new(context, "update_topic", needs) {
@@ -130,9 +131,9 @@ impl Broker {
     }
 
     async fn trim_unless_compacted(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
-        let (routes, name) = (self.admin.counted(self.current_routes().await)?, &trim.topic);
+        let (routes, name) = (self.core.counted(self.current_routes().await)?, &trim.topic);
         if routes.topics.get(name).is_some_and(|route| route.resolved.cleanup == Cleanup::Compact) {
-            return self.admin.counted(Err(admin::Error::Refused(format!(
+            return self.core.counted(Err(admin::Error::Refused(format!(
                 "records of topic {name} cannot be deleted, because its cleanup.policy is compact; add delete to the policy"
             ))));
         }

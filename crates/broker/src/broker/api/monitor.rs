@@ -1,15 +1,16 @@
 //! Cluster-wide views for dashboards. They need no quorum and may be slightly stale: see [`crate::monitor`].
 
 use crate::access::Denied;
-use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
-use crate::health;
+use crate::core::control::find_topic;
+use crate::membership::Features;
 use crate::monitor::{
     ClusterStatus, GroupLags, OffsetRange, OpenTransactions, TopicReaders, TopicStates, Traffic,
 };
 use crate::routes::TopicRoute;
+use crate::{admin, health};
 use flotilla_types::{Operation, Resource, TimestampMs, TopicName, TransactionalId};
 use std::sync::Arc;
 
@@ -30,9 +31,9 @@ impl Broker {
     }
 
     /// Like [`Broker::get_features`], from this node's state.
-    pub fn feature_levels(&self, context: &Context) -> Result<admin::Features, admin::Error> {
+    pub fn feature_levels(&self, context: &Context) -> Result<Features, admin::Error> {
         self.permit_cluster(context)?;
-        self.admin.features()
+        self.membership.features()
     }
 
     /// Whether the caller may alter the cluster, so that a dashboard can omit actions that would be denied.
@@ -48,7 +49,7 @@ impl Broker {
     /// A topic in this node's routing table.
     pub fn topic_route(&self, context: &Context, name: &TopicName) -> Result<Arc<TopicRoute>, admin::Error> {
         self.core.permit(context, [topic(Operation::Describe, name)])?;
-        admin::find(&self.core.routes(), name).cloned()
+        find_topic(&self.core.routes(), name).cloned()
     }
 
     /// The topics that the caller may describe, with their partitions.

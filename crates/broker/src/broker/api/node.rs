@@ -1,9 +1,10 @@
 //! The state of this node, for the server's own use. Nothing here is authorized.
 
-use crate::admin::{self, JoinNode, Joined, RegisterStore};
+use crate::admin;
 use crate::broker::Broker;
 use crate::core::Registration;
 use crate::health::{self, Health};
+use crate::membership::{JoinNode, Joined, RegisterStore};
 use crate::routes::Routes;
 use crate::telemetry::metrics::Metrics;
 use flotilla_types::{ClusterId, NodeId, ShardId};
@@ -60,13 +61,13 @@ impl Broker {
     /// empty and cannot return, because its replicas were rebuilt or it is an old copy.
     #[crate::boxed]
     pub async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, admin::Error> {
-        self.admin.register_store(request).await
+        self.membership.register_store(request).await
     }
 
     /// Adds a node to the cluster on its behalf. Retries with the same store are safe.
     #[crate::boxed]
     pub async fn join_node(&self, request: JoinNode) -> Result<Joined, admin::Error> {
-        self.admin.join_node(request).await
+        self.membership.join_node(request).await
     }
 
     /// Restores [`Broker::damaged_shards`] after a restart.

@@ -11,7 +11,7 @@ impl Broker {
     #[crate::boxed]
     pub async fn await_access(&self) {
         if !self.core.has_caught_up.load(Ordering::Relaxed) {
-            tokio::time::timeout(CATCH_UP_TIMEOUT, self.admin.freshen()).await.ok();
+            tokio::time::timeout(CATCH_UP_TIMEOUT, self.core.freshen()).await.ok();
         }
     }
 }

@@ -20,7 +20,7 @@ impl Broker {
         let needs = || [cluster(Operation::Alter)];
         let permitted = self.core.permit(context, needs());
         let result = match permitted {
-            Ok(()) => self.admin.counted(self.repairer.scrub(topic, page_token).await),
+            Ok(()) => self.core.counted(self.repairer.scrub(topic, page_token).await),
             Err(denied) => Err(denied.into()),
         };
         // A scrub takes many calls, so only its start and failures are logged.

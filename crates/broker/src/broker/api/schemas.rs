@@ -1,20 +1,20 @@
 //! The schema registry. Reads are authorized by their handlers, because access to a topic implies access to its schemas.
 
-use crate::admin::schemas::{
-    CheckCompatibility, CompatibilityReport, DeleteSchema, ListSchemas, NewSchema, Precondition,
-    RegisterSchema, RegistryView, SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
-};
 use crate::admin::{AccessPage, Error};
 use crate::broker::Broker;
 use crate::broker::needs::{Need, cluster, subject, topic};
 use crate::context::Context;
+use crate::schemas::{
+    CheckCompatibility, CompatibilityReport, DeleteSchema, ListSchemas, NewSchema, Precondition,
+    RegisterSchema, RegistryView, SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
+};
 use flotilla_types::schema::{SubjectMode, SubjectSetting};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Operation, SchemaId, SchemaVersion, SubjectName, TopicName};
 use std::collections::BTreeSet;
 
 impl Broker {
-    administered_by! { admin:
+    administered_by! { schemas:
         /// Registers a version, or returns the one with the same definition. Also requires read access to its references.
         register_schema(request: RegisterSchema) -> Result<SchemaInfo, Error>,
             needs [subject(Operation::Write, &request.schema.subject)],
@@ -24,7 +24,7 @@ impl Broker {
             needs [subject(Operation::Delete, &delete.subject)], about &delete;
     }
 
-    handled_by! { admin:
+    handled_by! { schemas:
         /// Looks up one version.
         get_schema(selector: &SchemaSelector) -> Result<SchemaInfo, Error>, needs [];
         /// Returns a Protobuf schema as a base64 `FileDescriptorProto`, or `None` for another format.
@@ -57,20 +57,20 @@ impl Broker {
         update: UpdateSubject,
         precondition: Precondition,
     ) -> Result<SubjectInfo, Error> {
-        audited!(self, admin, update_subject(context, update, precondition),
+        audited!(self, schemas, update_subject(context, update, precondition),
             needs needs_of_update(&update), about &update)
     }
 
     /// Returns a snapshot of the registry that includes every acknowledged change.
     #[crate::boxed]
     pub async fn view_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
-        self.admin.view_registry(context).await
+        self.schemas.view_registry(context).await
     }
 
     /// Returns this node's copy of the registry, which needs no quorum and may be slightly stale.
     pub fn local_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
         self.core.permit_list(context)?;
-        self.admin.local_registry(context)
+        self.schemas.local_registry(context)
     }
 
     /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller

@@ -40,8 +40,8 @@ async fn an_outdated_node_blocks_the_listener() {
     let cluster = Cluster::start_builds(&[new, new, old], |config| config.groups.coordinators = 1).await;
     let broker = cluster.broker(NodeId(1));
     broker.advertise_kafka(Some("a:9092".to_owned()));
-    broker.admin.register_kafka_address().await;
-    broker.admin.freshen().await.unwrap();
+    broker.membership.register_kafka_address().await;
+    broker.core.freshen().await.unwrap();
     assert!(broker.core.routes().kafka_addresses.is_empty());
     assert!(broker.kafka_ready().unwrap_err().message.contains("node 3 supports only"));
 }
@@ -57,7 +57,7 @@ async fn each_topic_and_key_is_authorized_separately() {
         .grant(&administrator(), Rule { principal: "billing".to_owned(), resource, operations })
         .await
         .unwrap();
-    node.broker.admin.freshen().await.unwrap();
+    node.broker.core.freshen().await.unwrap();
     let caller = Context { principal: Principal::Named("billing".into()), ..context() };
     let names = ["secret", "orders", "other", "absent"].map(|name| TopicName::new(name).unwrap());
     let denied = Some(Reason::PermissionDenied);

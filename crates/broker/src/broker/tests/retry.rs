@@ -4,12 +4,13 @@
 use super::super::events::PollEvents;
 use super::{GOLDEN, assert_covers_all_requests};
 use crate::admin::{self, CreateTopic, controller};
+use crate::core::control;
 use crate::forward::wire::encode_failure;
 use crate::forward::{Component, LeaderRequest, Message, Request, RequestError, Wire};
 use crate::recovery::{amend, apply, contents, survey};
 use crate::testing::{Cluster, Script, context, create};
 use crate::transactions::{self, InitProducer, lead};
-use crate::{Config, ForwardError, groups, queue};
+use crate::{Config, ForwardError, groups, membership, queue, schemas};
 use bytes::Bytes;
 use flotilla_types::Reason::{CoordinatorLoading, LeaderNotAvailable, NotCoordinator, NotFound, NotLeader};
 use flotilla_types::error::Describe;
@@ -156,7 +157,8 @@ async fn every_request_follows_its_retry_rule() {
     let mut table = Table::start().await;
     let broker = table.cluster.broker(CALLER).clone();
 
-    let admin = &*broker.admin;
+    let (admin, core, recovery) = (&*broker.admin, &*broker.core, &*broker.recovery);
+    let (membership, schemas) = (&*broker.membership, &*broker.schemas);
     for (validate_only, rule) in [(true, &CONTROLLER_READ), (false, &CONTROLLER_WRITE)] {
         table.row(admin, controller::CreateTopicRequest { validate_only, ..sample() }, rule).await;
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
@@ -166,47 +168,47 @@ async fn every_request_follows_its_retry_rule() {
         table.row(admin, admin::assigned::CreateTopicOn { create, ..sample() }, rule).await;
         let update = controller::UpdateTopicRequest { validate_only, ..sample() };
         table.row(admin, admin::assigned::UpdateTopicOn { update, ..sample() }, rule).await;
-        table.row(admin, admin::schemas::RegisterSchema { validate_only, ..sample() }, rule).await;
-        table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
-        table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;
-        table.row(admin, admin::UpdateBalancer { validate_only, ..sample() }, rule).await;
+        table.row(schemas, schemas::RegisterSchema { validate_only, ..sample() }, rule).await;
+        table.row(membership, membership::ChangeNodes { validate_only, ..sample() }, rule).await;
+        table.row(membership, membership::MovePartition { validate_only, ..sample() }, rule).await;
+        table.row(membership, membership::UpdateBalancer { validate_only, ..sample() }, rule).await;
     }
     table.row(admin, sample::<controller::DeleteTopic>(), &DELETE_BY_ID).await;
     table.row(admin, controller::DeleteTopic { id: None, ..sample() }, &DELETE_BY_NAME).await;
     table.row(admin, sample::<controller::TrimPartition>(), &TRIM).await;
-    table.row(admin, controller::GetVersion, &CONTROLLER_READ).await;
+    table.row(core, control::version::GetVersion, &CONTROLLER_READ).await;
     table.row(admin, sample::<controller::AllocateProducerIds>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<controller::RegisterNode>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::kafka_address::SetKafkaAddress>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<controller::PreferLeader>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::reconcile::RegisterNode>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::kafka_address::SetKafkaAddress>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::leaders::PreferLeader>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::schemas::DeleteVersions>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::FeatureUpdate>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::moves::ReportMembership>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::RegisterStore>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::JoinNode>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::moves::RebuildReplica>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<admin::CancelMoves>(), &CONTROLLER_WRITE).await;
-    table.one_node::<admin::copies::ReserveCopies>(admin).await;
-    table.one_node::<admin::load::GetLoad>(admin).await;
-    table.one_node::<controller::TransferLeadership>(admin).await;
-    table.one_node::<admin::reports::GetReport>(admin).await;
-    table.one_node::<admin::full_replicas::FindTrims>(admin).await;
-    table.one_node::<admin::access::AwaitVersion>(admin).await;
+    table.row(schemas, sample::<schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;
+    table.row(schemas, sample::<schemas::DeleteVersions>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::FeatureUpdate>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::moves::ReportMembership>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::RegisterStore>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::JoinNode>(), &CONTROLLER_WRITE).await;
+    table.row(&*broker.repairer, sample::<crate::repair::rebuild::RebuildReplica>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::CancelMoves>(), &CONTROLLER_WRITE).await;
+    table.one_node::<membership::copies::ReserveCopies>(membership).await;
+    table.one_node::<membership::load::GetLoad>(membership).await;
+    table.one_node::<membership::leaders::TransferLeadership>(membership).await;
+    table.one_node::<control::reports::GetReport>(core).await;
+    table.one_node::<membership::full_replicas::FindTrims>(membership).await;
+    table.one_node::<control::version::AwaitVersion>(core).await;
     table.one_node::<admin::clocks::ReadClock>(admin).await;
     table.one_node::<admin::log_time::ResetLogTime>(admin).await;
 
-    table.row(admin, sample::<apply::DeclareLost>(), &CONTROLLER_WRITE).await;
-    table.row(admin, sample::<amend::AmendShard>(), &TRIM).await;
-    table.one_node::<survey::SurveyReplicas>(admin).await;
-    table.one_node::<survey::ReadTopology>(admin).await;
-    table.one_node::<contents::ReadContents>(admin).await;
-    table.one_node::<contents::FindEvidence>(admin).await;
-    table.one_node::<apply::ForceController>(admin).await;
-    table.one_node::<apply::AwaitFence>(admin).await;
-    table.one_node::<apply::ForceReplica>(admin).await;
+    table.row(recovery, sample::<apply::DeclareLost>(), &CONTROLLER_WRITE).await;
+    table.row(recovery, sample::<amend::AmendShard>(), &TRIM).await;
+    table.one_node::<survey::SurveyReplicas>(recovery).await;
+    table.one_node::<survey::ReadTopology>(recovery).await;
+    table.one_node::<contents::ReadContents>(recovery).await;
+    table.one_node::<contents::FindEvidence>(recovery).await;
+    table.one_node::<apply::ForceController>(recovery).await;
+    table.one_node::<apply::AwaitFence>(recovery).await;
+    table.one_node::<apply::ForceReplica>(recovery).await;
 
     let groups = &*broker.groups;
     let poll = groups::Heartbeat { leave: None, subscription: None, owned: None, ..sample() };
@@ -303,9 +305,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::compaction::chunks::stage::PullChunks>(&*broker.chunks).await;
     table.one_node::<crate::compaction::chunks::stage::DiscardChunks>(&*broker.chunks).await;
     table.one_node::<crate::compaction::chunks::survey::GetMissingChunks>(&*broker.chunks).await;
-    table.one_node::<crate::recovery::lost_chunks::ListChunks>(&*broker.admin).await;
-    table.one_node::<crate::recovery::lost_chunks::CheckChunks>(&*broker.admin).await;
-    table.one_node::<crate::recovery::lost_chunks::CollectChunk>(&*broker.admin).await;
+    table.one_node::<crate::recovery::lost_chunks::ListChunks>(recovery).await;
+    table.one_node::<crate::recovery::lost_chunks::CheckChunks>(recovery).await;
+    table.one_node::<crate::recovery::lost_chunks::CollectChunk>(recovery).await;
 
     assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
     assert_covers_all_requests(&table.covered);
@@ -315,7 +317,9 @@ async fn every_request_follows_its_retry_rule() {
 async fn an_error_names_the_peer_that_failed() {
     use admin::Error::{ControllerAway, Replaying};
     use admin::log_time::ResetLogTime;
-    use controller::{GetVersion, TransferLeadership, TrimPartition};
+    use control::version::GetVersion;
+    use controller::TrimPartition;
+    use membership::leaders::TransferLeadership;
     use transactions::mark::WriteMarkers;
 
     let table = Table::start().await;
@@ -324,7 +328,7 @@ async fn an_error_names_the_peer_that_failed() {
     let down = || Err(ForwardError::Unreachable { node, why: "scripted".to_owned() });
     let unreachable = "node 1 cannot be reached: scripted";
     let trim = || admin.call(sample::<TrimPartition>());
-    let transfer = admin.send(node, sample::<TransferLeadership>());
+    let transfer = broker.membership.send(node, sample::<TransferLeadership>());
     let reset = admin.send(node, sample::<ResetLogTime>());
     let markers = transactions.send(node, sample::<WriteMarkers>());
     for (_, failure) in [
@@ -335,13 +339,16 @@ async fn an_error_names_the_peer_that_failed() {
     ] {
         assert_eq!((failure.reason, failure.message.as_str()), (LeaderNotAvailable, unreachable));
     }
-    let (_, failure) = table.failure(GetVersion::WIRE, down(), admin.call(GetVersion)).await;
+    let (_, failure) = table.failure(GetVersion::WIRE, down(), broker.core.call(GetVersion)).await;
     assert_eq!(failure, ControllerAway(unreachable.to_owned()).describe());
 
     // An error from another node is the same as on the own node.
     for error in [ControllerAway("x".to_owned()), admin::Error::outcome_unknown("x")] {
         let reply = Ok(encode_failure(&error.describe()));
-        assert_eq!(table.failure(GetVersion::WIRE, reply, admin.call(GetVersion)).await.1, error.describe());
+        assert_eq!(
+            table.failure(GetVersion::WIRE, reply, broker.core.call(GetVersion)).await.1,
+            error.describe()
+        );
     }
     let reply = Ok(encode_failure(&Replaying.describe()));
     assert_eq!(table.failure(TrimPartition::WIRE, reply, trim()).await, (1, Replaying.describe()));

@@ -5,10 +5,12 @@
 
 use super::super::events::PollEvents;
 use super::{GOLDEN, assert_covers_all_requests};
-use crate::admin::controller::{self, GetVersion};
+use crate::admin::controller;
+use crate::core::control;
+use crate::core::control::version::GetVersion;
 use crate::forward::wire::{decode_response, encode_failure, encode_request, encode_response};
 use crate::forward::{self, Message, PeerError, Request, RequestError, Wire};
-use crate::{admin, groups, queue, transactions};
+use crate::{admin, groups, membership, queue, schemas, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, LeaderHint, NodeId, Reason, Term};
@@ -97,7 +99,7 @@ fn messages_of_older_builds_lack_fields_and_are_decoded() {
     let settle = json!({"group": "g", "shard": 1024, "settlements": [settlement]});
     request::<queue::settle::Settle>(json!({"Queue": {"Settle": settle}}), &[]);
     let absent = ["disk_error", "is_open", "non_members", "clock", "logs_ahead", "past_retention"];
-    response::<admin::reports::GetReport>(json!({"Report": report()}), &absent);
+    response::<control::reports::GetReport>(json!({"Report": report()}), &absent);
     response::<queue::pull::Take>(json!({"Taken": [delivery()]}), &["confirm_start"]);
     response::<queue::stats::GetStats>(json!({"Stats": [summary()]}), &["past_retention", "dropped"]);
     response::<queue::policy::GetPolicy>(json!({"Policy": null}), &[]);
@@ -166,7 +168,7 @@ impl Samples {
         self.add("DeleteTopic", controller::DeleteTopic { name: of("orders"), id: of(7) }, &done);
         let trim = controller::TrimPartition { shard: of(1024), before: of(9) };
         self.add("Trim", trim, json!({"log_start": 8}));
-        let register = controller::RegisterNode {
+        let register = membership::reconcile::RegisterNode {
             id: of(2),
             peer: of("127.0.0.1:7502"),
             client: of("127.0.0.1:7402"),
@@ -174,40 +176,41 @@ impl Samples {
             store: of("00000000-0000-0000-0000-000000000007"),
         };
         self.add("RegisterNode", register, &done);
-        let set = admin::kafka_address::SetKafkaAddress { node: of(2), address: of("127.0.0.1:7702") };
+        let set = membership::kafka_address::SetKafkaAddress { node: of(2), address: of("127.0.0.1:7702") };
         self.add("SetKafkaAddress", set, &done);
         let ids = json!({"first": 3000, "count": 999});
         self.add("AllocateProducerIds", controller::AllocateProducerIds { count: 1000 }, ids);
         self.add("Version", GetVersion, &done);
-        self.add("Report", admin::reports::GetReport { shards: of([1024, 1025]) }, report());
+        self.add("Report", control::reports::GetReport { shards: of([1024, 1025]) }, report());
         let replica = json!({"shard": 1024, "log_start": 4, "bytes_logged": 900, "purged_bytes": 100});
-        let find = admin::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
+        let find = membership::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
         self.add("FindTrims", find, [1024]);
-        self.add("Transfer", controller::TransferLeadership { shard: of(1024), to: of(2) }, &done);
+        self.add("Transfer", membership::leaders::TransferLeadership { shard: of(1024), to: of(2) }, &done);
         for (name, change) in access_changes() {
             self.add(&format!("Access.{name}"), of::<admin::access::Change>(change), access());
         }
-        self.add("Reach", admin::access::AwaitVersion { version: of(40) }, &done);
-        self.add("Prefer", controller::PreferLeader { shard: of(1024), leader: of(2) }, &done);
-        self.add("UpdateFeatures.Hold", admin::FeatureUpdate::Hold, &done);
-        self.add("UpdateFeatures.Finalize", admin::FeatureUpdate::Finalize { without: of([3]) }, &done);
+        self.add("Reach", control::version::AwaitVersion { version: of(40) }, &done);
+        self.add("Prefer", membership::leaders::PreferLeader { shard: of(1024), leader: of(2) }, &done);
+        self.add("UpdateFeatures.Hold", membership::FeatureUpdate::Hold, &done);
+        self.add("UpdateFeatures.Finalize", membership::FeatureUpdate::Finalize { without: of([3]) }, &done);
         self.add("Clock", admin::clocks::ReadClock, json!({"system": 1001, "verified": 1002}));
         self.add("ResetLogTime", admin::log_time::ResetLogTime { validate_only: true }, [(1024, 60_000)]);
-        self.add("MoveReplicas", admin::moves::MoveReplicas { shard: of(1024), to: of([4, 1]) }, &done);
+        self.add("MoveReplicas", membership::moves::MoveReplicas { shard: of(1024), to: of([4, 1]) }, &done);
         let (voter, learner) = (json!({"node": 1, "generation": 0}), json!({"node": 4, "generation": 2}));
         let reports = of(json!([[1024, 40, [voter], [learner]]]));
-        self.add("ReportMembership", admin::moves::ReportMembership { reports }, &done);
+        self.add("ReportMembership", membership::moves::ReportMembership { reports }, &done);
         let register = json!({"node": 2, "store": "00000000-0000-0000-0000-000000000007", "last_batch": 8, "replaced_batch": 9});
         let registration = json!({"epoch": 40, "controller_generation": 2, "level": 3});
-        self.add("RegisterStore", of::<admin::RegisterStore>(register), &registration);
+        self.add("RegisterStore", of::<membership::RegisterStore>(register), &registration);
         let join = json!({
             "node": 4, "peer": "127.0.0.1:7504", "client": "127.0.0.1:7404", "rack": "east",
             "store": "00000000-0000-0000-0000-000000000007", "was_removed": true,
         });
-        self.add("JoinNode", of::<admin::JoinNode>(&join), json!({"Registered": [4, registration]}));
-        self.add("JoinNode.Member", admin::JoinNode { node: None, ..of(join) }, json!({"Member": 4}));
+        self.add("JoinNode", of::<membership::JoinNode>(&join), json!({"Registered": [4, registration]}));
+        self.add("JoinNode.Member", membership::JoinNode { node: None, ..of(join) }, json!({"Member": 4}));
         for action in ["Drain", "Remove", "Cancel", "Approve"] {
-            let change = admin::ChangeNodes { nodes: of([4, 5]), action: of(action), validate_only: true };
+            let change =
+                membership::ChangeNodes { nodes: of([4, 5]), action: of(action), validate_only: true };
             self.add(
                 &format!("ChangeNodes.{action}"),
                 change,
@@ -216,10 +219,10 @@ impl Samples {
         }
         let request =
             json!({"topic": "orders", "partition": 1, "to": [4, 1], "unpin": true, "validate_only": true});
-        self.add("MovePartition", of::<admin::MovePartition>(request), &done);
+        self.add("MovePartition", of::<membership::MovePartition>(request), &done);
         self.add(
             "RebuildReplica",
-            admin::moves::RebuildReplica {
+            crate::repair::rebuild::RebuildReplica {
                 shard: of(1024),
                 replica: of(json!({"node": 4, "generation": 2})),
             },
@@ -227,19 +230,19 @@ impl Samples {
         );
         let mut with_version = report();
         with_version["version"] = json!("1.2.3");
-        self.add("Report.Version", admin::reports::GetReport { shards: None }, with_version);
+        self.add("Report.Version", control::reports::GetReport { shards: None }, with_version);
     }
 
     fn balancer(&mut self) {
         let reserve = json!({"sender": 1, "demand": {"running": 2, "queued": 3, "has_small": true}});
         let grant = json!({"slots": 2, "weight": 3, "total_weight": 5});
-        self.add("ReserveCopies", of::<admin::copies::ReserveCopies>(reserve), grant);
+        self.add("ReserveCopies", of::<membership::copies::ReserveCopies>(reserve), grant);
         let load = json!({
             "has_room": true, "disk_free": 7, "disk_total": 8, "sizes": [[1024, 9]],
             "copies": [[1024, {"copied_bytes": 5, "bytes_per_second": 6, "queued_on": 4}]],
         });
-        self.add("GetLoad", admin::load::GetLoad, load);
-        let cancel = admin::CancelMoves { partition: of(json!(["orders", 1])) };
+        self.add("GetLoad", membership::load::GetLoad, load);
+        let cancel = membership::CancelMoves { partition: of(json!(["orders", 1])) };
         self.add("CancelMoves", cancel, json!([{"shards": 1, "warnings": ["paused"]}, 41]));
         let causes = [
             "Manual",
@@ -260,8 +263,11 @@ impl Samples {
         });
         let status =
             json!({"is_enabled": true, "paused_for": {"secs": 60, "nanos": 0}, "bytes_per_second": 65536});
-        let update =
-            admin::UpdateBalancer { enabled: Some(true), bytes_per_second: Some(65536), validate_only: true };
+        let update = membership::UpdateBalancer {
+            enabled: Some(true),
+            bytes_per_second: Some(65536),
+            validate_only: true,
+        };
         self.add("UpdateBalancer", update, json!([{"status": status, "moves": moves}, 41]));
     }
 
@@ -589,7 +595,7 @@ impl Samples {
     }
 
     fn schemas(&mut self) {
-        use admin::schemas::{DeleteVersions, RegisterSchema, UpdateSubject};
+        use schemas::{DeleteVersions, RegisterSchema, UpdateSubject};
         let schema = json!({
             "subject": "a", "format": "avro", "definition": "d",
             "references": [{"name": "n", "subject": "b", "version": 1}], "labels": {"k": "v"},

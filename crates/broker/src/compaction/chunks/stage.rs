@@ -6,9 +6,8 @@
 use super::survey::is_listed;
 use super::transfer::{Rate, describe, pull_at};
 use super::{ChunkReplicator, with_files};
-use crate::admin;
-use crate::core::Core;
 use crate::core::damage::Change;
+use crate::core::{Core, control};
 use crate::forward::{Component, Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_types::{Chunk, ChunkId, NodeId, ReplicaId, ShardId};
@@ -39,7 +38,7 @@ declare_request! {
     struct DiscardChunks { shard: ShardId, chunks: Vec<ChunkId> }
     wire: Wire::new("DiscardChunks", "DiscardedChunks"),
     handle: |request, replicator: &ChunkReplicator| -> () {
-        replicator.discard_here(request).await.map_err(admin::Error::Unavailable)
+        replicator.discard_here(request).await.map_err(control::Error::Unavailable)
     }
 }
 
@@ -78,7 +77,7 @@ impl ChunkReplicator {
     /// must propose their `Seal` without awaiting anything first, because the voters may change.
     pub async fn replicate(&self, shard: &Shard, chunks: &[Chunk]) -> Result<(), String> {
         let Some(term) = chunks.first().map(|chunk| chunk.id.term) else { return Ok(()) };
-        let core: &Core = &self.admin;
+        let core: &Core = &self.core;
         core.notices.chunks.notify(shard.id(), Change::Files);
         let mut synced = BTreeSet::from([shard.replica_id()]);
         let mut copied: BTreeMap<ReplicaId, u64> = BTreeMap::new();
@@ -141,16 +140,16 @@ impl ChunkReplicator {
 
     async fn discard_here(&self, request: DiscardChunks) -> Result<(), String> {
         let DiscardChunks { shard, mut chunks } = request;
-        let Some(running) = self.admin.shard(shard) else { return Ok(()) };
+        let Some(running) = self.core.shard(shard) else { return Ok(()) };
         chunks.retain(|id| !is_listed(&running, *id));
         self.jobs.lock().retain(|of, job| *of != shard || !chunks.iter().any(|id| job.is_copying(*id)));
-        with_files(&self.admin, move |files| chunks.into_iter().try_for_each(|id| files.delete(shard, id)))
+        with_files(&self.core, move |files| chunks.into_iter().try_for_each(|id| files.delete(shard, id)))
             .await
     }
 
     async fn poll_job(&self, request: PullChunks) -> JobState {
         let Some(shard) =
-            self.admin.shard(request.shard).filter(|shard| shard.replica_id() == request.replica)
+            self.core.shard(request.shard).filter(|shard| shard.replica_id() == request.replica)
         else {
             return JobState::Failed(format!("replica {} is not running", request.replica));
         };
@@ -175,12 +174,12 @@ impl ChunkReplicator {
         }
         let (sender, state) = watch::channel(JobState::Copying { bytes: 0 });
         let (cancel, cancelled) = oneshot::channel();
-        let (admin, owned) = (self.admin.clone(), request.clone());
-        self.admin.background.spawn(async move {
+        let (core, owned) = (self.core.clone(), request.clone());
+        self.core.background.spawn(async move {
             let result = tokio::select! {
                 biased;
                 _ = cancelled => Err("the copy was cancelled".to_owned()),
-                result = run_job(&admin, owned, &sender) => result,
+                result = run_job(&core, owned, &sender) => result,
             };
             sender.send_replace(result.map_or_else(JobState::Failed, |()| JobState::Synced));
         });

@@ -1,10 +1,9 @@
 //! Finds the replicas that store all chunks of this node's list. A peer's own list proves nothing, because it may be older.
 
 use super::{ChunkReplicator, with_files};
-use crate::admin::{self, Admin};
-use crate::core::Core;
+use crate::core::control::replicas::other_replicas;
+use crate::core::{Core, control};
 use crate::forward::{Wire, declare_request};
-use crate::replicas::other_replicas;
 use flotilla_raft::Shard;
 use flotilla_types::{Chunk, ChunkId, NodeId, ShardId};
 use futures::future::join_all;
@@ -18,7 +17,7 @@ declare_request! {
     struct GetMissingChunks { shard: ShardId, chunks: BTreeSet<ChunkId> }
     wire: Wire::new("MissingChunks", "MissingChunks"),
     handle: |request, replicator: &ChunkReplicator| -> BTreeSet<ChunkId> {
-        missing_here(&replicator.admin, request).await.map_err(admin::Error::Unavailable)
+        missing_here(&replicator.core, request).await.map_err(control::Error::Unavailable)
     }
 }
 
@@ -35,16 +34,16 @@ pub(crate) fn is_listed(shard: &Shard, id: ChunkId) -> bool {
 
 /// The nodes that store all listed chunks, or `None` if the shard has no chunks. A chunk that is known to be lost on all
 /// replicas is ignored, so that it does not block the moves that protect the other records.
-pub(crate) async fn complete_nodes(admin: &Admin, shard: &Shard) -> Option<BTreeSet<NodeId>> {
+pub(crate) async fn complete_nodes(core: &Core, shard: &Shard) -> Option<BTreeSet<NodeId>> {
     let chunks = listed(shard);
     if chunks.is_empty() {
         return None;
     }
-    let mut nodes = other_replicas(admin, shard.id());
-    nodes.insert(admin.info.id);
+    let mut nodes = other_replicas(core, shard.id());
+    nodes.insert(core.info.id);
     let mut requests = Vec::new();
     for node in &nodes {
-        requests.push(missing_on(admin, *node, shard.id(), &chunks));
+        requests.push(missing_on(core, *node, shard.id(), &chunks));
     }
     let responses = join_all(requests).await;
     let is_lost = |id: &ChunkId| {

@@ -3,9 +3,10 @@
 use super::obsolete::GRACE;
 use super::{SWEEP_INTERVAL, listed};
 use crate::ForwardError;
-use crate::admin::{CreateTopic, RegisterStore};
+use crate::admin::CreateTopic;
 use crate::broker::Broker;
 use crate::health::Status;
+use crate::membership::RegisterStore;
 use crate::testing::{Cluster, Script, batch, context, create, fetch_request};
 use bytes::Bytes;
 use flotilla_machine::partitions::Seal;

@@ -4,10 +4,9 @@
 //! last one failed. The store verifies the whole copy against the listed hash before it replaces a file.
 
 use super::{ChunkReplicator, with_files};
-use crate::admin;
-use crate::core::Core;
 use crate::core::damage::Change;
 use crate::core::disk::DiskState;
+use crate::core::{Core, control};
 use crate::forward::{PeerError, Wire, declare_request};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -25,7 +24,7 @@ declare_request! {
     struct ReadChunk { shard: ShardId, chunk: Chunk, position: u64, charge_to: Option<NodeId> }
     wire: Wire::new("ReadChunk", "ChunkRange"),
     handle: |request, replicator: &ChunkReplicator| -> ChunkRange {
-        serve(&replicator.admin, request).await.map_err(admin::Error::Unavailable)
+        serve(&replicator.core, request).await.map_err(control::Error::Unavailable)
     }
 }
 

@@ -4,9 +4,9 @@ use super::obsolete::{AppliedList, Obsolete};
 use super::survey::{complete_nodes, is_listed};
 use super::transfer::{Rate, pull_at};
 use super::{ChunkReplicator, SWEEP_INTERVAL, with_files};
+use crate::core::control::replicas::other_replicas;
 use crate::core::damage::Change;
 use crate::core::disk::DiskState;
-use crate::replicas::other_replicas;
 use flotilla_raft::Shard;
 use flotilla_store::ChunkError;
 use flotilla_types::{Chunk, ChunkId, Monotonic, NodeId, ShardId};
@@ -83,28 +83,28 @@ impl Worker {
 
     async fn round(&mut self) -> Result<(), String> {
         let (replicator, id) = (self.replicator.clone(), self.shard);
-        let admin = &*replicator.admin;
+        let core = &*replicator.core;
         let turn = replicator.disk_turn.lock().await;
-        let Some(shard) = admin.shard(id) else {
+        let Some(shard) = core.shard(id) else {
             // The replicator then ends this task.
-            admin.notices.chunks.notify(id, Change::State);
+            core.notices.chunks.notify(id, Change::State);
             return Ok(());
         };
         let Some(list) = AppliedList::of(&shard) else { return Ok(()) };
-        let stored = with_files(admin, move |files| files.list(id)).await?;
+        let stored = with_files(core, move |files| files.list(id)).await?;
         let missing = self.check_files(&list, &stored).await?;
         shard.set_held_chunks(self.held.clone());
         self.set_missing_count(missing.len() as i64);
-        let now = admin.clock.monotonic();
+        let now = core.clock.monotonic();
         self.obsolete.update(&list, &stored, now);
         if missing.is_empty() {
             self.repair = None;
-            admin.notices.chunks.clear_unrepaired(id);
-            return self.obsolete.delete_due(admin, id).await;
+            core.notices.chunks.clear_unrepaired(id);
+            return self.obsolete.delete_due(core, id).await;
         }
         // Obsolete files may occupy the space that the missing chunks need. A majority has stored their successors.
-        if admin.disk.state() != DiskState::Normal {
-            self.obsolete.delete_due(admin, id).await?;
+        if core.disk.state() != DiskState::Normal {
+            self.obsolete.delete_due(core, id).await?;
         }
         drop(turn);
         let started =
@@ -123,8 +123,8 @@ impl Worker {
 
     /// Updates `held`, and returns the other listed chunks in the order of their ids.
     async fn check_files(&mut self, list: &AppliedList, stored: &[ChunkId]) -> Result<Vec<Chunk>, String> {
-        let (admin, shard) = (&*self.replicator.admin, self.shard);
-        let (notices, now) = (&admin.notices.chunks, admin.clock.monotonic());
+        let (core, shard) = (&*self.replicator.core, self.shard);
+        let (notices, now) = (&core.notices.chunks, core.clock.monotonic());
         let suspects = notices.suspects(shard);
         for id in suspects.keys().filter(|id| !list.chunks.contains_key(*id)) {
             notices.resolve(shard, *id);
@@ -137,7 +137,7 @@ impl Worker {
             if !is_stored(id) {
                 notices.suspect(shard, id, now);
             } else if !self.held.contains(&id) && verify_at.is_none_or(|at| at <= now) {
-                let checked = with_files(admin, move |files| {
+                let checked = with_files(core, move |files| {
                     Ok(if verify_at.is_some() {
                         files.verify(shard, &chunk)
                     } else {
@@ -155,7 +155,7 @@ impl Worker {
                     Err(error) => {
                         tracing::error!(%shard, %error, "cannot read a chunk; requesting a copy");
                         let is_damaged = matches!(error, ChunkError::Damaged { .. });
-                        admin.metrics.corrupt_reads.inc_by(u64::from(is_damaged));
+                        core.metrics.corrupt_reads.inc_by(u64::from(is_damaged));
                         notices.suspect(
                             shard,
                             id,
@@ -172,7 +172,7 @@ impl Worker {
     }
 
     async fn copy_missing(&self, shard: &Shard, mut missing: Vec<Chunk>, repair: &mut Repair) {
-        let (admin, count) = (&*self.replicator.admin, missing.len());
+        let (core, count) = (&*self.replicator.core, missing.len());
         let attempted = missing.partition_point(|chunk| Some(chunk.id) <= repair.last_attempt);
         missing.rotate_left(attempted);
         missing.truncate(ROUND_COPIES_MAX);
@@ -183,26 +183,26 @@ impl Worker {
             let has_job =
                 self.replicator.jobs.lock().get(&self.shard).is_some_and(|job| job.is_copying(chunk.id));
             let is_missing =
-                is_listed(shard, chunk.id) && admin.notices.chunks.is_suspect(self.shard, chunk.id);
+                is_listed(shard, chunk.id) && core.notices.chunks.is_suspect(self.shard, chunk.id);
             if has_job || !is_missing || shard.is_stopped() {
                 continue;
             }
-            match pull_at(admin, self.shard, chunk, &self.sources(shard), Rate::CatchUp, |_| {}).await {
+            match pull_at(core, self.shard, chunk, &self.sources(shard), Rate::CatchUp, |_| {}).await {
                 Ok(()) => has_advanced = true,
                 Err(why) => failure = Some((chunk, why)),
             }
         }
-        let now = admin.clock.monotonic();
+        let now = core.clock.monotonic();
         if has_advanced {
             repair.advanced_at = now;
-            admin.notices.chunks.clear_unrepaired(self.shard);
+            core.notices.chunks.clear_unrepaired(self.shard);
         } else if let Some((Chunk { id, start, end, .. }, why)) = failure {
             repair.retry_at = now.plus(BACKOFF);
             let why = format!(
                 "missing or damaged chunks: {count}; cannot copy chunk {id} with offsets {start}..{end} ({why})"
             );
             if now.since(repair.advanced_at) >= REPORT_AFTER
-                && admin.notices.chunks.set_unrepaired(self.shard, why.clone())
+                && core.notices.chunks.set_unrepaired(self.shard, why.clone())
             {
                 tracing::error!(shard = %self.shard, why, "cannot repair a replica; retrying");
             }
@@ -211,22 +211,22 @@ impl Worker {
 
     /// The leader comes first, because it applies the rate limit of moves.
     fn sources(&self, shard: &Shard) -> Vec<NodeId> {
-        let (admin, leader) = (&self.replicator.admin, shard.leadership().leader);
+        let (core, leader) = (&self.replicator.core, shard.leadership().leader);
         let mut nodes: Vec<NodeId> =
-            other_replicas(admin, self.shard).into_iter().filter(|node| admin.is_online(*node)).collect();
+            other_replicas(core, self.shard).into_iter().filter(|node| core.is_online(*node)).collect();
         nodes.sort_by_key(|node| Some(*node) != leader);
         nodes
     }
 
     async fn resign(&self, shard: &Shard) {
-        let admin = &self.replicator.admin;
-        let complete = complete_nodes(admin, shard).await.unwrap_or_default();
+        let core = &self.replicator.core;
+        let complete = complete_nodes(core, shard).await.unwrap_or_default();
         let best = shard
             .replicas()
             .into_iter()
             .filter(|replica| replica.voter && complete.contains(&replica.node))
             .max_by_key(|replica| replica.matched);
-        if let Some(best) = best.filter(|_| !complete.contains(&admin.info.id)) {
+        if let Some(best) = best.filter(|_| !complete.contains(&core.info.id)) {
             let error = shard.transfer_leadership(best.node).await.err().map(tracing::field::display);
             tracing::warn!(shard = %self.shard, to = %best.node, error, "transferring leadership away from a replica that lacks chunks");
         }
@@ -234,6 +234,6 @@ impl Worker {
 
     fn set_missing_count(&mut self, count: i64) {
         let before = std::mem::replace(&mut self.missing_count, count);
-        self.replicator.admin.metrics.missing_chunks.inc_by(count - before);
+        self.replicator.core.metrics.missing_chunks.inc_by(count - before);
     }
 }

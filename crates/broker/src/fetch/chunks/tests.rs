@@ -1,11 +1,11 @@
 //! Every reader on sealed partitions. The tests write the chunks themselves, to control the gaps and the timing.
 
 use crate::admin::Trim;
-use crate::fetch::gap_tests::{END, ISOLATIONS, SHAPES, shard, topic};
 use crate::fetch::kafka::tests::{abort, consume, flush, open_transaction, produce_kafka, start};
 use crate::fetch::kafka_offsets::{Position, Query};
 use crate::fetch::range::RangeReader;
 use crate::fetch::source::{ReadRequest, Stored};
+use crate::fetch::tests::gaps::{END, ISOLATIONS, SHAPES, shard, topic};
 use crate::fetch::{FetchedBatch, FetchedPartition, Isolation, Request};
 use crate::testing::{Node, batch, batch_of, context, fetch_request};
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Filtered fetches on a node.
 
 use super::*;
-use crate::fetch::gap_tests::{self, END, SHAPES};
+use crate::fetch::tests::gaps::{self, END, SHAPES};
 use crate::fetch::{FetchedPartition, Isolation, Request};
 use crate::testing::{Node, batch_of, body, config, context, fetch_request};
 use flotilla_types::TopicName;
@@ -99,8 +99,8 @@ async fn every_client_receives_exactly_the_matching_records_from_every_position(
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_already_has_gaps_keeps_its_offsets() {
-    let node = gap_tests::node().await;
-    let reader = gap_tests::reader(&node, gap_tests::thinned(&[1, 3, 5, 7, 9, 11], 1), END);
+    let node = gaps::node().await;
+    let reader = gaps::reader(&node, gaps::thinned(&[1, 3, 5, 7, 9, 11], 1), END);
     // The span id is the offset plus one.
     let request = request(0, "headers.traceparent.matches('[46ac]-01$')");
     assert_eq!(offsets(&reader.fetch(&context(), request).await.unwrap()[0]), [3, 5, 9, 11]);

@@ -2,8 +2,8 @@
 
 use crate::admin::Trim;
 use crate::context::Context;
-use crate::fetch::gap_tests::{self, SHAPES, shard, thinned};
 use crate::fetch::kafka_offsets::{Position, Query};
+use crate::fetch::tests::gaps::{self, SHAPES, shard, thinned};
 use crate::fetch::{FetchedPartition, Isolation, Request};
 use crate::produce;
 use crate::testing::{Node, batch, config, context, fetch_request};
@@ -126,7 +126,7 @@ async fn a_fetch_waits_for_min_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn errors_affect_only_their_partition() {
-    let node = gap_tests::node().await;
+    let node = gaps::node().await;
     let (orders, secret) = (topic(), TopicName::new("secret").unwrap());
     let request = fetch_request(&[(&secret, 0, 0), (&orders, 0, 99), (&orders, 0, 8)]);
     let denial = |name: &TopicName| {
@@ -144,9 +144,9 @@ async fn errors_affect_only_their_partition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_advances_past_every_gap() {
-    let node = gap_tests::node().await;
+    let node = gaps::node().await;
     for (name, offsets) in SHAPES {
-        let reader = gap_tests::reader(&node, thinned(offsets, 10), 12);
+        let reader = gaps::reader(&node, thinned(offsets, 10), 12);
         let (mut delivered, mut position) = (Vec::new(), 0);
         while position < 12 {
             let (more, next) = consume(&reader.fetch_kafka(&context(), from(position), |_| None).await[0]);

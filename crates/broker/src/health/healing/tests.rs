@@ -1,8 +1,10 @@
 //! What health, the partition list and the metrics report after a node has lost its store.
 
 use super::*;
-use crate::admin::partitions::{ListPartitions, PartitionState, Role};
-use crate::admin::{CreateTopic, RegisterStore};
+use crate::admin::CreateTopic;
+use crate::admin::partitions::{ListPartitions, PartitionState};
+use crate::core::control::shard_state::Role;
+use crate::membership::RegisterStore;
 use crate::testing::{Cluster, context, create};
 use flotilla_store::{Identity, MemoryStore};
 use flotilla_types::{ClusterId, FeatureLevel};

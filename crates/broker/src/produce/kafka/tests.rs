@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::Broker;
-use crate::admin::{CreateTopic, FeatureUpdate, Rule};
+use crate::admin::{CreateTopic, Rule};
+use crate::membership::FeatureUpdate;
 use crate::produce::Answer;
 use crate::testing::{Cluster, Node, administrator, batch, config, context, create};
 use flotilla_store::Store;
@@ -178,7 +179,7 @@ async fn batches_are_validated_before_they_are_appended() {
 #[tokio::test(start_paused = true)]
 async fn acls_and_quotas_apply() {
     let (node, session) = (start().await, KafkaSession::default());
-    node.broker.admin.freshen().await.unwrap();
+    node.broker.core.freshen().await.unwrap();
     let caller = Context { principal: Principal::Named("billing".into()), ..context() };
     for records in [Bytes::new(), sequenced(0)] {
         assert_eq!(

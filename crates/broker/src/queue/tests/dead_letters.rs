@@ -1,8 +1,8 @@
 //! Records that failed for good: stored once, listed, sent again, purged.
 
 use super::*;
-use crate::admin::schemas::{NewSchema, RegisterSchema};
 use crate::queue::append_once::UniqueRecord;
+use crate::schemas::{NewSchema, RegisterSchema};
 use flotilla_machine::queue::{RETURNED_MAX, Settlement as Decision};
 use flotilla_store::DiskUsage;
 use flotilla_types::{Clock, SubjectName};

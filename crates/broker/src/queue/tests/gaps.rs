@@ -1,7 +1,7 @@
 //! Queue groups on a partition from which records were removed.
 
 use super::*;
-use crate::fetch::gap_tests::{END, SHAPES, is_record_at, node, reader, shard, thinned};
+use crate::fetch::tests::gaps::{END, SHAPES, is_record_at, node, reader, shard, thinned};
 use crate::queue::partition::read_queue;
 
 #[tokio::test(start_paused = true)]

@@ -2,8 +2,9 @@
 //!
 //! Each topic has one partition, and each record is one character.
 
-use crate::admin::{CreateTopic, RegisterStore};
+use crate::admin::CreateTopic;
 use crate::groups::{CommitOffsets, FetchOffsets, Holder};
+use crate::membership::RegisterStore;
 use crate::recovery::{RecoveryPlan, ShardRecovery};
 use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
 use crate::transactions::InitProducer;
@@ -79,7 +80,7 @@ impl Fixture {
         let nodes = ids(nodes);
         let is_settled = |broker: &Arc<Broker>| {
             let voters = broker.core.shard(shard).map(|replica| replica.leadership().voters);
-            broker.admin.replica_set(shard).is_none_or(|set| !set.is_moving)
+            broker.core.replica_set(shard).is_none_or(|set| !set.is_moving)
                 && voters.as_ref() == nodes.contains(&broker.node()).then_some(&nodes)
         };
         let what = format!("shard {shard} to settle on {nodes:?}");

@@ -1,7 +1,7 @@
 //! The memberships and stores from before a recovery, which must not take effect after it.
 
 use super::fixture::{Fixture, ids, replicate, sources_of};
-use crate::admin::RegisterStore;
+use crate::membership::RegisterStore;
 use crate::testing::{Cluster, context};
 use flotilla_raft::MembershipChange::{AddLearners, SetVoters};
 use flotilla_store::Store;

@@ -314,7 +314,7 @@ async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
         let result = client.broker.init_kafka_transactional(&context(), &id("t"), timeout_ms, None).await;
         assert_eq!(reason(result), Reason::InvalidArgument);
     }
-    client.broker.admin.freshen().await.unwrap();
+    client.broker.core.freshen().await.unwrap();
     client.context.principal = Principal::Named("stranger".into());
     assert_eq!(client.broker.list_kafka_transactions(&client.context).await, Ok(Vec::new()));
 

@@ -1,6 +1,6 @@
 //! Polls the work that is left, and turns it into a stream of `MoveProgress` messages.
 
-use flotilla_broker::admin::MoveProgress;
+use flotilla_broker::membership::MoveProgress;
 use flotilla_proto::v1;
 use flotilla_types::{Action, Failure, Reason};
 use futures::StreamExt;

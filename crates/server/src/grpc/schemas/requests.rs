@@ -2,7 +2,7 @@
 
 use super::responses::{self, FORMATS};
 use crate::grpc::count;
-use flotilla_broker::admin::schemas::{
+use flotilla_broker::schemas::{
     CheckCompatibility, Compatibility, DeleteSchema, ListSchemas, NewSchema, RegisterSchema, SchemaSelector,
     UpdateSubject,
 };

@@ -1,7 +1,7 @@
 //! Converts the registry's results to protobuf messages.
 
 use flotilla_broker::admin::AccessPage;
-use flotilla_broker::admin::schemas::{Compatibility, CompatibilityReport, Format, SchemaInfo, SubjectInfo};
+use flotilla_broker::schemas::{Compatibility, CompatibilityReport, Format, SchemaInfo, SubjectInfo};
 use flotilla_proto::convert::timestamp_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::subject::Compatibility as WireLevel;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::Certificates;
-use flotilla_broker::admin::{ChangeNodes, NodeAction};
+use flotilla_broker::membership::{ChangeNodes, NodeAction};
 use flotilla_tls::Require;
 use flotilla_types::ClusterId;
 use std::path::Path;

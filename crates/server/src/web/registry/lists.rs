@@ -5,7 +5,7 @@ use super::request::Request;
 use super::wire::{self, Reply};
 use crate::web::error::Error;
 use axum::body::Body;
-use flotilla_broker::admin::schemas::VersionEntry;
+use flotilla_broker::schemas::VersionEntry;
 use serde_json::json;
 use std::convert::Infallible;
 

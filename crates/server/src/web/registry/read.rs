@@ -4,7 +4,7 @@ use super::request::Request;
 use super::wire::{self, Fields, Reply};
 use crate::web::error::{Code, Error};
 use flotilla_broker::admin;
-use flotilla_broker::admin::schemas::{CheckCompatibility, Format, SchemaInfo, SchemaSelector};
+use flotilla_broker::schemas::{CheckCompatibility, Format, SchemaInfo, SchemaSelector};
 use flotilla_types::SubjectName;
 use serde_json::json;
 

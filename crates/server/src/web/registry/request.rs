@@ -4,7 +4,7 @@ use super::query::Query;
 use super::routes::Route;
 use super::wire;
 use crate::web::error::{Code, Error};
-use flotilla_broker::admin::schemas::RegistryView;
+use flotilla_broker::schemas::RegistryView;
 use flotilla_broker::{Broker, Context};
 use flotilla_types::{SchemaId, SchemaVersion, SubjectName};
 

@@ -3,7 +3,7 @@
 use super::request::Request;
 use super::wire::{Fields, Reply};
 use crate::web::error::{Code, Error};
-use flotilla_broker::admin::schemas::{Compatibility, Precondition, ScopeSettings, UpdateSubject};
+use flotilla_broker::schemas::{Compatibility, Precondition, ScopeSettings, UpdateSubject};
 use flotilla_types::schema::{SubjectMode, SubjectSetting};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use crate::web::error::{Code, Error};
 use axum::body::Body;
-use flotilla_broker::admin::schemas::{Format, NewSchema, SchemaInfo};
+use flotilla_broker::schemas::{Format, NewSchema, SchemaInfo};
 use flotilla_types::schema::SchemaReference;
 use flotilla_types::{SchemaVersion, SubjectName};
 use serde::Deserialize;

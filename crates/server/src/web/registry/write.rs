@@ -5,7 +5,7 @@ use super::request::Request;
 use super::wire::{Fields, Reply};
 use crate::web::error::{Code, Error};
 use flotilla_broker::admin;
-use flotilla_broker::admin::schemas::{DeleteSchema, RegisterSchema};
+use flotilla_broker::schemas::{DeleteSchema, RegisterSchema};
 use flotilla_types::{SchemaId, SchemaVersion};
 use serde_json::json;
 

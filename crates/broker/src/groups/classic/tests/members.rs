@@ -95,7 +95,7 @@ async fn every_request_requires_a_permission_and_the_feature_level() {
     let Node { broker, .. } = &start_node().await;
     let member = identity(&first_member(broker).await);
     let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
-    broker.admin.freshen().await.unwrap();
+    broker.core.freshen().await.unwrap();
     sleep(SECOND).await;
     assert_eq!(all_requests(broker, &stranger, &member).await, [Some(Reason::PermissionDenied); 9]);
     assert_eq!(broker.list_kafka_groups(&stranger).await.unwrap().len(), 0);

@@ -55,7 +55,7 @@ async fn offsets_require_access_to_their_topic() {
             .await
             .unwrap();
     }
-    broker.admin.freshen().await.unwrap();
+    broker.core.freshen().await.unwrap();
     let (caller, id) = (Context { principal: Principal::Named("billing".into()), ..context() }, group());
     for topic in ["orders", "missing"] {
         let denied = Ok(vec![Err(Error::TopicAuthorizationFailed)]);

@@ -81,7 +81,7 @@ async fn the_caller_needs_access_to_the_group_the_topic_and_the_transactional_id
     let (broker, holder) = (&node.broker, init(&node.broker, "t").await);
     let held = take(broker, 1).await;
     // A node denies access only after it has caught up with the controller.
-    broker.admin.freshen().await.unwrap();
+    broker.core.freshen().await.unwrap();
     let needs = [("read", "group:workers"), ("read", "topic:orders"), ("write", "transactional_id:t")];
     for missing in 0..=needs.len() {
         let principal = format!("p{missing}");

@@ -4,7 +4,7 @@ use super::site::Site;
 use crate::config::AuthMode;
 use crate::node::Startup;
 use crate::node::tests::{access, join};
-use flotilla_broker::admin::ControllerRole;
+use flotilla_broker::membership::ControllerRole;
 use flotilla_console::HOME;
 use flotilla_types::{NodeId, TopicName};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::browser::{Browser, Page, encode};
 use super::site::Site;
 use crate::node::tests::access;
-use flotilla_broker::admin::schemas::{NewSchema, RegisterSchema};
+use flotilla_broker::schemas::{NewSchema, RegisterSchema};
 use flotilla_broker::testing::record;
 use flotilla_types::error::Describe;
 use flotilla_types::record::{add_bytes, add_header, field};

@@ -3,7 +3,7 @@
 use super::browser::Browser;
 use super::site::Site;
 use super::{groups, queue_data, records};
-use flotilla_broker::admin::schemas::{NewSchema, RegisterSchema};
+use flotilla_broker::schemas::{NewSchema, RegisterSchema};
 use flotilla_broker::testing::{create, record};
 use flotilla_types::SchemaVersion;
 use flotilla_types::schema::{SchemaReference, SubjectSetting};

@@ -3,7 +3,7 @@
 use super::{Kind, Row, Section};
 use crate::node::tests::console::site::Site;
 use crate::node::tests::{access, join};
-use flotilla_broker::admin::{ChangeNodes, NodeAction};
+use flotilla_broker::membership::{ChangeNodes, NodeAction};
 use flotilla_types::NodeId;
 
 const DESCRIBE: (&str, &str) = ("describe", "cluster");

@@ -1,0 +1,103 @@
+//! Reads the controller's state, and proposes commands to the shards that this node leads.
+
+use super::{Error, Version};
+use crate::core::Core;
+use crate::forward::RequestError;
+use flotilla_machine::controller::{Command, Controller, Outcome, Refusal};
+use flotilla_machine::{Command as Entry, Outcome as Applied};
+use flotilla_raft::{Proposal, ProposeError, Shard};
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, LogIndex, Reason, ShardId};
+use std::sync::Arc;
+
+impl Core {
+    /// Proposes to the controller, which must be led here.
+    pub(crate) async fn command(&self, command: Command) -> Result<Outcome, Error> {
+        let controller = self.controller()?;
+        match self.outcome(&controller, Entry::Controller(command)).await? {
+            Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
+            Applied::Controller(outcome) => Ok(outcome),
+            _ => Err(Error::unexpected("a controller command")),
+        }
+    }
+
+    /// Proposes and waits for the outcome, within the time of a control call.
+    pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
+        self.outcome_of(shard.id(), shard.propose(command, bytes::Bytes::new())).await
+    }
+
+    pub(crate) async fn outcome_of(&self, shard: ShardId, proposal: Proposal) -> Result<Applied, Error> {
+        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
+            Ok(Ok(outcome)) => Ok(outcome),
+            Ok(Err(error)) => Err(self.propose_error(shard, error)),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+        }
+    }
+
+    pub(super) fn propose_error(&self, shard: ShardId, error: ProposeError) -> Error {
+        match error {
+            ProposeError::NotLeader { leader } if shard == ShardId::CONTROLLER => {
+                Error::NotController(self.routes().hint(leader))
+            }
+            ProposeError::NotLeader { leader } => {
+                let failure =
+                    Failure::new(Reason::NotLeader, format!("shard {shard} is led by another node"));
+                Error::remote(failure.leader(self.routes().hint(leader)))
+            }
+            error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
+            ProposeError::Broken { why } => Error::Refused(why),
+            ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            error => Error::shard_unavailable(shard, error.to_string()),
+        }
+    }
+
+    pub(crate) fn controller(&self) -> Result<Arc<Shard>, Error> {
+        self.led(ShardId::CONTROLLER).ok_or_else(|| {
+            let routes = self.routes();
+            let other = routes.controller.filter(|(node, _)| *node != self.info.id);
+            Error::NotController(routes.hint(other))
+        })
+    }
+
+    /// For requests that may be refused, validated or found to change nothing by the controller's state alone.
+    pub(crate) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
+        self.controller()?
+            .confirm_leadership()
+            .await
+            .map_err(|error| self.propose_error(ShardId::CONTROLLER, error))?;
+        self.controller()
+    }
+
+    /// Reads this node's replica of the controller, which may lag.
+    pub(crate) fn read_controller<T>(&self, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
+        let stopped = || Error::ControllerAway("it is stopped on this node".to_owned());
+        look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
+    }
+
+    pub(crate) fn done(&self) -> Version {
+        Version { version: self.version() }
+    }
+
+    pub(crate) fn version(&self) -> LogIndex {
+        let controller = self.shard(ShardId::CONTROLLER);
+        let version = controller.map(|shard| shard.read(|s| s.controller().map(Controller::version)));
+        version.flatten().unwrap_or_default()
+    }
+}
+
+pub(crate) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
+    let looked = controller.read(|shard| shard.controller().map(look));
+    looked.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
+}
+
+pub(crate) fn refused(refusal: Refusal) -> Error {
+    match refusal {
+        Refusal::TopicExists { name, .. } => Error::Exists(name.to_string()),
+        Refusal::TopicUnknown { topic } => Error::NotFound { what: "topic", name: topic.to_wire() },
+        Refusal::NodeUnknown { node } => Error::NotFound { what: "node", name: node.to_string() },
+        Refusal::TokenUnknown { id } => Error::NotFound { what: "token", name: id.to_string() },
+        Refusal::InvalidConfig(error) => Error::Config(error),
+        Refusal::NotBootstrapped => Error::ControllerAway(refusal.to_string()),
+        other => Error::Rules(Box::new(other)),
+    }
+}

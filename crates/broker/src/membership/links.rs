@@ -1,0 +1,85 @@
+//! Moves leaders away from a broken link between two running nodes.
+//!
+//! An election needs only a majority, but transactions, groups and dead letters need the leaders of different shards to reach
+//! each other. Both nodes of the link therefore hand their leaderships to nodes that reach both of them.
+
+use super::MembershipManager;
+use crate::core::control::reports::NodeReport;
+use flotilla_raft::Shard;
+use flotilla_types::{Monotonic, NodeId};
+use futures::stream::{self, StreamExt};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const TRANSFERS_AT_ONCE: usize = 64;
+
+impl MembershipManager {
+    pub(crate) async fn run_link_checks(self: Arc<Self>) {
+        let mut since: BTreeMap<NodeId, Monotonic> = BTreeMap::new();
+        while !self.core.config.link_timeout.is_zero() {
+            tokio::time::sleep(INTERVAL).await;
+            let (members, unreachable) = (self.core.routes().nodes.clone(), self.core.unreachable_members());
+            let others = members
+                .keys()
+                .copied()
+                .filter(|node| *node != self.core.info.id && !unreachable.contains(node));
+            let others: Vec<NodeId> = if unreachable.is_empty() { Vec::new() } else { others.collect() };
+            let reports = self.core.gather(others, Some(&BTreeSet::new())).await;
+            // A node that is cut off from a majority counts as down.
+            let is_running = |node: &NodeId| {
+                let witnesses = reports.values().filter(|report| reaches(report, *node)).count();
+                witnesses > 0 && 2 * (witnesses + 1) > members.len()
+            };
+            let now = self.core.clock.monotonic();
+            since = unreachable
+                .into_iter()
+                .filter(is_running)
+                .map(|node| (node, *since.get(&node).unwrap_or(&now)))
+                .collect();
+            let cut = since.iter().filter(|(_, at)| now.since(**at) >= self.core.config.link_timeout);
+            self.handle_cut_links(cut.map(|(node, _)| *node).collect(), &reports).await;
+        }
+    }
+
+    async fn handle_cut_links(&self, cut: BTreeSet<NodeId>, reports: &BTreeMap<NodeId, NodeReport>) {
+        let before = std::mem::replace(&mut *self.core.notices.cut_links.lock(), cut.clone());
+        self.core.metrics.cut_links.set(cut.len() as i64);
+        for peer in cut.difference(&before) {
+            tracing::warn!(%peer, "other nodes can reach this peer, but this node cannot; handing over leaderships");
+        }
+        let is_connected =
+            |report: &&NodeReport| report.has_room() && cut.iter().all(|node| reaches(report, *node));
+        let targets: BTreeSet<NodeId> =
+            reports.values().filter(is_connected).map(|report| report.node).collect();
+        let Some(serving) =
+            self.core.serving.as_ref().ok().filter(|_| !cut.is_empty() && !targets.is_empty())
+        else {
+            return;
+        };
+        let transfers: Vec<_> =
+            serving.host.shards().into_iter().filter_map(|shard| hand_over(shard, &targets)).collect();
+        stream::iter(transfers).for_each_concurrent(TRANSFERS_AT_ONCE, std::convert::identity).await;
+    }
+}
+
+/// Older nodes do not report what they can reach.
+fn reaches(report: &NodeReport, node: NodeId) -> bool {
+    report.unreachable.as_ref().is_some_and(|unreachable| !unreachable.contains(&node))
+}
+
+/// `None` unless this node leads the shard and one of `targets` is a voter.
+fn hand_over(shard: Arc<Shard>, targets: &BTreeSet<NodeId>) -> Option<impl Future<Output = ()> + use<>> {
+    let mut voters = shard.replicas();
+    voters.retain(|replica| replica.voter && targets.contains(&replica.node));
+    // Spreads the shards over the voters that are equally far.
+    let least = voters.iter().map(|replica| replica.lag).min()?;
+    voters.retain(|replica| replica.lag == least);
+    let to = voters[shard.id().get() as usize % voters.len()].node;
+    Some(async move {
+        if let Err(error) = shard.transfer_leadership(to).await {
+            tracing::debug!(shard = %shard.id(), %to, %error, "cannot hand over a leadership yet");
+        }
+    })
+}

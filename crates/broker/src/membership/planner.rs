@@ -1,0 +1,261 @@
+//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances replicas and leaders.
+
+mod balance;
+mod nodes;
+mod replicas;
+
+use super::MembershipManager;
+use super::balancer::Observed;
+use super::leaders::TransferLeadership;
+use super::placement::{self, Candidate};
+use crate::core::control::reports::NodeReport;
+use crate::core::control::shard_state::Role;
+use crate::forward::Component;
+use crate::routes::PartitionRoute;
+use balance::{Led, NodeView};
+use flotilla_machine::controller::Command;
+use flotilla_types::{Monotonic, NodeId, ShardId};
+use nodes::Fingerprint;
+use replicas::ReplicaPlanner;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Until the cluster is set up, the planner looks this often.
+const SETUP_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What the planner remembers while this node leads the controller.
+#[derive(Debug, Default)]
+struct Memory {
+    online_since: BTreeMap<NodeId, Monotonic>,
+    idle: Option<Fingerprint>,
+    replicas: ReplicaPlanner,
+}
+
+pub(crate) async fn keep_planning(manager: Arc<MembershipManager>) {
+    let mut memory = Memory::default();
+    loop {
+        let leads = manager.core.led(ShardId::CONTROLLER);
+        let routes = manager.core.routes();
+        if leads.is_none() {
+            memory = Memory::default();
+            *manager.observed.lock() = Observed::default();
+            manager.core.metrics.balancer_enabled.set(0);
+            // This node may become the leader, and then needs to know for how long others have been unreachable.
+            manager.core.silences();
+            nodes::record(&manager, None);
+        } else if routes.cluster.is_none() {
+            set_up(&manager).await;
+        } else {
+            // The coordinators come last, so a leader that takes over an unfinished setup repeats both steps.
+            if routes.coordinators.is_empty() && initialize_level(&manager).await {
+                place_coordinators(&manager).await;
+            }
+            plan_once(&manager, &mut memory).await;
+        }
+        let routes = manager.core.routes();
+        let is_set_up = routes.cluster.is_some() && !routes.coordinators.is_empty();
+        let pause = if is_set_up { manager.core.config.plan_interval } else { SETUP_INTERVAL };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// The first command of a cluster. Every initial node may propose it: the first one counts.
+async fn set_up(manager: &MembershipManager) {
+    let command =
+        Command::Bootstrap { cluster: manager.core.info.cluster, nodes: manager.core.info.initial.clone() };
+    match manager.core.command(command).await {
+        Ok(_) => {
+            tracing::info!(cluster = %manager.core.info.cluster, "cluster bootstrapped");
+            initialize_level(manager).await;
+        }
+        Err(error) => tracing::warn!(%error, "cannot bootstrap the cluster yet"),
+    }
+}
+
+async fn initialize_level(manager: &MembershipManager) -> bool {
+    let initialized = manager.initialize_level().await;
+    initialized.inspect_err(|error| tracing::warn!(%error, "feature level is not set yet")).is_ok()
+}
+
+/// Once per cluster. Placed over all nodes, reachable or not: they were all named to be part of it.
+async fn place_coordinators(manager: &MembershipManager) {
+    let candidates = manager
+        .core
+        .routes()
+        .nodes
+        .iter()
+        .map(|(id, node)| Candidate {
+            node: *id,
+            rack: node.rack.clone(),
+            replicas: 0,
+            leaders: 0,
+            is_online: true,
+        })
+        .collect::<Vec<_>>();
+    let replication = manager.core.config.groups.replication_factor.min(candidates.len() as u32);
+    let count = manager.core.config.groups.coordinators;
+    let Some(placement) = placement::place(&candidates, count, replication) else { return };
+    match manager.core.command(Command::PlaceCoordinators { placement, now: manager.core.clock.wall() }).await
+    {
+        Ok(_) => tracing::info!(count, replication, "coordinators assigned to nodes"),
+        Err(error) => tracing::warn!(%error, "coordinators are not assigned to nodes yet"),
+    }
+}
+
+async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
+    let Memory { online_since, idle, replicas } = memory;
+    let now = manager.core.clock.monotonic();
+    let routes = manager.core.routes();
+    for (id, node) in routes.nodes.iter() {
+        if node.online {
+            online_since.entry(*id).or_insert_with(|| {
+                tracing::debug!(node = %id, "node is reachable");
+                now
+            });
+        } else if online_since.remove(id).is_some() {
+            tracing::debug!(node = %id, "node cannot be reached");
+        }
+    }
+    if let Err(error) = nodes::plan_nodes(manager, idle).await {
+        tracing::warn!(%error, "cannot apply changes of the nodes yet");
+    }
+    let settled =
+        online_since.iter().filter(|(_, since)| now.since(**since) >= manager.core.config.balance_delay);
+    let settled: BTreeSet<NodeId> = settled.map(|(node, _)| *node).collect();
+    if let Err(error) = replicas.plan(manager, settled).await {
+        tracing::warn!(%error, "cannot balance the replicas yet");
+    }
+    if manager.core.config.balance_moves > 0 {
+        balance(manager, now, online_since).await;
+    }
+}
+
+/// Moves leaders toward the replicas that are preferred and away from nodes without room, a few at a time.
+async fn balance(manager: &MembershipManager, now: Monotonic, online_since: &BTreeMap<NodeId, Monotonic>) {
+    let routes = manager.core.routes();
+    // Without the partitions: there may be very many, and mostly none has to move.
+    let nodes = manager.core.gather(online_since.keys().copied(), Some(&BTreeSet::new())).await;
+    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
+    let is_off = |placed: &PartitionRoute| {
+        placed.leader.is_some_and(|(node, _)| Some(&node) != placed.replicas.first() || is_full(&node))
+    };
+    if !routes.placed().any(is_off) {
+        return;
+    }
+    let reports = manager.core.gather(online_since.keys().copied(), None).await;
+    let views = online_since.iter().map(|(node, since)| {
+        let settled = now.since(*since) >= manager.core.config.balance_delay;
+        (*node, NodeView { settled, room: reports.get(node).is_some_and(NodeReport::has_room) })
+    });
+    let views: BTreeMap<NodeId, NodeView> = views.collect();
+    let placed: BTreeMap<ShardId, _> = routes.placed().map(|p| (p.shard, p)).collect();
+    let led = reports.values().flat_map(|report| report.led.iter().map(move |state| (report.node, state)));
+    let led: Vec<Led> = led
+        .filter_map(|(leader, state)| {
+            let wanted = placed.get(&state.shard)?.replicas.clone();
+            let is_damaged = |node: &NodeId| {
+                reports.get(node).is_some_and(|report| {
+                    report.suspect.contains_key(&state.shard) || report.incomplete.contains(&state.shard)
+                })
+            };
+            let caught_up = state
+                .replicas
+                .iter()
+                .filter(|r| r.role != Role::Learner && r.lag_entries <= balance::CAUGHT_UP);
+            let caught_up = caught_up.map(|replica| replica.node).filter(|node| !is_damaged(node)).collect();
+            Some(Led { shard: state.shard, leader, wanted, caught_up })
+        })
+        .collect();
+    for (shard, from, to) in balance::moves(&led, &views, manager.core.config.balance_moves as usize) {
+        let moved = manager.send(from, TransferLeadership { shard, to: Some(to) }).await;
+        let shard = shard.get();
+        match moved {
+            Ok(_) => {
+                manager.core.metrics.leaders_moved.inc();
+                tracing::info!(shard, %from, %to, "leadership transferred for load balancing");
+            }
+            Err(error) => tracing::warn!(shard, %from, %to, %error, "leadership transfer failed"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::admin::CreateTopic;
+    use crate::routes::PartitionRoute;
+    use crate::testing::{Cluster, context, create};
+    use flotilla_store::DiskUsage;
+    use flotilla_types::{NodeId, PartitionId, TopicName};
+    use std::time::Duration;
+
+    fn is_preferred(cluster: &Cluster) -> bool {
+        let routes = cluster.broker(NodeId(1)).routes();
+        routes.placed().all(|p| p.leader.map(|(node, _)| node) == p.replicas.first().copied())
+    }
+
+    /// Three nodes with a topic, all led where they are preferred.
+    async fn balanced() -> (Cluster, TopicName) {
+        let cluster = Cluster::start(3, |config| {
+            config.plan_interval = Duration::from_millis(50);
+            config.balance_delay = Duration::ZERO;
+            // Tests say how full the disks are.
+            config.disk.interval = Duration::from_secs(3600);
+        })
+        .await;
+        let wanted = CreateTopic { partition_count: 3, replication_factor: 3, ..create("orders") };
+        let made = cluster.broker(NodeId(1)).create_topic(&context(), wanted).await.unwrap();
+        cluster.until("every leader where it is preferred", is_preferred).await;
+        (cluster, made.name)
+    }
+
+    /// The topic's first partition after many rounds.
+    async fn later(cluster: &Cluster, topic: &TopicName) -> PartitionRoute {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        cluster.broker(NodeId(1)).routes().topics[topic].partitions[0].clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_stays_where_an_administrator_sends_it() {
+        let (cluster, topic) = balanced().await;
+        let to = later(&cluster, &topic).await.replicas[2];
+        let broker = cluster.broker(NodeId(1));
+        broker.transfer_leadership(&context(), &topic, PartitionId(0), Some(to)).await.unwrap();
+        let now = later(&cluster, &topic).await;
+        assert_eq!((now.leader.map(|(node, _)| node), now.replicas[0]), (Some(to), to));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_does_not_come_back_to_a_damaged_replica() {
+        let (cluster, topic) = balanced().await;
+        let before = later(&cluster, &topic).await;
+        let damaged = before.replicas[0];
+        cluster.broker(damaged).core.suspect(before.shard, "a checksum does not match");
+        let now = later(&cluster, &topic).await;
+        assert!(now.leader.is_some_and(|(node, _)| node != damaged), "{now:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leaders_leave_a_disk_that_gets_full_also_where_they_are_preferred() {
+        let (cluster, _) = balanced().await;
+        let full = NodeId(2);
+        cluster.broker(full).core.disk.observe(DiskUsage {
+            total: 100 << 30,
+            free: 7 << 30,
+            used: 0,
+            reserved: 0,
+        });
+        let is_left = |cluster: &Cluster| {
+            let routes = cluster.broker(NodeId(1)).routes();
+            routes.placed().all(|p| p.leader.is_some_and(|(node, _)| node != full))
+        };
+        cluster.until("no leader on the full disk", is_left).await;
+        cluster.broker(full).core.disk.observe(DiskUsage {
+            total: 100 << 30,
+            free: 70 << 30,
+            used: 0,
+            reserved: 0,
+        });
+        cluster.until("every leader where it is preferred again", is_preferred).await;
+    }
+}

@@ -1,0 +1,304 @@
+//! Every node makes its shards match intent, again and again, so that a missed notice costs time only.
+//!
+//! What intent names is started. What it once named and no longer does is removed. What it never heard of
+//! is reported and left alone: a controller that forgot must not take the data with it.
+
+use super::MembershipManager;
+use crate::core::Core;
+use crate::core::control::{ControllerLeader, Version};
+use crate::fetch::tail::Tail;
+use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::groups;
+use flotilla_machine::controller::{Command as ControllerCommand, Controller, NodeSpec, ShardFate};
+use flotilla_machine::partitions::{Partition, Settings};
+use flotilla_machine::{Command, Kind};
+use flotilla_raft::{Error, Host, Shard};
+use flotilla_store::ReplicaRecord;
+use flotilla_types::{Generation, Monotonic, Mutant, NodeId, ReplicaId, ShardId, StoreId, planted};
+use futures::stream::{self, StreamExt};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Shards started at once.
+const STARTS_AT_ONCE: usize = 16;
+/// A node starts at most this many times `replicas_max`, oldest first, so that it has memory left to delete topics.
+const STARTED_PER_LIMIT: usize = 3;
+/// Shards are removed for so long in one round: each takes a sync, and new topics wait meanwhile.
+const REMOVE_TIME: Duration = Duration::from_secs(1);
+/// Most shards without a topic that one log line names.
+const ORPHANS_LOGGED: usize = 20;
+/// How often the shards on disk are listed, which reads rows of each. The host knows those that run; others were left over
+/// when the process started.
+const LIST_EVERY: Duration = Duration::from_secs(60);
+
+declare_request! {
+    struct RegisterNode { id: NodeId, peer: String, client: String, rack: Option<String>, store: StoreId }
+    wire: Wire::new("RegisterNode", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, manager: &MembershipManager| -> Version {
+        let RegisterNode { id, peer, client, rack, store } = request;
+        manager.core.command(ControllerCommand::RegisterNode { node: NodeSpec { id, peer, client, rack }, store }).await?;
+        Ok(manager.core.done())
+    }
+}
+
+/// What intent wants of this node for one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Wanted {
+    generation: Generation,
+    /// The voters that the shard was created with.
+    founders: Vec<NodeId>,
+}
+
+/// The shards on disk, as of the last list, without those that were removed since.
+#[derive(Debug, Default)]
+pub(crate) struct Stored {
+    listed_at: Option<Monotonic>,
+    shards: BTreeSet<ShardId>,
+}
+
+/// Keeps this node's shards as intent wants them.
+pub(crate) struct Reconciler {
+    pub core: Arc<Core>,
+    pub manager: Arc<MembershipManager>,
+    pub tail: Arc<Tail>,
+    pub groups: Arc<groups::Local>,
+    pub stored: Mutex<Stored>,
+}
+
+impl Reconciler {
+    pub async fn keep_reconciled(self: Arc<Self>) {
+        loop {
+            tokio::select! {
+                () = self.core.intent_changed.notified() => {}
+                () = tokio::time::sleep(self.core.config.reconcile_interval) => {}
+            }
+            self.reconcile_once().await;
+        }
+    }
+
+    pub async fn reconcile_once(&self) {
+        let Ok(serving) = self.core.serving().cloned() else { return };
+        let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
+        let own = self.core.info.id;
+        let known = controller.read(|s| {
+            s.controller()
+                .filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))
+                .map(|c| wanted(c, own))
+        });
+        let Some(wanted) = known else { return };
+        self.start_missing(&serving.host, &wanted).await;
+        self.remove_unwanted(&serving.host, &controller, &wanted).await;
+        self.configure_led(&serving.host, &wanted);
+        self.introduce_itself(&controller).await;
+        self.manager.register_kafka_address().await;
+        self.core.metrics.shards.set(serving.host.shards().len() as i64);
+    }
+
+    async fn start_missing(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
+        let limit = match self.core.config.replicas_max as usize {
+            0 => usize::MAX,
+            limit => limit * STARTED_PER_LIMIT + self.core.routes().coordinators.len(),
+        };
+        let missing = wanted.iter().take(limit).filter(|(shard, _)| host.shard(**shard).is_none());
+        stream::iter(missing)
+            .for_each_concurrent(STARTS_AT_ONCE, |(shard, wanted)| async move {
+                let Some(kind) = Kind::of(*shard) else {
+                    return tracing::error!(%shard, "desired state contains a shard of unknown kind");
+                };
+                match host.start_replica(*shard, kind, wanted.generation, Some(wanted.founders.clone())).await
+                {
+                    Ok(_) => tracing::debug!(%shard, "shard started"),
+                    // The earlier generation is removed first, or this node's copy of the controller is catching up.
+                    Err(error @ Error::OtherGeneration { .. }) => {
+                        tracing::debug!(%error, "replica not started yet");
+                    }
+                    Err(error) => tracing::error!(%shard, %error, "cannot start shard"),
+                }
+            })
+            .await;
+    }
+
+    /// Removes shards of deleted topics, and replicas whose removal the controller has recorded.
+    async fn remove_unwanted(
+        &self,
+        host: &Arc<Host>,
+        controller: &Shard,
+        wanted: &BTreeMap<ShardId, Wanted>,
+    ) {
+        let mut here: BTreeSet<ShardId> = host.shards().iter().map(|shard| shard.id()).collect();
+        self.list_stored().await;
+        here.extend(&self.stored.lock().shards);
+        let mut orphans = Vec::new();
+        let mut took = Duration::ZERO;
+        for shard in here {
+            let running = host.shard(shard).map(|shard| shard.replica_id().generation);
+            let is_wanted = wanted.get(&shard).is_some_and(|wanted| Some(wanted.generation) == running);
+            if is_wanted || shard == ShardId::CONTROLLER {
+                continue;
+            }
+            let fate = controller.read(|s| s.controller().map_or(ShardFate::Unknown, |c| c.fate(shard)));
+            let tombstone = match fate {
+                ShardFate::Deleted => None,
+                ShardFate::Placed => match self.removed_generation(host, controller, shard) {
+                    Some(generation) => Some(generation),
+                    None => continue,
+                },
+                ShardFate::Unknown => {
+                    orphans.push(shard);
+                    continue;
+                }
+            };
+            if took < REMOVE_TIME {
+                let begun = self.core.clock.monotonic();
+                let is_removed = self.remove(host, shard, tombstone).await;
+                took += self.core.clock.monotonic().since(begun);
+                if !is_removed || !wanted.contains_key(&shard) {
+                    continue;
+                }
+            }
+            // The next round starts at once. It removes the remaining shards, or starts the new generation.
+            self.core.intent_changed.notify_one();
+        }
+        let mut known = self.core.orphans.lock();
+        if *known != orphans {
+            if !orphans.is_empty() {
+                let first = comma_separated(orphans.iter().take(ORPHANS_LOGGED));
+                let count = orphans.len();
+                tracing::warn!(count, orphans = %first, "found shards on disk that belong to no topic; they are not deleted");
+            }
+            self.core.metrics.orphan_shards.set(orphans.len() as i64);
+            *known = orphans;
+        }
+    }
+
+    /// Lists the shards on disk, if the last list is old.
+    async fn list_stored(&self) {
+        let now = self.core.clock.monotonic();
+        let listed_at = self.stored.lock().listed_at;
+        if listed_at.is_some_and(|listed_at| now.since(listed_at) < LIST_EVERY) {
+            return;
+        }
+        let Ok(serving) = self.core.serving() else { return };
+        let store = serving.store.clone();
+        match self.core.pool.run(move || store.shards()).await {
+            Ok(Ok(shards)) => {
+                *self.stored.lock() = Stored { listed_at: Some(now), shards: shards.into_iter().collect() };
+            }
+            Ok(Err(error)) => tracing::error!(%error, "cannot list the shards on disk"),
+            Err(_) => {}
+        }
+    }
+
+    /// Deletes a replica's data. Returns whether that succeeded.
+    async fn remove(&self, host: &Arc<Host>, shard: ShardId, tombstone: Option<Generation>) -> bool {
+        tracing::info!(%shard, "removing a shard that is no longer assigned to this node");
+        let removed = match tombstone {
+            Some(generation) => host.remove_replica(shard, generation).await,
+            None => host.destroy_shard(shard).await,
+        };
+        match &removed {
+            Ok(()) => {
+                self.stored.lock().shards.remove(&shard);
+            }
+            Err(error) => tracing::error!(%shard, %error, "cannot remove shard"),
+        }
+        self.tail.forget(shard);
+        self.core.admission.forget(shard);
+        self.core.trims.proposed.lock().remove(&shard);
+        let mut broken = self.core.notices.broken.lock();
+        broken.remove(&shard);
+        self.core.metrics.broken_shards.set(broken.len() as i64);
+        drop(broken);
+        self.core.notices.reverted.lock().retain(|(of, _), _| *of != shard);
+        self.core.suspects.lock().remove(&shard);
+        self.core.notices.earlier_damage.lock().remove(&shard);
+        self.core.notices.damaged_entries.forget(shard);
+        self.core.watermarks.forget(shard);
+        // Releases the heartbeats that a deleted coordinator holds.
+        self.groups.nudge();
+        removed.is_ok()
+    }
+
+    /// The generation of this node's replica, if the controller has recorded its removal and it still has data.
+    fn removed_generation(&self, host: &Host, controller: &Shard, shard: ShardId) -> Option<Generation> {
+        let set = controller.read(|s| s.controller()?.replica_sets().get(&shard).cloned())?;
+        let Some(ReplicaRecord::Live(generation)) = host.stored_replica(shard).ok()? else {
+            // A tombstone stays until its topic is deleted, when the next list finds it again.
+            self.stored.lock().shards.remove(&shard);
+            return None;
+        };
+        set.has_removed(ReplicaId { node: self.core.info.id, generation }).then_some(generation)
+    }
+
+    /// Sets the limits of the partitions that this node leads.
+    fn configure_led(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
+        let (config, now) = (&self.core.config, self.core.clock.wall());
+        let settings = |partition: &Partition| {
+            // Keeps half of the places free for new producers. Those above the limit are evicted once they are idle.
+            let needed = (2 * partition.producers().active(now)).div_ceil(config.producers_max as usize);
+            Settings {
+                producer_expiry_ms: config.producer_expiry_ms(),
+                producers_max: config
+                    .producers_max
+                    .saturating_mul((needed as u32).clamp(1, config.producers_burst)),
+                ..Settings::default()
+            }
+        };
+        for shard in
+            wanted.keys().filter_map(|id| host.shard(*id)).filter(|shard| shard.leadership().is_leader)
+        {
+            let changed = shard.read(|state| {
+                state.partition().and_then(|of| Some(settings(of)).filter(|wanted| wanted != of.settings()))
+            });
+            if let Some(settings) = changed {
+                drop(shard.propose(Command::Configure(settings), bytes::Bytes::new()));
+            }
+        }
+    }
+
+    /// Tells the controller where this node is reached and which store it has, if it says otherwise.
+    async fn introduce_itself(&self, controller: &Shard) {
+        let Ok(serving) = self.core.serving() else { return };
+        let store = serving.store.identity().store;
+        let own = &self.core.info.own;
+        let right = controller.read(|s| {
+            s.controller().and_then(|c| c.nodes().get(&own.id)).is_some_and(|node| {
+                node.store == Some(store)
+                    && node.peer == own.peer
+                    && node.client == own.client
+                    && node.rack == own.rack
+            })
+        });
+        if right {
+            return;
+        }
+        let NodeSpec { id, peer, client, rack } = own.clone();
+        if let Err(error) = self.manager.call(RegisterNode { id, peer, client, rack, store }).await {
+            tracing::warn!(%error, "this node is not registered with the controller yet");
+        }
+    }
+}
+
+/// The replicas that a node must run, including those that are leaving.
+fn wanted(controller: &Controller, node: NodeId) -> BTreeMap<ShardId, Wanted> {
+    let wanted = controller.placements().filter_map(|(shard, replicas)| {
+        let nodes = || replicas.iter().map(|replica| replica.node);
+        let (generation, founders) = match controller.replica_sets().get(&shard) {
+            Some(set) if !planted(Mutant::MovedReplicaInitializes) => {
+                (set.member_on(node)?.id.generation, set.founders.clone())
+            }
+            Some(set) => (set.member_on(node)?.id.generation, nodes().collect()),
+            None => (nodes().find(|other| *other == node).map(|_| Generation::FIRST)?, nodes().collect()),
+        };
+        Some((shard, Wanted { generation, founders }))
+    });
+    wanted.collect()
+}
+
+fn comma_separated(ids: impl Iterator<Item = impl ToString>) -> String {
+    ids.map(|id| id.to_string()).collect::<Vec<_>>().join(",")
+}
