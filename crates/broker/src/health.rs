@@ -568,7 +568,7 @@ mod tests {
         let node = crate::testing::Node::start(crate::testing::config()).await;
         for (error, status) in [(Some("Input/output error"), Status::Degraded), (None, Status::Healthy)] {
             node.store.fail_reads(error);
-            node.broker.core.look_at_disk().await;
+            node.broker.core.check_disk().await;
             let checks = node.broker.health(&crate::testing::context()).await.unwrap().checks;
             let disk = checks.iter().find(|check| check.name == "disk").unwrap();
             assert_eq!(disk.status, status);

@@ -1,28 +1,22 @@
-//! What a node does with a request.
+//! Request handling and the background tasks of a node.
 //!
-//! A produce takes a permit, finds the partition's shard, is checked once and proposed; a fetch is answered
-//! from memory or disk up to the watermark, or waits for it. Administrators' calls are passed to the
-//! controller's leader. Beside requests, every node keeps its shards as the controller wants them, and
-//! leaders propose what time brings: retention, compaction, checkpoints, audits.
+//! Start with [`broker`], which creates the components, starts and stops their tasks, and passes each request to one of
+//! them. Each feature has a module: [`produce`], [`fetch`], [`groups`], [`transactions`], [`queue`], [`admin`] (topics
+//! and access), [`schemas`], [`membership`], [`compaction`], [`repair`] and [`recovery`]. All of them use `core`, which
+//! has the settings, the clock, the shards, the [`routes`] and the connections to other nodes.
 //!
-//! Start with [`broker`]: it makes the parts, starts and stops them, and gives each call to the part that answers it.
-//! The parts are [`fetch`] (reads), [`produce`] (writes), [`admin`] (topics and nodes), [`groups`], [`transactions`]
-//! and [`queue`]; `reconcile` and `planner` make intent true. All of them rest on `core`: settings, time, shards,
-//! [`routes`] to leaders, the way to other nodes. A module uses only modules below it.
-//!
-//! This crate does not know gRPC, HTTP, Kafka's protocol or TLS, nor how anything is stored or replicated.
+//! This crate does not depend on gRPC, HTTP, Kafka's protocol or TLS, nor on how data is stored or replicated.
 //!
 //! # Invariants
 //!
-//! - A permit's bytes are given back exactly when the batch's outcome is known
-//!   (`admission::tests`, `produce::tests`).
-//! - A batch leaves memory only when the store can read it (`tail::tests`).
-//! - Nothing that intent never named is deleted (`reconcile`).
+//! - A permit's bytes are released exactly when the batch's outcome is known (`core::admission::tests`, `produce::tests`).
+//! - A batch is evicted from memory only when the store can read it (`fetch::tail::tests`).
+//! - A shard that the controller has never listed is not deleted (`membership::reconcile`).
 //! - A damaged entry is replaced only by a verified copy of the same entry ([`repair`]).
 //! - Compaction keeps the last committed record of each key, wherever a pass ends (`compaction::tests`).
 //! - A forced recovery loses nothing but what its plan names ([`recovery`]).
-//! - A record of a queue group goes to a second worker only once its first hand-out counts no more (`queue::tests`).
-//! - A client's call says nothing about a resource that its caller may not see (`access`).
+//! - A record of a queue group goes to a second worker only after its first delivery has ended (`queue::tests`).
+//! - A response reveals nothing about a resource that its caller may not see (`access`).
 //! - An unknown outcome is marked as such ([`produce::Error::is_outcome_unknown`]).
 
 pub mod access;
@@ -67,9 +61,9 @@ pub use context::{
 pub use fetch::offsets;
 pub use forward::{Forward, ForwardError};
 
-/// What a command does: for callers that name the nodes of a cluster.
+/// For callers that name the nodes of a cluster.
 pub use flotilla_machine::controller::NodeSpec;
-/// What is on disk: for callers that open the store and start the broker on it.
+/// For callers that open the store and start the broker on it.
 pub use flotilla_store as store;
 
 /// Makes an `async fn` return a boxed future. Use it for a non-generic function that another crate calls, whose body

@@ -4,7 +4,7 @@
 use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
-use crate::core::control::{ControllerLeader, Version, look};
+use crate::core::control::{ControllerLeader, read_state};
 use crate::core::{AccessPage, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::schemas::Readers;
@@ -285,7 +285,7 @@ impl Admin {
         let now = self.clock.wall();
         let after = |time: Duration| now.saturating_add(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
         if matches!(change, Change::CreateToken { .. } | Change::RotateToken { .. })
-            && let Some(id) = look(&controller, |intent| token_to_evict(intent.access(), now))?
+            && let Some(id) = read_state(&controller, |intent| token_to_evict(intent.access(), now))?
         {
             // The creation removes the tokens that ended long ago.
             self.command(Command::RevokeToken { id, now: 0 }).await?;
@@ -300,7 +300,7 @@ impl Admin {
             }
             Change::RotateToken { new: NewToken { id, hash, lifetime }, old, overlap } => {
                 token = Some(id);
-                let replaced = look(&controller, |intent| token_of(intent.access(), old))??;
+                let replaced = read_state(&controller, |intent| token_of(intent.access(), old))??;
                 let lifetime = lifetime.or_else(|| replaced.lifetime());
                 let (principal, expires_at) = (replaced.principal, lifetime.map(after));
                 let replaces = Some((old, after(overlap)));
@@ -320,7 +320,7 @@ impl Admin {
             Change::SetQuota { principal, quota } => Command::SetQuota { principal, quota },
         };
         self.command(command).await?;
-        look(&controller, |intent| {
+        read_state(&controller, |intent| {
             let access = intent.access();
             let token = token.map(|id| token_of(access, id)).transpose()?;
             let rule =

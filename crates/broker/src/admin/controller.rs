@@ -2,7 +2,7 @@
 
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
 use crate::core::DropCause;
-use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, look, refused};
+use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, read_state, refused};
 use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
 use crate::membership::capacity::gained;
@@ -143,14 +143,14 @@ impl Admin {
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull(self.info.id.get()));
         }
-        let (existing, candidates) = look(&controller, |intent| {
+        let (existing, candidates) = read_state(&controller, |intent| {
             (intent.topics().get(&wanted.name).map(|topic| topic.request), self.membership.candidates(intent))
         })?;
         if existing.is_some_and(|made_by| made_by != request) {
             return Err(Error::Exists(wanted.name.to_string()));
         }
-        look(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
-        let schemas = look(&controller, |intent| intent.schemas().clone())?;
+        read_state(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
+        let schemas = read_state(&controller, |intent| intent.schemas().clone())?;
         self.schemas.check_message(schemas, &wanted.config).await?;
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
@@ -197,7 +197,7 @@ impl Admin {
     ) -> Result<TopicResponse, Error> {
         let _decision = self.membership.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
-        let (current, candidates) = look(&controller, |intent| {
+        let (current, candidates) = read_state(&controller, |intent| {
             (intent.topics().get(&update.name).cloned(), self.membership.candidates(intent))
         })?;
         let current =
@@ -217,11 +217,11 @@ impl Admin {
         if !matches!(constraint, Some(Constraint::Labels(_))) {
             compaction::check_update(update, &current.config, &config)?;
         }
-        look(&controller, |intent| intent.schemas().check_topic(&config))?.map_err(refused)?;
+        read_state(&controller, |intent| intent.schemas().check_topic(&config))?.map_err(refused)?;
         if config.schema_subject != current.config.schema_subject
             || config.schema_message != current.config.schema_message
         {
-            let schemas = look(&controller, |intent| intent.schemas().clone())?;
+            let schemas = read_state(&controller, |intent| intent.schemas().clone())?;
             self.schemas.check_message(schemas, &config).await?;
         }
         check_labels(&labels)?;
@@ -275,7 +275,7 @@ impl Admin {
 
     async fn delete_here(&self, name: &TopicName, id: Option<TopicId>) -> Result<Version, Error> {
         let controller = self.confirmed_controller().await?;
-        let current = look(&controller, |intent| intent.topics().get(name).map(|topic| topic.id))?;
+        let current = read_state(&controller, |intent| intent.topics().get(name).map(|topic| topic.id))?;
         let current = current.ok_or_else(|| Error::NotFound { what: "topic", name: name.to_string() })?;
         same(name, current, id)?;
         self.command(Command::DeleteTopic { topic: current }).await?;

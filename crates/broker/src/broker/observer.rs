@@ -1,7 +1,7 @@
-//! What the shards of this node tell the broker, as it happens: batches for the tail, news for the routes.
+//! Receives the notifications of this node's shards, such as applied batches and leader changes.
 //!
-//! Made before the shards are started, because they talk to it from their first entry on. Nothing here
-//! blocks: it runs on the shards' own tasks.
+//! The observer is created before the shards, because they notify it from their first entry on. It runs on their tasks,
+//! so it must not block.
 
 use crate::config::Config;
 use crate::core::damage::Change;
@@ -16,10 +16,10 @@ use flotilla_types::trace::{Journey, Stage, TraceContext, Tracer};
 use flotilla_types::{Clock, IndexRow, LogIndex, NodeId, Offset, ShardId};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// Called when this process must not go on. It does not return to normal work.
+/// Called after a fatal error. It must end the process.
 pub type OnFatal = Box<dyn Fn(&str) + Send + Sync>;
 
-/// The broker's ear. Give it to [`Host::start`], then to [`crate::Broker::start`].
+/// The broker's observer of the shards. Pass it to [`Host::start`], and then to [`crate::Broker::start`].
 pub struct BrokerObserver {
     pub(crate) tail: Arc<Tail>,
     pub(crate) groups: Arc<groups::Local>,
@@ -27,7 +27,7 @@ pub struct BrokerObserver {
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) notices: Arc<Notices>,
     pub(crate) metrics: Metrics,
-    /// Weak, because the host holds this: a node that stopped must let go of its store.
+    /// Weak, because the host owns the observer, and a stopped node must release its store.
     host: OnceLock<Weak<Host>>,
     clock: OnceLock<Arc<dyn Clock>>,
     tracer: OnceLock<Tracer>,
@@ -57,20 +57,20 @@ impl BrokerObserver {
         })
     }
 
-    /// Sets the tracer, before the observer is shared. Without one, no spans are made.
+    /// Sets the tracer, before the observer is shared. Without one, no spans are recorded.
     #[must_use]
     pub fn traced(self: Arc<Self>, tracer: Tracer) -> Arc<Self> {
         assert!(self.tracer.set(tracer).is_ok(), "the tracer is set once");
         self
     }
 
-    /// From here on the tail may make room, because it can be asked what the store can read.
+    /// Enables evictions from the tail cache, which depend on what the store can read.
     pub(crate) fn attach(&self, host: &Arc<Host>, clock: &Arc<dyn Clock>) {
         let _ = self.host.set(Arc::downgrade(host));
         let _ = self.clock.set(clock.clone());
     }
 
-    /// A coordinator that is led here changed groups or transactions: calls that wait for news of them are woken.
+    /// Wakes the requests that wait for the groups or transactions that a coordinator has changed.
     fn coordinator_applied(&self, shard: ShardId, batch: &[AppliedEntry<'_>]) {
         let changes = batch.iter().filter_map(|entry| match entry.outcome {
             Outcome::Transaction(outcome) => outcome.change.as_ref(),
@@ -91,7 +91,7 @@ impl BrokerObserver {
 
     fn make_room(&self) {
         if let Some(host) = self.host.get().and_then(Weak::upgrade) {
-            // A shard that is gone has nothing left to wait for.
+            // All batches of a removed shard can be evicted.
             let all = Offset(u64::MAX);
             self.tail.evict(|shard| host.shard(shard).map_or(all, |shard| shard.stored_to()));
         }
@@ -147,7 +147,7 @@ impl Observer for BrokerObserver {
         self.notices.leaders_changed.notify_one();
         if shard.is_coordinator() {
             if !leadership.can_serve() {
-                // Calls that wait here must look elsewhere.
+                // Waiting requests must go to the new leader.
                 self.groups.memory.end(shard);
                 self.transactions.end(shard);
             }
@@ -186,10 +186,10 @@ impl Observer for BrokerObserver {
     }
 }
 
-/// A batch of a sampled trace.
+/// Records the spans of a batch that belongs to a sampled trace.
 fn noted(row: &IndexRow, journey: &Journey, tracer: &Tracer) -> Option<Noted> {
     let place = journey.place()?;
-    // What it is a child of, rather than what appends it: the produce, on the node that took it.
+    // The parent is the span of the produce request, on the node that received it.
     let above = place.parent.map_or(place.context, |span| TraceContext { span, ..place.context });
     // An entry that left the log's cache before its commit has no time for that stage.
     let committed = journey.passed(Stage::Quorum).unwrap_or_else(|| tracer.now());

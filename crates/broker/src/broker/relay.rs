@@ -5,7 +5,7 @@
 
 use super::Broker;
 use crate::access::quotas::Used;
-use crate::admin::{self, Error};
+use crate::admin::Error;
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{ShardLeader, find_topic};

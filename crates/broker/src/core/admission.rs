@@ -1,4 +1,4 @@
-//! Memory permits: how much may be under way, per node and per partition.
+//! Admission control: limits the produce bytes in flight, per node and per partition.
 //!
 //! A permit is taken before anything is queued and held until the outcome is known, also when the caller has
 //! stopped waiting. No other buffer queues requests. A request waits for capacity while earlier requests make
@@ -22,15 +22,15 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} is at its limit of {limit}")]
 pub struct Overloaded {
-    /// Which bound.
+    /// The name of the limit.
     pub what: &'static str,
     /// Its value, with unit.
     pub limit: String,
-    /// Not before this.
+    /// The suggested retry delay.
     pub retry_after: Duration,
 }
 
-/// The node's own bound, and a gate per partition.
+/// The node's limit, and a gate for each partition.
 #[derive(Debug)]
 pub struct Admission {
     node: Capacity,
@@ -48,18 +48,18 @@ struct Limits {
     retry: Duration,
 }
 
-/// Leave to hold some produce bytes in memory. Dropping it gives them back.
+/// A permit to hold produce bytes in memory. Dropping it releases them.
 #[derive(Debug)]
 pub struct Permit {
     bytes: usize,
-    /// How long there was no room for it.
+    /// How long the request waited for it.
     pub(crate) waited: Duration,
     node: OwnedSemaphorePermit,
     metrics: Metrics,
 }
 
 impl Permit {
-    /// What was asked for.
+    /// The requested bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -81,7 +81,7 @@ impl Drop for Permit {
     }
 }
 
-/// One partition's bound: bytes, batches, and how long a backlog may make no progress.
+/// The limits of one partition: bytes, batches, and how long a backlog may make no progress.
 #[derive(Debug)]
 pub(crate) struct Gate {
     bytes: Capacity,
@@ -118,7 +118,7 @@ impl Waiting {
     }
 }
 
-/// Lets one batch of a partition be in flight. Dropping it ends that.
+/// Counts one batch of a partition as in flight until it is dropped.
 #[derive(Debug)]
 pub(crate) struct PartitionPermit {
     gate: Arc<Gate>,
@@ -229,7 +229,7 @@ impl Admission {
         self.gates.lock().remove(&shard);
     }
 
-    /// Bytes under way.
+    /// The bytes in flight.
     pub fn in_flight(&self) -> u64 {
         self.node.used()
     }

@@ -9,7 +9,7 @@ pub(crate) mod shard_state;
 pub(crate) mod version;
 
 pub use error::Error;
-pub(crate) use proposals::{look, refused};
+pub(crate) use proposals::{read_state, refused};
 pub(crate) use routing::{ControlComponent, ControllerLeader, ShardLeader};
 pub(crate) use version::Version;
 

@@ -1,7 +1,7 @@
-//! How full the disk is, and what is refused because of it.
+//! The state of the disk according to its free space.
 //!
-//! At the soft limit produce and topic creation stop, at the hard limit every append. Reads, deletes and
-//! retention go on, because they free space. A limit is left only when more space is free, by a margin.
+//! The soft limit stops produce requests and topic creation, and the hard limit stops all appends. Reads, deletions and
+//! retention continue. A restriction is lifted only when the free space exceeds its limit by a margin.
 
 use crate::config::DiskConfig;
 use crate::telemetry::metrics::Metrics;
@@ -9,7 +9,7 @@ use flotilla_store::DiskUsage;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// How full.
+/// Which limit the disk has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[repr(u8)]
 pub enum DiskState {
@@ -22,7 +22,7 @@ pub enum DiskState {
     Full = 2,
 }
 
-/// Watches one disk.
+/// The last measurement of a disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
     config: DiskConfig,
@@ -66,7 +66,7 @@ impl Disk {
         self.config.soft(self.usage().total)
     }
 
-    /// Takes a new look into account and says what it comes to, and whether that is news.
+    /// Records a measurement. Returns the state, and whether it has changed.
     pub fn observe(&self, usage: DiskUsage) -> (DiskState, bool) {
         let before = self.state();
         let now = self.config.judge(usage, before);
@@ -80,7 +80,7 @@ impl Disk {
     }
 }
 
-/// What frees enough space. `resume_free` is the free space from which writes are accepted again.
+/// Advice for the operator. `resume_free` is the free space from which writes are accepted again.
 pub(crate) const fn remedy(resume_free: u64, total: u64) -> &'static str {
     if resume_free > total / 2 {
         "the limits are too high for this volume, so lower broker.disk.soft_free_bytes and hard_free_bytes, or enlarge it"
@@ -100,7 +100,7 @@ impl DiskConfig {
         (total / 100 * u64::from(self.hard_free_percent)).max(self.hard_free_bytes.0)
     }
 
-    /// Bytes that must be free for produce to be taken again.
+    /// Bytes that must be free for produce requests to resume.
     pub(crate) fn resume_free(&self, total: u64) -> u64 {
         self.soft(total).saturating_add(self.margin(total))
     }

@@ -1,16 +1,16 @@
-//! Looks at the disk now and then, and tells the shards when it is full.
+//! Measures the disk periodically, and notifies the shards when it is full.
 
 use super::Core;
 use super::disk::{DiskState, remedy};
 use std::sync::Arc;
 
 impl Core {
-    pub(crate) async fn keep_watching_disk(self: Arc<Self>) {
+    pub(crate) async fn run_disk_checks(self: Arc<Self>) {
         loop {
             tokio::time::sleep(self.config.disk.interval).await;
             // The traffic history shares this timer, so that it causes no wakeup of its own.
             self.traffic.sample(self.clock.monotonic());
-            self.look_at_disk().await;
+            self.check_disk().await;
         }
     }
 
@@ -20,7 +20,7 @@ impl Core {
         self.disk.error().or_else(read_error)
     }
 
-    pub(crate) async fn look_at_disk(&self) {
+    pub(crate) async fn check_disk(&self) {
         let Ok(serving) = self.serving() else { return };
         let store = serving.store.clone();
         let Some(measured) = self.pool.run_unqueued(move || store.disk()).await else { return };

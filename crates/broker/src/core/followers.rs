@@ -1,4 +1,4 @@
-//! How far the replicas of the partitions led here are behind: since when, and per node as metrics.
+//! The lag of the followers of the shards that this node leads, and its metrics.
 
 use crate::telemetry::metrics::{Metrics, PeerLabel};
 use flotilla_raft::ReplicaStatus;
@@ -17,7 +17,7 @@ pub(crate) fn is_in_sync(lag: Duration, lag_entries: u64) -> bool {
     lag <= LAG_MAX && lag_entries <= LAG_MAX_ENTRIES
 }
 
-/// What one round over all partitions has found.
+/// The result of one round over all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
     /// The most entries and the longest time that any replica on a node is behind.
@@ -51,7 +51,7 @@ impl Followers {
         self.under_replicated += i64::from(is_lagging || (1..replication_factor).contains(&voters));
     }
 
-    /// Replaces what was shown.
+    /// Replaces the values of the metrics.
     pub fn show(self, metrics: &Metrics) {
         metrics.under_replicated_partitions.set(self.under_replicated);
         let peers = || self.peers.iter().map(|(node, lag)| (PeerLabel { peer: node.get() }, lag));
@@ -60,10 +60,10 @@ impl Followers {
     }
 }
 
-/// Since when each replica has not been caught up.
+/// Measures how long each replica has lagged.
 ///
-/// A replica that trails by a few entries is well as long as it keeps reaching where the log ended a
-/// moment ago. So the clock remembers where the log ended, and starts again whenever that is reached.
+/// A replica that trails by a few entries does not lag as long as it keeps reaching a recent end of the log. The clock
+/// therefore stores the end of the log, and restarts whenever the replica reaches it.
 #[derive(Debug, Default)]
 pub(crate) struct LagClock(Mutex<BTreeMap<(ShardId, NodeId), (u64, Monotonic)>>);
 

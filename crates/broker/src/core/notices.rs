@@ -1,4 +1,4 @@
-//! What the shards of this node make known, for all its parts.
+//! Conditions that the shards and the background tasks of this node report to its components.
 
 use super::damage::{ChunkNotices, DamagedEntries};
 use crate::telemetry::events::Events;
@@ -17,7 +17,7 @@ const RESOLUTIONS_MAX: usize = 16 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     pub events: Events,
-    /// A shard has another leader.
+    /// Notified when a shard's leader changes.
     pub leaders_changed: Notify,
     /// Shards that stopped here, and why.
     pub broken: Mutex<BTreeMap<ShardId, (BrokenCause, String)>>,

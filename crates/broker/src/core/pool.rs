@@ -1,14 +1,14 @@
-//! Blocking work off the tasks that serve connections: reads from disk, checks of large compressed bodies.
+//! Runs blocking work, such as disk reads and the validation of large batches, outside of the async tasks.
 //!
-//! Bounded twice: how many run at once, and how many may wait for it. Under a simulation everything runs
-//! in place, so that one seed gives one order.
+//! The numbers of running and of queued jobs are limited. A simulation runs all work in place, so that a seed determines
+//! the order.
 
 use crate::telemetry::metrics::Metrics;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Semaphore;
 
-/// Where blocking work runs.
+/// A bounded pool for blocking work.
 #[derive(Debug)]
 pub struct Pool {
     places: Option<Arc<Semaphore>>,
@@ -17,7 +17,7 @@ pub struct Pool {
     metrics: Metrics,
 }
 
-/// More work waits than the pool allows.
+/// The pool's queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the work pool's queue is full: {0} waiting")]
 pub struct PoolFull(pub usize);
@@ -31,23 +31,23 @@ pub(crate) enum WhenFull {
 }
 
 impl Pool {
-    /// `threads` at once, `queue` waiting.
+    /// Runs up to `threads` jobs, and queues up to `queue` more.
     pub(crate) fn threads(threads: usize, queue: usize, metrics: Metrics) -> Self {
         Self { places: Some(Arc::new(Semaphore::new(threads))), waiting: AtomicUsize::new(0), queue, metrics }
     }
 
-    /// Everything runs at once where it was asked for.
+    /// Runs each job immediately on the calling task.
     pub(crate) fn in_place(metrics: Metrics) -> Self {
         Self { places: None, waiting: AtomicUsize::new(0), queue: usize::MAX, metrics }
     }
 
-    /// Whether work would run at once, and beside its caller.
+    /// Whether a job would start immediately on another thread.
     pub(crate) fn has_place(&self) -> bool {
         self.places.as_ref().is_some_and(|places| places.available_permits() > 0)
     }
 
-    /// Runs `work` without waiting for a place, so that load cannot delay it. Only for a single periodic task. `None` if the
-    /// runtime is stopping.
+    /// Runs `work` without queueing, so that load cannot delay it. Only for a single periodic task. `None` if the runtime is
+    /// stopping.
     #[expect(clippy::disallowed_methods, reason = "the pool itself: bounded by its one caller")]
     pub(crate) async fn run_unqueued<T: Send + 'static>(
         &self,
@@ -56,7 +56,7 @@ impl Pool {
         if self.places.is_none() { Some(work()) } else { tokio::task::spawn_blocking(work).await.ok() }
     }
 
-    /// Runs `work` and waits for it. Work that was begun runs to its end even if the caller stops waiting.
+    /// Runs `work` and returns its result. Work that has started is completed even if the caller stops waiting.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

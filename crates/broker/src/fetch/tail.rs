@@ -1,9 +1,8 @@
-//! Recent batches of every partition, in memory: what readers near the end are given.
+//! A cache of the recent batches of each partition, for consumers near the end of the log.
 //!
-//! Filled by the applier before the watermark moves, so a reader that sees the watermark finds the batch here or
-//! in the store. A batch leaves to make room, oldest first over the whole node, but never before the store
-//! can read it. Bodies are shared, never copied. Locks are held for a few
-//! pointers' time and never across an `await`.
+//! The applier adds a batch before the high watermark advances, so a reader finds every visible batch here or in the store.
+//! The oldest batch of the node is evicted first, but never before the store can read it. Bodies are shared, not copied.
+//! Locks are held briefly, and never across an `await`.
 
 mod converted;
 
@@ -24,7 +23,7 @@ const CONVERTED_DIVISOR: usize = 4;
 #[derive(Debug)]
 pub struct Tail {
     shards: RwLock<HashMap<ShardId, Arc<Mutex<Recent>>>>,
-    /// Whose batch is next to leave: one entry per batch, in the order they came.
+    /// The eviction order: one entry per batch, oldest first.
     order: Mutex<VecDeque<ShardId>>,
     bytes: AtomicUsize,
     limit: usize,
@@ -38,17 +37,17 @@ struct Recent {
     batches: VecDeque<FetchedBatch>,
 }
 
-/// What was found in memory.
+/// The batches that a read found in the cache.
 #[derive(Debug)]
 pub struct Hit {
-    /// In offset order, without a hole.
+    /// In offset order, without gaps.
     pub batches: Vec<FetchedBatch>,
-    /// What they weigh in an answer.
+    /// Their size in a response.
     pub bytes: usize,
 }
 
 impl Tail {
-    /// An empty one that makes room above `limit` bytes.
+    /// An empty cache that evicts batches above `limit` bytes.
     pub fn new(limit: usize, metrics: Metrics) -> Self {
         Self {
             shards: RwLock::default(),
@@ -60,8 +59,8 @@ impl Tail {
         }
     }
 
-    /// Adds batches that were just applied, in offset order. A gap or a step back means that the shard's
-    /// state was replaced: what was here before goes.
+    /// Adds batches that were just applied, in offset order. A gap or an overlap means that the shard's state was replaced,
+    /// so its earlier batches are removed.
     pub fn push(&self, shard: ShardId, batches: impl IntoIterator<Item = FetchedBatch>) {
         let recent = self.recent_or_new(shard);
         let (mut added, mut gone, mut count) = (0, 0, 0);
@@ -83,7 +82,7 @@ impl Tail {
         self.metrics.tail_bytes.set(self.bytes() as i64);
     }
 
-    /// Makes room. `stored_to` says up to where (exclusive) the store can read a shard.
+    /// Evicts batches. `stored_to` returns the offset below which the store can read a shard.
     pub fn evict(&self, stored_to: impl Fn(ShardId) -> Offset) {
         while self.bytes() > self.limit {
             let Some(shard) = self.order.lock().pop_front() else { return };
@@ -91,7 +90,7 @@ impl Tail {
             let stored_to = stored_to(shard);
             let mut recent = recent.lock();
             match recent.batches.front() {
-                // Left already, when its shard's state was replaced.
+                // It was removed when its shard's state was replaced.
                 None => {}
                 Some(oldest) if oldest.end_offset() <= stored_to => {
                     self.bytes.fetch_sub(oldest.weight(), Ordering::Relaxed);
@@ -163,7 +162,7 @@ impl Tail {
         self.metrics.tail_bytes.set(self.bytes() as i64);
     }
 
-    /// Bytes held.
+    /// The cached bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }

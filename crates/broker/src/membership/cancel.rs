@@ -3,7 +3,7 @@
 use super::MembershipManager;
 use super::layout::{Layout, ShardLayout};
 use crate::context::Context;
-use crate::core::control::{ControllerLeader, Error, look};
+use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Controller, MoveReason};
 use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ShardId, TopicName};
@@ -72,7 +72,7 @@ impl MembershipManager {
         let _decision = self.placement_decision.lock().await;
         let controller = self.core.confirmed_controller().await?;
         let mut layout = self.layout()?;
-        let origins = look(&controller, |state| origins(state, &layout, request))??;
+        let origins = read_state(&controller, |state| origins(state, &layout, request))??;
         let (mut moves, mut refused) = (Vec::new(), BTreeMap::<String, u64>::new());
         let (mut shards, mut pauses_balancer) = (0, false);
         for (id, origin) in origins {

@@ -40,7 +40,8 @@ impl MembershipManager {
         usable.map(candidate).collect()
     }
 
-    /// `placement` has the nodes that get a new replica, for each partition. A node that has not reported its limit is assumed to have this one's.
+    /// `placement` has the nodes that get a new replica, for each partition. A node that has not reported its limit is
+    /// assumed to have this node's.
     pub(crate) fn check_capacity(
         &self,
         candidates: &[Candidate],

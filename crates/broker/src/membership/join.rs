@@ -2,7 +2,7 @@
 
 use super::MembershipManager;
 use crate::core::Registration;
-use crate::core::control::{ControllerLeader, Error, look};
+use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Outcome};
 use flotilla_types::{Failure, FeatureLevel, Mutant, NodeId, Reason, StoreId, planted};
@@ -51,7 +51,7 @@ impl MembershipManager {
     async fn join_here(&self, request: JoinNode) -> Result<Joined, Error> {
         let _decision = self.placement_decision.lock().await;
         let controller = self.core.confirmed_controller().await?;
-        let (node, known) = look(&controller, |state| {
+        let (node, known) = read_state(&controller, |state| {
             let node = self.identify(state, &request)?;
             let known = state.nodes().get(&node).filter(|known| !known.retired);
             Ok::<_, Error>((node, known.map(|known| known.store)))
@@ -69,7 +69,7 @@ impl MembershipManager {
         if known.is_none() {
             tracing::info!(%node, %store, %epoch, "node joined the cluster");
         }
-        let level = look(&controller, Controller::level)?;
+        let level = read_state(&controller, Controller::level)?;
         Ok(Joined::Registered(node, Registration { epoch, controller_generation, level }))
     }
 

@@ -1,7 +1,7 @@
 //! Requests that transfer a shard's leadership and set its preferred leader.
 
 use super::MembershipManager;
-use crate::core::control::{ControllerLeader, Error, Version, look};
+use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::Command;
 use flotilla_types::{NodeId, ShardId};
@@ -57,8 +57,8 @@ impl MembershipManager {
 
     async fn prefer_here(&self, shard: ShardId, leader: NodeId) -> Result<Version, Error> {
         let controller = self.core.confirmed_controller().await?;
-        let placed: Option<Vec<NodeId>> = look(&controller, |intent| {
-            intent.partition_of(shard).map(|(_, _, placed)| placed.nodes().collect())
+        let placed: Option<Vec<NodeId>> = read_state(&controller, |state| {
+            state.partition_of(shard).map(|(_, _, placed)| placed.nodes().collect())
         })?;
         let from = placed.filter(|nodes| nodes.contains(&leader)).ok_or_else(|| Error::NotFound {
             what: "replica",

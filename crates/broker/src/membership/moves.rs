@@ -3,7 +3,7 @@
 use super::MembershipManager;
 use super::nodes::unknown_node;
 use crate::context::Context;
-use crate::core::control::{ControllerLeader, Error, Version, look};
+use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::telemetry::metrics::ReasonLabel;
 use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, Topic};
@@ -81,7 +81,8 @@ impl MembershipManager {
 
     async fn move_here(&self, shard: ShardId, to: Vec<NodeId>) -> Result<Version, Error> {
         let _decision = self.placement_decision.lock().await;
-        let from = look(&*self.core.confirmed_controller().await?, |controller| controller.placement(shard))?;
+        let from =
+            read_state(&*self.core.confirmed_controller().await?, |controller| controller.placement(shard))?;
         let from = from.ok_or_else(|| Error::NotFound { what: "shard", name: shard.to_string() })?;
         if self.core.require_level(FeatureLevel::NODES).is_ok() {
             self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
@@ -107,7 +108,7 @@ impl MembershipManager {
     async fn move_partition_here(&self, request: MovePartition) -> Result<Version, Error> {
         let MovePartition { topic, partition, to, unpin, validate_only } = request;
         let _decision = self.placement_decision.lock().await;
-        let placed = look(&*self.core.confirmed_controller().await?, |controller| {
+        let placed = read_state(&*self.core.confirmed_controller().await?, |controller| {
             let partitions = &controller.topics().get(&topic)?.partitions;
             Some(partitions.get(partition.get() as usize).cloned())
         })?;

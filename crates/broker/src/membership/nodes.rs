@@ -4,7 +4,7 @@ use super::MembershipManager;
 use super::layout::{COORDINATOR_REPLICAS, Layout};
 use crate::context::Context;
 use crate::core::control::reports::NodeReport;
-use crate::core::control::{ControllerLeader, Error, look};
+use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Move, MoveReason, NodeState, PlannedMove};
 use flotilla_types::{Failure, FeatureLevel, LogIndex, NodeId, Reason};
@@ -106,12 +106,12 @@ impl MembershipManager {
     async fn change_nodes_here(&self, request: &ChangeNodes) -> Result<NodePlan, Error> {
         let _decision = self.placement_decision.lock().await;
         let controller = self.core.confirmed_controller().await?;
-        let (nodes, state) = look(&controller, |state| affected(state, request))??;
+        let (nodes, state) = read_state(&controller, |state| affected(state, request))??;
         let mut layout = self.layout()?;
         let (plan, moves) = match request.action {
             NodeAction::Approve => (NodePlan::default(), Vec::new()),
             NodeAction::Cancel => {
-                let moves = look(&controller, |state| reverted_moves(state, &mut layout, &nodes))?;
+                let moves = read_state(&controller, |state| reverted_moves(state, &mut layout, &nodes))?;
                 (NodePlan { shards: moves.len() as u64, warnings: Vec::new() }, moves)
             }
             NodeAction::Drain | NodeAction::Remove => {

@@ -1,7 +1,7 @@
-//! Which nodes carry a new partition: spread over racks first, then to where the least is.
+//! Selects the nodes of new partitions: by rack first, and by load second.
 //!
-//! Pure and the same for the same input, so that its promises can be tested as properties: no node twice,
-//! as many racks as there can be, loads that differ by little.
+//! The selection is deterministic, so property tests check its guarantees: no node is selected twice, as many racks as
+//! possible are used, and the loads stay even.
 
 use flotilla_types::NodeId;
 use std::collections::BTreeSet;
@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Candidate {
     pub node: NodeId,
-    /// Its failure domain; empty = its own.
+    /// Its failure domain. If empty, the node is a rack of its own.
     pub rack: String,
-    /// Replicas it carries already.
+    /// The number of its replicas.
     pub replicas: u32,
     /// Partitions of which it is the preferred leader.
     pub leaders: u32,
@@ -47,7 +47,7 @@ pub(crate) fn place(candidates: &[Candidate], partitions: u32, replication: u32)
             racks.insert(load[next].rack.clone());
             chosen.push(next);
         }
-        // The node that leads least is preferred as leader; the others keep their order.
+        // The node with the fewest leaderships is the preferred leader. The others keep their order.
         let leader = (0..chosen.len())
             .min_by_key(|at| (!load[chosen[*at]].is_online, load[chosen[*at]].leaders, *at))
             .unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances replicas and leaders.
+//! Runs on the controller's leader: bootstraps the cluster, applies changes of its nodes, and balances replicas and leaders.
 
 mod balance;
 mod nodes;
@@ -21,10 +21,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Until the cluster is set up, the planner looks this often.
+/// The planner's interval until the cluster is bootstrapped.
 const SETUP_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the planner remembers while this node leads the controller.
+/// The planner's state while this node leads the controller.
 #[derive(Debug, Default)]
 struct Memory {
     online_since: BTreeMap<NodeId, Monotonic>,
@@ -32,7 +32,7 @@ struct Memory {
     replicas: ReplicaPlanner,
 }
 
-pub(crate) async fn keep_planning(manager: Arc<MembershipManager>) {
+pub(crate) async fn run_planner(manager: Arc<MembershipManager>) {
     let mut memory = Memory::default();
     loop {
         let leads = manager.core.led(ShardId::CONTROLLER);
@@ -60,7 +60,7 @@ pub(crate) async fn keep_planning(manager: Arc<MembershipManager>) {
     }
 }
 
-/// The first command of a cluster. Every initial node may propose it: the first one counts.
+/// Proposes the first command of a cluster. Every initial node may do so, and the first proposal is applied.
 async fn set_up(manager: &MembershipManager) {
     let command =
         Command::Bootstrap { cluster: manager.core.info.cluster, nodes: manager.core.info.initial.clone() };
@@ -78,7 +78,7 @@ async fn initialize_level(manager: &MembershipManager) -> bool {
     initialized.inspect_err(|error| tracing::warn!(%error, "feature level is not set yet")).is_ok()
 }
 
-/// Once per cluster. Placed over all nodes, reachable or not: they were all named to be part of it.
+/// Creates the coordinators, once per cluster. They are placed on all initial nodes, including unreachable ones.
 async fn place_coordinators(manager: &MembershipManager) {
     let candidates = manager
         .core
@@ -131,10 +131,10 @@ async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
     }
 }
 
-/// Moves leaders toward the replicas that are preferred and away from nodes without room, a few at a time.
+/// Moves a limited number of leaders to their preferred replicas, and away from nodes without capacity.
 async fn balance(manager: &MembershipManager, now: Monotonic, online_since: &BTreeMap<NodeId, Monotonic>) {
     let routes = manager.core.routes();
-    // Without the partitions: there may be very many, and mostly none has to move.
+    // The first reports omit the partitions, because there may be very many and usually none has to move.
     let nodes = manager.core.gather(online_since.keys().copied(), Some(&BTreeSet::new())).await;
     let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
     let is_off = |placed: &PartitionRoute| {
@@ -199,7 +199,7 @@ mod tests {
         let cluster = Cluster::start(3, |config| {
             config.plan_interval = Duration::from_millis(50);
             config.balance_delay = Duration::ZERO;
-            // Tests say how full the disks are.
+            // The tests set the disk usage.
             config.disk.interval = Duration::from_secs(3600);
         })
         .await;

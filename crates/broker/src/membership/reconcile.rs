@@ -1,7 +1,8 @@
-//! Every node makes its shards match intent, again and again, so that a missed notice costs time only.
+//! Starts and removes this node's replicas to match the desired state. It runs in a loop, so a missed notification only
+//! causes a delay.
 //!
-//! What intent names is started. What it once named and no longer does is removed. What it never heard of
-//! is reported and left alone: a controller that forgot must not take the data with it.
+//! A shard that the controller has never listed is reported but not removed, so that a controller that has lost its state
+//! cannot cause the deletion of data.
 
 use super::MembershipManager;
 use crate::core::Core;
@@ -21,13 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shards started at once.
+/// The number of shards that are started concurrently.
 const STARTS_AT_ONCE: usize = 16;
 /// A node starts at most this many times `replicas_max`, oldest first, so that it has memory left to delete topics.
 const STARTED_PER_LIMIT: usize = 3;
-/// Shards are removed for so long in one round: each takes a sync, and new topics wait meanwhile.
+/// The time limit for removals in one round. Each takes a sync, and new topics wait in the meantime.
 const REMOVE_TIME: Duration = Duration::from_secs(1);
-/// Most shards without a topic that one log line names.
+/// The maximum number of orphaned shards in one log line.
 const ORPHANS_LOGGED: usize = 20;
 /// How often the shards on disk are listed, which reads rows of each. The host knows those that run; others were left over
 /// when the process started.
@@ -45,7 +46,7 @@ declare_request! {
     }
 }
 
-/// What intent wants of this node for one shard.
+/// The desired replica of a shard on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Wanted {
     generation: Generation,
@@ -60,7 +61,7 @@ pub(crate) struct Stored {
     shards: BTreeSet<ShardId>,
 }
 
-/// Keeps this node's shards as intent wants them.
+/// Reconciles this node's shards with the desired state.
 pub(crate) struct Reconciler {
     pub core: Arc<Core>,
     pub manager: Arc<MembershipManager>,
@@ -70,7 +71,7 @@ pub(crate) struct Reconciler {
 }
 
 impl Reconciler {
-    pub async fn keep_reconciled(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         loop {
             tokio::select! {
                 () = self.core.intent_changed.notified() => {}
@@ -260,7 +261,7 @@ impl Reconciler {
         }
     }
 
-    /// Tells the controller where this node is reached and which store it has, if it says otherwise.
+    /// Registers this node's addresses and store with the controller, if they have changed.
     async fn introduce_itself(&self, controller: &Shard) {
         let Ok(serving) = self.core.serving() else { return };
         let store = serving.store.identity().store;

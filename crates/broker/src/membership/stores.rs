@@ -2,7 +2,7 @@
 
 use super::MembershipManager;
 use crate::core::Registration;
-use crate::core::control::{ControllerLeader, Error, look};
+use crate::core::control::{ControllerLeader, Error, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, Outcome};
 use flotilla_types::{Failure, FeatureLevel, NodeId, Reason, StoreId};
@@ -38,13 +38,13 @@ impl MembershipManager {
     async fn register_store_here(&self, request: RegisterStore) -> Result<Option<Registration>, Error> {
         let RegisterStore { node, store, last_batch, replaced_batch } = request;
         let controller = self.core.confirmed_controller().await?;
-        let current = look(&controller, |state| state.nodes().get(&node).and_then(|node| node.store))?;
+        let current = read_state(&controller, |state| state.nodes().get(&node).and_then(|node| node.store))?;
         if current != Some(store) && self.core.is_online(node) {
             let why =
                 format!("node {node} is still running with another data directory: stop that process first");
             return Err(Error::remote(Failure::new(Reason::AlreadyExists, why)));
         }
-        if last_batch.is_some() && look(&controller, |state| state.is_declared_lost(node))? {
+        if last_batch.is_some() && read_state(&controller, |state| state.is_declared_lost(node))? {
             return Err(Error::Refused(format!(
                 "a forced recovery has declared the data of node {node} lost, and this directory may hold the only copy of \
                  lost records: stop the node, move the directory away, and start the node again"
@@ -58,7 +58,7 @@ impl MembershipManager {
                 Ok(Some(Registration {
                     epoch,
                     controller_generation,
-                    level: look(&controller, Controller::level)?,
+                    level: read_state(&controller, Controller::level)?,
                 }))
             }
             Outcome::StoreOutdated => Ok(None),

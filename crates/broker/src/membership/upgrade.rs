@@ -12,7 +12,7 @@ use super::MembershipManager;
 use super::leaders::TransferLeadership;
 use crate::context::Context;
 use crate::core::INITIAL;
-use crate::core::control::{ControllerLeader, Error, Version, look};
+use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
@@ -155,7 +155,8 @@ impl MembershipManager {
     pub(crate) async fn initialize_level(&self) -> Result<(), Error> {
         let _decision = self.upgrade.decision.lock().await;
         // Read from the leader's own state: after a restart, its routes may still show an empty cluster.
-        let is_new = look(&*self.core.controller()?, |controller| controller.coordinators().is_empty())?;
+        let is_new =
+            read_state(&*self.core.controller()?, |controller| controller.coordinators().is_empty())?;
         let features = self.features()?;
         match features.common_level() {
             _ if !is_new || features.held || features.is_capped() => Ok(()),

@@ -14,7 +14,7 @@ use super::report::RecoveryPlan;
 use super::sources::Source;
 use super::{RecoveryManager, STEP_TIMEOUT};
 use crate::context::Context;
-use crate::core::control::{ControllerLeader, Error, Version, look};
+use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, DECLARED_LOST, placeholder_store};
 use flotilla_raft::Override;
@@ -222,7 +222,7 @@ impl RecoveryManager {
         let _decision = self.membership.placement_decision.lock().await;
         let controller = self.core.confirmed_controller().await?;
         for (node, store) in request.stores {
-            let is_unchanged = look(&controller, |state| {
+            let is_unchanged = read_state(&controller, |state| {
                 !state.is_declared_lost(node)
                     && state.nodes().get(&node).is_some_and(|known| known.store == store)
             })?;
@@ -241,7 +241,7 @@ impl RecoveryManager {
         let mut commands = Vec::new();
         for (shard, to) in request.moves {
             // The topic may have been deleted since the plan.
-            if let Some(from) = look(&controller, |state| state.placement(shard))? {
+            if let Some(from) = read_state(&controller, |state| state.placement(shard))? {
                 commands.push(self.core.command(Command::MoveReplicas { shard, from, to }));
             }
         }

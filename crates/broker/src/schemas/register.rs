@@ -5,7 +5,7 @@ use super::read::select;
 use super::update::check_settings;
 use super::{CheckCompatibility, SchemaInfo, SchemaRegistry, Visibility};
 use crate::context::Context;
-use crate::core::control::{ControllerLeader, Error, check_labels, look, refused};
+use crate::core::control::{ControllerLeader, Error, check_labels, read_state, refused};
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
@@ -114,7 +114,7 @@ impl SchemaRegistry {
 
     async fn check_and_propose(&self, request: &Arc<RegisterSchema>) -> Result<Registered, Error> {
         let controller = self.core.confirmed_controller().await?;
-        let schemas = look(&controller, |state| Arc::clone(state.schemas()))?;
+        let schemas = read_state(&controller, |state| Arc::clone(state.schemas()))?;
         let (subject, now) = (&request.schema.subject, self.core.clock.wall());
         let registration = {
             let (request, schemas) = (Arc::clone(request), Arc::clone(&schemas));
@@ -143,7 +143,7 @@ impl SchemaRegistry {
         let Outcome::SchemaRegistered { id, version } = outcome else {
             return Err(Error::unexpected("registering a schema"));
         };
-        look(&controller, |state| Registered {
+        read_state(&controller, |state| Registered {
             info: describe(state.schemas(), (version, id)),
             applied: Some(state.version()),
         })
@@ -231,8 +231,8 @@ impl NewSchema {
 
     pub(super) fn compile(&self, schemas: &Schemas) -> Result<Schema, Error> {
         schemas.check_references(&self.references).map_err(refused)?;
-        let references = schema_cache::resolve(schemas, &self.references);
-        schema_cache::compile(&self.format, &self.definition, &references)
+        let references = cache::resolve(schemas, &self.references);
+        cache::compile(&self.format, &self.definition, &references)
             .map_err(|why| invalid("schema.definition", &format!("is invalid: {why}")))
     }
 }

@@ -1,7 +1,7 @@
-//! What happened on this node that people watch for: rebalances, changes of leaders.
+//! The events of this node that clients can watch, such as rebalances and leader changes.
 //!
-//! The latest are kept in memory for late subscribers. A subscriber that reads too slowly loses the oldest and is
-//! told how many; no other task waits for it.
+//! The latest events are kept in memory for new subscribers. A subscriber that reads too slowly loses the oldest events and
+//! receives their count. No other task waits for it.
 
 use flotilla_types::{NodeId, TimestampMs};
 use parking_lot::Mutex;
@@ -10,35 +10,35 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::broadcast;
 
-/// Events kept for late subscribers, and events that may wait for a slow one.
+/// The number of events that are kept for new subscribers, and that are buffered for a slow one.
 const KEPT: usize = 1024;
 
 /// Kinds of events.
 pub mod kind {
-    /// A group's members or what they are to own changed; every step of it is one event.
+    /// A group's members or their target assignment changed. Each step is one event.
     pub const GROUP_REBALANCE: &str = "GROUP_REBALANCE";
-    /// A group's members own what they are to own again.
+    /// A group's members have reached their target assignment.
     pub const GROUP_STABLE: &str = "GROUP_STABLE";
-    /// A shard got another leader, as this node sees it.
+    /// This node has observed a new leader of a shard.
     pub const LEADER_CHANGE: &str = "LEADER_CHANGE";
-    /// The subscriber was too slow; `count` tells how many events it lost.
+    /// The subscriber was too slow. `count` is the number of lost events.
     pub const EVENTS_DROPPED: &str = "EVENTS_DROPPED";
-    /// All there are, for filters.
+    /// All kinds, for validating filters.
     pub const ALL: [&str; 4] = [GROUP_REBALANCE, GROUP_STABLE, LEADER_CHANGE, EVENTS_DROPPED];
 }
 
-/// Something that happened.
+/// An event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// When, by the clock of the node that noticed.
+    /// The time on the node that observed it.
     pub time: TimestampMs,
     /// One of [`kind`].
     pub kind: String,
-    /// The node that noticed.
+    /// The node that observed it.
     pub node: NodeId,
-    /// For people.
+    /// A description for operators.
     pub message: String,
-    /// For programs.
+    /// The details as key-value pairs.
     pub attributes: Vec<(String, String)>,
 }
 
@@ -74,11 +74,11 @@ impl Events {
         recent.kept.push_back(event.clone());
         let number = recent.next;
         recent.next += 1;
-        // Having no subscriber is no error. Sent under the lock, so that a subscriber misses none.
+        // It is not an error if there is no subscriber. Sent under the lock, so that a new subscriber misses no event.
         let _ = self.sender.send((number, event));
     }
 
-    /// The latest `recent` ones, then every later one.
+    /// Subscribes to the latest `recent` events and all later ones.
     pub fn subscribe(&self, recent: usize) -> Subscriber {
         let kept = self.recent.lock();
         let skip = kept.kept.len().saturating_sub(recent);
@@ -86,7 +86,7 @@ impl Events {
         Subscriber { waiting, receiver: self.sender.subscribe() }
     }
 
-    /// Those after `number` that are still kept, and the number of the last there is.
+    /// The stored events after `number`, and the number of the last event.
     pub fn after(&self, number: u64) -> (Vec<Arc<Event>>, u64) {
         let kept = self.recent.lock();
         let last = kept.next - 1;
@@ -101,23 +101,23 @@ impl Events {
     }
 }
 
-/// One that listens.
+/// A subscriber's stream of events.
 #[derive(Debug)]
 pub(crate) struct Subscriber {
     waiting: VecDeque<Arc<Event>>,
     receiver: broadcast::Receiver<(u64, Arc<Event>)>,
 }
 
-/// What a subscriber is told.
+/// An item of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum News {
     Event(Arc<Event>),
-    /// So many were lost, because they were not taken in time.
+    /// The number of events that were lost because the subscriber was too slow.
     Dropped(u64),
 }
 
 impl Subscriber {
-    /// The next one; `None` when there will be none.
+    /// The next item, or `None` when the node stops.
     #[crate::boxed]
     pub async fn next(&mut self) -> Option<News> {
         if let Some(event) = self.waiting.pop_front() {

@@ -1,4 +1,4 @@
-//! Histograms of seconds whose buckets point to a trace of a request that fell into them.
+//! Latency histograms with exemplars: each bucket refers to the trace of one of its requests.
 
 use flotilla_types::trace::TraceId;
 use flotilla_types::{Clock, TimestampMs};
@@ -7,35 +7,35 @@ use prometheus_client::metrics::exemplar::HistogramWithExemplars;
 use prometheus_client::metrics::histogram::exponential_buckets;
 use std::time::{Duration, SystemTime};
 
-/// What an exemplar says.
+/// The labels of an exemplar.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct TraceLabel {
     /// As in a `traceparent`.
     pub trace_id: String,
 }
 
-/// A trace to point to, and when its request was over.
+/// The trace of a request, and when the request completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exemplar {
-    /// Of a request that is sampled.
+    /// The trace of a sampled request.
     pub trace: TraceId,
-    /// Time of day.
+    /// The wall-clock time.
     pub at: TimestampMs,
 }
 
 impl Exemplar {
-    /// Of a request that is over now.
+    /// The exemplar of a request that has just completed.
     pub fn now(trace: TraceId, clock: &dyn Clock) -> Self {
         Self { trace, at: clock.wall() }
     }
 }
 
-/// Bounds of latencies in seconds: 50 us to 26 s, each twice the one before.
+/// The bucket bounds in seconds, which double from 50 us to 26 s.
 fn buckets() -> impl Iterator<Item = f64> {
     exponential_buckets(0.000_05, 2.0, 20)
 }
 
-/// Seconds. Each bucket points to the newest traced request in it.
+/// A histogram of seconds. Each bucket refers to its newest traced request.
 #[derive(Clone, Debug)]
 pub struct Seconds(HistogramWithExemplars<TraceLabel>);
 
@@ -46,7 +46,7 @@ impl Default for Seconds {
 }
 
 impl Seconds {
-    /// One more.
+    /// Records an observation.
     pub fn note(&self, took: Duration, exemplar: Option<Exemplar>) {
         let at = exemplar.and_then(|exemplar| {
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(exemplar.at.max(0).unsigned_abs()))

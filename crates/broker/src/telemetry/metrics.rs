@@ -1,6 +1,6 @@
-//! What this crate counts: names, units and labels in one place.
+//! The broker's metrics: names, units and labels.
 //!
-//! Counters get the suffix `_total` when they are shown, and a unit stands in the name.
+//! Counters get the suffix `_total` when they are encoded. The unit is part of the name.
 
 use super::exemplar::{Exemplar, Seconds};
 use super::newest::Newest;
@@ -14,24 +14,24 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// Label of the error counters: the contract's spelling of the reason.
+/// The label of the error counters.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct ReasonLabel {
-    /// `NOT_LEADER` and the like.
+    /// The reason as the API spells it, such as `NOT_LEADER`.
     pub reason: &'static str,
 }
 
 /// Label of the stages of a produce or a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct StageLabel {
-    /// `admit`, `check`, `append` and the like; each is told in `docs/operating/metrics.md`.
+    /// Such as `admit` or `append`. `docs/operating/metrics.md` lists them.
     pub stage: &'static str,
 }
 
 /// Label of the other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct PeerLabel {
-    /// Its id.
+    /// The node's id.
     pub peer: u32,
 }
 
@@ -56,7 +56,7 @@ pub struct SourceLabel {
     pub source: &'static str,
 }
 
-/// Label of the bounds.
+/// The label of the limits that shed or throttle requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct BoundLabel {
     /// Which limit shed the request: `node_bytes`, `shard_bytes`, `shard_batches`, `shard_age`, `pool`. Or what a quota
@@ -81,14 +81,14 @@ pub struct StateLabel {
     pub state: &'static str,
 }
 
-/// Label of what is shown of single groups.
+/// The label of the metrics of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct GroupLabel {
     /// The group's name.
     pub group: String,
 }
 
-/// Labels of what is shown of a group's place in a partition.
+/// The labels of the metrics of a group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct GroupPartitionLabels {
     /// The group's name.
@@ -354,9 +354,9 @@ flotilla_types::metrics! {
 }
 
 impl Metrics {
-    /// Names and explains every one of them to a registry.
+    /// Registers all metrics with their help texts.
     pub fn register(&self, registry: &mut Registry) {
-        // A rate has a beginning only where it was 0 once.
+        // A counter must be exported as 0 first, or its first increase has no rate.
         for bound in ["node_bytes", "shard_bytes", "shard_batches", "shard_age", "pool"] {
             drop(self.shed.get_or_create(&BoundLabel { bound }));
         }
@@ -403,12 +403,12 @@ impl Metrics {
         self.group_changes.get_or_create(&CauseLabel { cause }).inc();
     }
 
-    /// Notes how long a stage of a produce took, and its trace, if that is sampled.
+    /// Records the duration of a produce stage, and its trace if it is sampled.
     pub(crate) fn produce_stage(&self, stage: &'static str, took: Duration, exemplar: Option<Exemplar>) {
         self.produce_stage_seconds.get_or_create(&StageLabel { stage }).note(took, exemplar);
     }
 
-    /// Notes how long a stage of a fetch took.
+    /// Records the duration of a fetch stage.
     pub(crate) fn fetch_stage(&self, stage: &'static str, took: Duration, exemplar: Option<Exemplar>) {
         self.fetch_stage_seconds.get_or_create(&StageLabel { stage }).note(took, exemplar);
     }

@@ -1,4 +1,4 @@
-//! Gauges by label that are measured in rounds: a round replaces what the one before it has shown.
+//! Families of gauges that are measured in rounds. Each round replaces the values of the previous one.
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::ops::Deref;
 
-/// A family of gauges whose labels come and go with what is measured. A reader finds each label's value of the
-/// newest round or of the one before it; a label that is in both is never missing in between.
+/// A family of gauges whose labels change between rounds. A scrape finds each label's value of the newest round or of
+/// the previous one. A label that is in both is never missing.
 #[derive(Debug)]
 pub struct Newest<L, G> {
     family: Family<L, G>,
@@ -31,7 +31,7 @@ impl<L, G> Deref for Newest<L, G> {
 }
 
 impl<L: Clone + Eq + Hash, N, A: Atomic<N> + Default> Newest<L, Gauge<N, A>> {
-    /// One round's values; labels that are not among them go.
+    /// Sets the values of a round, and removes all other labels.
     pub fn show(&self, values: impl IntoIterator<Item = (L, N)>) {
         let mut shown = self.shown.lock();
         let mut now = HashSet::new();

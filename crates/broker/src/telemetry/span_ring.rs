@@ -9,14 +9,14 @@ use std::sync::Arc;
 /// The name of the span that covers a produce request on the leader.
 pub const PRODUCE: &str = "flotilla.v1.Log/Produce";
 
-/// A bounded queue of spans: the oldest goes when one more comes.
+/// A bounded queue of spans, which evicts the oldest.
 #[derive(Debug)]
 pub struct Ring {
     kept: Mutex<VecDeque<(TimestampMs, Arc<Span>)>>,
     max: usize,
 }
 
-/// A record that is looked for by its place.
+/// The position of a record.
 #[derive(Clone, Copy, Debug)]
 pub struct Position<'a> {
     /// Its topic.
@@ -28,12 +28,12 @@ pub struct Position<'a> {
 }
 
 impl Ring {
-    /// Keeps `max` spans; memory for them is taken as they come.
+    /// A ring for `max` spans. Memory is allocated as they are added.
     pub fn new(max: usize) -> Self {
         Self { kept: Mutex::default(), max }
     }
 
-    /// One more, at this time of day.
+    /// Adds a span at this wall-clock time.
     pub fn push(&self, span: Arc<Span>, now: TimestampMs) {
         if self.max == 0 {
             return;
@@ -45,7 +45,7 @@ impl Ring {
         kept.push_back((now, span));
     }
 
-    /// All spans of a trace that are here, by their starts.
+    /// The stored spans of a trace, ordered by start time.
     pub fn trace(&self, trace: TraceId) -> Vec<Arc<Span>> {
         self.select(|span| span.context.trace == trace)
     }
@@ -76,18 +76,18 @@ impl Ring {
         spans.find(|span| appended(span, at)).map(|span| span.context.trace)
     }
 
-    /// When the oldest that is here was recorded, if any was forgotten.
+    /// When the oldest stored span was recorded, if any span has been evicted.
     pub fn kept_since(&self) -> Option<TimestampMs> {
         let kept = self.kept.lock();
         if kept.len() < self.max { None } else { kept.front().map(|(at, _)| *at) }
     }
 
-    /// How many are here.
+    /// The number of stored spans.
     pub fn len(&self) -> usize {
         self.kept.lock().len()
     }
 
-    /// Whether none is here.
+    /// Whether no span is stored.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

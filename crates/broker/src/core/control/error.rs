@@ -13,40 +13,40 @@ pub(crate) const BLOCKED_BY: &str = "blocked_by";
 /// The error of a control request.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// The caller may not do it, or has not said who it is.
+    /// The caller is not authenticated or not authorized.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// An error that any request can fail with.
     #[error(transparent)]
     Request(#[from] forward::Error),
-    /// A setting that cannot work.
+    /// A topic setting is invalid.
     #[error(transparent)]
     Config(#[from] InvalidConfig),
-    /// No such thing.
+    /// The resource does not exist.
     #[error("{what} {name} does not exist")]
     NotFound {
         /// `topic`, `partition`, `node`, `token`.
         what: &'static str,
-        /// Which.
+        /// Its name.
         name: String,
     },
-    /// There is one of that name.
+    /// A topic with this name exists.
     #[error("topic {0} already exists")]
     Exists(String),
-    /// The topic was deleted and made again.
+    /// The topic was deleted and created again.
     #[error("topic {name} has id {found}, not {asked}")]
     OtherTopic {
-        /// Which topic.
+        /// The topic's name.
         name: String,
         /// The id it has now.
         found: String,
-        /// Asked for.
+        /// The id in the request.
         asked: String,
     },
-    /// More replicas than nodes to hold them.
+    /// The replication factor exceeds the number of nodes.
     #[error("replication factor {wanted} exceeds the number of active nodes, {nodes}")]
     NotEnoughNodes {
-        /// Asked for.
+        /// The replication factor.
         wanted: u32,
         /// Nodes that are not draining.
         nodes: u32,
@@ -62,10 +62,10 @@ pub enum Error {
     /// The node must be approved before it joins.
     #[error("{0}")]
     NotApproved(String),
-    /// No room on the disk.
+    /// The disk of this node is full.
     #[error("disk is nearly full on node {0}")]
     DiskFull(u32),
-    /// The partition's leader is elsewhere or nowhere.
+    /// The partition has no reachable leader.
     #[error("partition has no reachable leader: {0}")]
     NoLeader(String),
     /// A trim waited too long for a replay of dead letters.
@@ -74,49 +74,49 @@ pub enum Error {
          and no open transaction settles a replayed record"
     )]
     Replaying,
-    /// The controller has no leader, or it cannot be reached. Nothing was done.
+    /// The controller has no reachable leader. Nothing was applied.
     #[error("controller cannot be reached: {0}")]
     ControllerAway(String),
     /// A node or a coordinator is unavailable. Nothing was applied.
     #[error("{0}")]
     Unavailable(String),
-    /// The controller's leader moved on the way. Nothing was done.
+    /// The controller has another leader. Nothing was applied.
     #[error("controller is led by another node")]
     NotController(Option<LeaderHint>),
     /// The offset is not in the partition.
     #[error("offset {asked} is beyond the end offset {end}")]
     OffsetOutOfRange {
-        /// Asked for.
+        /// The requested offset.
         asked: u64,
-        /// High watermark.
+        /// The high watermark.
         end: u64,
     },
     /// The replica cannot lead.
     #[error("cannot transfer leadership to node {node}: {why}")]
     NotTransferable {
-        /// Asked for.
+        /// The requested node.
         node: u32,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// The replica lacks too much to lead at once. Nothing was done.
+    /// The replica is too far behind to lead. Nothing was applied.
     #[error("node {node} is {entries} entries behind, too far to become the partition's leader now")]
     Lagging {
-        /// Asked for.
+        /// The requested node.
         node: u32,
         /// Entries that it lacks.
         entries: u64,
     },
-    /// The controller's rules refused.
+    /// The controller's state machine refused the command.
     #[error("{0}")]
     Rules(Box<flotilla_machine::controller::Refusal>),
-    /// It cannot be done.
+    /// The request is not possible in the current state.
     #[error("{0}")]
     Refused(String),
 }
 
 impl Error {
-    /// A value that cannot work, named as the contract names it.
+    /// An invalid value. `field` is its name in the API.
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
         forward::Error::Invalid { field, value: format!("{value:?}"), expected: expected.into() }.into()
     }

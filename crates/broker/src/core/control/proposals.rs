@@ -21,7 +21,7 @@ impl Core {
         }
     }
 
-    /// Proposes and waits for the outcome, within the time of a control call.
+    /// Proposes a command, and waits up to `forward_timeout` for its outcome.
     pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
         self.outcome_of(shard.id(), shard.propose(command, bytes::Bytes::new())).await
     }
@@ -71,7 +71,7 @@ impl Core {
     /// Reads this node's replica of the controller, which may lag.
     pub(crate) fn read_controller<T>(&self, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
         let stopped = || Error::ControllerAway("it is stopped on this node".to_owned());
-        look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
+        read_state(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
     }
 
     pub(crate) fn done(&self) -> Version {
@@ -85,9 +85,9 @@ impl Core {
     }
 }
 
-pub(crate) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
-    let looked = controller.read(|shard| shard.controller().map(look));
-    looked.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
+pub(crate) fn read_state<T>(controller: &Shard, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
+    let result = controller.read(|shard| shard.controller().map(read));
+    result.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
 }
 
 pub(crate) fn refused(refusal: Refusal) -> Error {

@@ -1,6 +1,6 @@
 //! Waits until this node, or every node, has applied the controller's log up to a position.
 
-use super::{ControllerLeader, Error, look};
+use super::{ControllerLeader, Error, read_state};
 use crate::core::Core;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::Controller;
@@ -97,7 +97,7 @@ impl Core {
         let confirmed = tokio::time::timeout(self.config.forward_timeout, controller.read_barrier()).await;
         match confirmed {
             Ok(Ok(_)) => {
-                let version = look(&controller, Controller::version)?;
+                let version = read_state(&controller, Controller::version)?;
                 Ok(Version { version })
             }
             Ok(Err(error)) => Err(self.propose_error(ShardId::CONTROLLER, error)),

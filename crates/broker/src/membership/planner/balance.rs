@@ -1,20 +1,20 @@
-//! Which leaders move: toward the replica that placement prefers, or away from a node without room.
+//! Selects the leaders to move to their preferred replica, or away from a node without capacity.
 //!
-//! Only to replicas that have caught up, on nodes that have been there for a while, and few at a time: a
-//! transfer costs the partition a moment, and a node that comes and goes must not take leaders with it.
+//! Only a few leaders move at a time, and only to caught-up replicas on nodes that have been online for a while. A transfer
+//! interrupts its partition briefly, and an unstable node must not attract leaders.
 
 use flotilla_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
-/// A replica that is fewer entries behind may be made leader.
+/// A replica that is fewer entries behind may become the leader.
 pub(crate) const CAUGHT_UP: u64 = 64;
 
-/// What matters of a node that is reachable.
+/// The state of a reachable node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeView {
     /// It has been reachable for long enough.
     pub settled: bool,
-    /// Its disk has room and it serves data.
+    /// Its disk has free space, and it serves data.
     pub room: bool,
 }
 
@@ -23,13 +23,13 @@ pub(crate) struct NodeView {
 pub(crate) struct Led {
     pub shard: ShardId,
     pub leader: NodeId,
-    /// Where it should be, the preferred leader first.
+    /// The desired replicas, the preferred leader first.
     pub wanted: Vec<NodeId>,
     /// Replicas that may lead.
     pub caught_up: Vec<NodeId>,
 }
 
-/// Shard, from, to; at most `most` of them.
+/// Returns up to `most` transfers, as shard, source and destination.
 pub(crate) fn moves(
     led: &[Led],
     nodes: &BTreeMap<NodeId, NodeView>,
