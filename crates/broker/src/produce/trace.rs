@@ -161,8 +161,7 @@ impl Writer {
         }
         span.state.clone_from(&trace.state);
         self.tracer.record(match outcome {
-            Ok(_) if trace.is_kafka => span,
-            Ok(_) => span.with("rpc.grpc.status_code", 0u32),
+            Ok(_) => span,
             Err(failure) => span.failed(failure.reason.name(), failure.message.clone()),
         });
         Some(begun.place.context.trace)
