@@ -31,7 +31,7 @@ type config struct {
 	}
 	Receivers struct {
 		OTLP struct {
-			Protocols struct{ GRPC listenerConfig }
+			Protocols struct{ GRPC, HTTP listenerConfig }
 		}
 	}
 }
@@ -57,6 +57,7 @@ func loadConfig(path string) (*config, error) {
 	var c config
 	host := cmp.Or(os.Getenv("JAEGER_LISTEN_HOST"), "localhost")
 	c.Receivers.OTLP.Protocols.GRPC.Endpoint = net.JoinHostPort(host, "4317")
+	c.Receivers.OTLP.Protocols.HTTP.Endpoint = net.JoinHostPort(host, "4318")
 	c.Extensions.Query.GRPC.Endpoint = net.JoinHostPort(host, "16685")
 	c.Extensions.Query.HTTP.Endpoint = net.JoinHostPort(host, "16686")
 	if path == "" {
@@ -75,6 +76,7 @@ func loadConfig(path string) (*config, error) {
 	// Expanded after parsing, so that a variable's value needs no YAML escaping.
 	for _, value := range []*string{
 		&c.Receivers.OTLP.Protocols.GRPC.Endpoint,
+		&c.Receivers.OTLP.Protocols.HTTP.Endpoint,
 		&c.Extensions.Query.GRPC.Endpoint,
 		&c.Extensions.Query.HTTP.Endpoint,
 		&c.Extensions.Query.UI.AssetsPath,

@@ -1,14 +1,17 @@
-// A minimal Jaeger for tests and the demo: Jaeger's in-memory store and query server behind an OTLP/gRPC receiver.
+// A minimal Jaeger for tests and the demo: Jaeger's in-memory store and query server behind an OTLP receiver.
 //
 // Like a released Jaeger 2, it accepts `jaeger [--config FILE]` and `jaeger version`.
 package main
 
 import (
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/signal"
 	"syscall"
@@ -67,14 +70,22 @@ func run(configPath string) error {
 	if err != nil {
 		return err
 	}
+	webListener, err := net.Listen("tcp", config.Receivers.OTLP.Protocols.HTTP.Endpoint)
+	if err != nil {
+		return err
+	}
 	query, err := startQueryServer(ctx, config.Extensions.Query, store)
 	if err != nil {
 		return err
 	}
 	defer query.Close()
 
+	traces, routes := &receiver{store: store}, http.NewServeMux()
+	routes.Handle("POST /v1/traces", traces)
+	go func() { fmt.Fprintln(os.Stderr, "jaeger:", http.Serve(webListener, routes)) }()
+
 	server := grpc.NewServer()
-	ptraceotlp.RegisterGRPCServer(server, &receiver{store: store})
+	ptraceotlp.RegisterGRPCServer(server, traces)
 	context.AfterFunc(ctx, server.Stop)
 	return server.Serve(listener)
 }
@@ -115,4 +126,37 @@ type receiver struct {
 
 func (r *receiver) Export(ctx context.Context, request ptraceotlp.ExportRequest) (ptraceotlp.ExportResponse, error) {
 	return ptraceotlp.NewExportResponse(), r.store.WriteTraces(ctx, sanitizer.Sanitize(request.Traces()))
+}
+
+// ServeHTTP implements OTLP/HTTP with binary protobuf. An empty response body reports complete success.
+func (r *receiver) ServeHTTP(writer http.ResponseWriter, request *http.Request) {
+	const protobuf = "application/x-protobuf"
+	if request.Header.Get("Content-Type") != protobuf {
+		http.Error(writer, "expected "+protobuf, http.StatusUnsupportedMediaType)
+		return
+	}
+	export, err := decodeRequest(request)
+	if err == nil {
+		_, err = r.Export(request.Context(), export)
+	}
+	if err != nil {
+		http.Error(writer, err.Error(), http.StatusBadRequest)
+		return
+	}
+	writer.Header().Set("Content-Type", protobuf)
+}
+
+func decodeRequest(request *http.Request) (export ptraceotlp.ExportRequest, err error) {
+	body := request.Body
+	if request.Header.Get("Content-Encoding") == "gzip" {
+		if body, err = gzip.NewReader(body); err != nil {
+			return export, err
+		}
+	}
+	encoded, err := io.ReadAll(body)
+	if err != nil {
+		return export, err
+	}
+	export = ptraceotlp.NewExportRequest()
+	return export, export.UnmarshalProto(encoded)
 }

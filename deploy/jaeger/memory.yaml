@@ -41,6 +41,9 @@ receivers:
       # Set `telemetry.traces.endpoint` of each node to this address.
       grpc:
         endpoint: "${env:JAEGER_HOST:-127.0.0.1}:${env:JAEGER_OTLP_PORT:-4317}"
+      # For the protocol http/protobuf.
+      http:
+        endpoint: "${env:JAEGER_HOST:-127.0.0.1}:${env:JAEGER_OTLP_HTTP_PORT:-4318}"
 
 exporters:
   jaeger_storage_exporter:

@@ -133,6 +133,29 @@ async fn a_record_is_one_trace_with_every_hop_and_all_of_its_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Jaeger: scripts/soak once shipped"]
+async fn nodes_and_clients_export_over_http() {
+    let jaeger = Jaeger::start().await;
+    let endpoint = jaeger.endpoint.replace(":4317", ":4318");
+    let settings = settings_to(&endpoint, "protocol = 'http/protobuf'\ncompression = 'gzip'");
+    let cluster = cluster(&settings, v1::TopicConfig::default(), 1).await;
+    let variables = [("ENDPOINT", endpoint.as_str()), ("PROTOCOL", "http/protobuf")]
+        .map(|(name, value)| (format!("OTEL_EXPORTER_OTLP_{name}"), value.to_owned()));
+    let exporter = Exporter::builder(CLIENT).environment(variables).start().unwrap().unwrap();
+    let options =
+        Options { traces: Traces::to(exporter.sink()).ratio(1.0).per_record(true), ..Options::default() };
+    let client = Client::connect(cluster.endpoints(), options).await.unwrap();
+    let producer = client.producer(ProducerOptions::default());
+    let delivery = producer.send(TOPIC, Record::new("first")).await.unwrap();
+    let context = delivery.context().unwrap();
+    delivery.await.unwrap();
+    assert_eq!(exporter.close().await.not_taken, 0);
+    let trace = jaeger.trace(id(context), |trace| is_whole(trace) && !trace.named("send").is_empty()).await;
+    assert_replicated(&trace, trace.only(PRODUCE));
+    assert_eq!(jaeger.services(), nodes().into_iter().chain([CLIENT.to_owned()]).collect());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn a_transaction_is_one_trace_from_begin_to_the_last_marker() {
     let jaeger = Jaeger::start().await;
     let mut cluster = cluster(&settings_to(&jaeger.endpoint, ""), v1::TopicConfig::default(), 3).await;

@@ -35,7 +35,8 @@ def main(binary: str) -> None:
     [producer], [worker] = extract("python", jaeger=True), extract("typescript", jaeger=True)
     cluster = new_cluster()
     # The nodes do not use these ports of their range.
-    ports = {f"JAEGER_{name}_PORT": str(cluster.port + 300 + index) for index, name in enumerate(("OTLP", "PAGE", "QUERY"))}
+    names = ("OTLP", "PAGE", "QUERY", "OTLP_HTTP")
+    ports = {f"JAEGER_{name}_PORT": str(cluster.port + 300 + index) for index, name in enumerate(names)}
     otlp, api = f"http://127.0.0.1:{ports['JAEGER_OTLP_PORT']}", f"http://127.0.0.1:{ports['JAEGER_PAGE_PORT']}/api"
     cluster.settings = f"[telemetry.traces]\nendpoint = '{otlp}'"
     # Jaeger traces its own queries, and would export them to the default port.

@@ -1,24 +1,24 @@
 //! The connection to a collector: TLS, headers, compression and the timeout of one request.
 
-use crate::config::{Compression, Config, InvalidSetting, Signal};
+use crate::config::{Config, InvalidSetting, Protocol, Signal};
 use crate::endpoint::Endpoint;
 use crate::failure::{Failure, quote};
-use crate::grpc;
 use crate::tasks::Tasks;
+use crate::{grpc, http_protobuf};
 use bytes::Bytes;
-use flotilla_tls::probe::{Protocol, describe};
+use flotilla_tls::probe::{self, describe};
 use flotilla_tls::{ClientTls, ConnectError, Connector, Stream};
-use http::header::{CONTENT_TYPE, TE, USER_AGENT};
-use http::{Request, Response, Uri};
+use http::header::USER_AGENT;
+use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Collected, Full, LengthLimitError, Limited};
-use hyper::client::conn::http2::{SendRequest, handshake};
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
 use hyper::rt::Executor as _;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message as _;
 use std::error::Error;
-use tonic::Code;
 use tower::Service as _;
 
 const RESPONSE_MAX_BYTES: usize = 4 << 20;
@@ -38,8 +38,14 @@ pub(crate) struct Channel {
 
 #[derive(Debug)]
 struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    sender: Sender,
     _tasks: Tasks,
+}
+
+#[derive(Debug)]
+enum Sender {
+    Http1(http1::SendRequest<Full<Bytes>>),
+    Http2(http2::SendRequest<Full<Bytes>>),
 }
 
 /// A successful response, which may still reject some items.
@@ -73,36 +79,31 @@ impl Channel {
     }
 
     fn request(&self, message: &[u8]) -> http::Result<Request<Full<Bytes>>> {
-        let service = match self.signal {
-            Signal::Traces => "trace.v1.TraceService",
-            Signal::Metrics => "metrics.v1.MetricsService",
-        };
-        let mut builder =
-            Request::post(format!("{}/opentelemetry.proto.collector.{service}/Export", self.endpoint))
-                .header(CONTENT_TYPE, "application/grpc")
-                .header(TE, "trailers")
-                .header(USER_AGENT, AGENT)
-                .header("grpc-accept-encoding", "gzip")
-                .header("grpc-timeout", format!("{}m", self.config.timeout.as_millis()));
-        if self.config.compression == Compression::Gzip {
-            builder = builder.header("grpc-encoding", "gzip");
-        }
-        let mut request = builder.body(Full::new(grpc::frame(message, self.config.compression)))?;
+        let mut request = match self.config.protocol {
+            Protocol::Grpc => grpc::request(&self.endpoint, self.signal, &self.config, message),
+            Protocol::HttpProtobuf => {
+                http_protobuf::request(&self.endpoint, self.signal, &self.config, message)
+            }
+        }?;
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         request.headers_mut().extend(self.config.headers.to_map());
-        Ok(request)
+        Ok(request.map(Full::new))
     }
 
     async fn call(&mut self, request: Request<Full<Bytes>>) -> Result<Response<Collected<Bytes>>, Failure> {
-        let idle = self.idle.take().filter(|connection| !connection.sender.is_closed());
+        let mut idle = self.idle.take();
+        if let Some(connection) = &mut idle
+            && connection.ready().await.is_err()
+        {
+            idle = None;
+        }
         let is_new = idle.is_none();
         let connection = match idle {
             Some(connection) => Ok(connection),
-            None => Connection::open(self.connect().await?).await,
+            None => Connection::open(self.connect().await?, self.config.protocol).await,
         };
         let sent = match connection {
-            Ok(mut connection) => {
-                connection.sender.send_request(request).await.map(|response| (connection, response))
-            }
+            Ok(mut connection) => connection.send(request).await.map(|response| (connection, response)),
             Err(error) => Err(error),
         };
         let (connection, response) = match sent {
@@ -125,7 +126,10 @@ impl Channel {
         if self.endpoint.is_tls && self.connector.is_none() {
             let tls = ClientTls::open(self.config.files())
                 .map_err(|error| Failure::connection(format!("cannot load the TLS files: {error}")))?;
-            self.connector = Some(tls.connector(&self.endpoint.address()));
+            self.connector = Some(match self.config.protocol {
+                Protocol::Grpc => tls.connector(&self.endpoint.address()),
+                Protocol::HttpProtobuf => tls.web_connector(&self.endpoint.address()),
+            });
         }
         let Some(connector) = &self.connector else {
             // This connector tries IPv6 and IPv4 concurrently.
@@ -137,16 +141,16 @@ impl Channel {
         };
         connector.connect().await.map_err(|error| match error {
             ConnectError::Tcp(error) => cannot_connect(&error),
-            ConnectError::Tls(error) => Failure::from_tls(&error),
+            ConnectError::Tls(error) => Failure::from_tls(&error, self.config.protocol),
         })
     }
 
-    /// Finds out why a new connection failed. HTTP/2 reports any other protocol as a frame error or a broken pipe.
+    /// Finds out why a new connection failed. hyper reports any other protocol as a parse error or a broken pipe.
     async fn probe(&mut self) -> Option<Failure> {
-        let protocol = Protocol::of(self.connect().await.ok()?).await;
+        let found = probe::Protocol::of(self.connect().await.ok()?).await;
         match self.connector.as_ref().and_then(|connector| connector.ended().why()) {
-            Some(error) => Some(Failure::from_tls(&error)),
-            None => Failure::from_preface(protocol, self.endpoint.is_tls),
+            Some(error) => Some(Failure::from_tls(&error, self.config.protocol)),
+            None => Failure::from_preface(found, self.config.protocol, self.endpoint.is_tls),
         }
     }
 
@@ -165,20 +169,13 @@ impl Channel {
 
     fn decode(&self, response: Response<Collected<Bytes>>) -> Result<Accepted, Failure> {
         let (head, body) = response.into_parts();
-        let is_grpc = head
-            .headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-        match body.trailers().and_then(grpc::status).or_else(|| grpc::status(&head.headers)) {
-            Some(status) if status.code() == Code::Ok => {}
-            Some(status) => return Err(Failure::from_status(&status, &self.config.headers)),
-            None if is_grpc && head.status.is_success() => {
-                return Err(Failure::retryable("the response ended without a gRPC status"));
-            }
-            None => return Err(Failure::from_http(head.status)),
-        }
+        let headers = &self.config.headers;
+        let message = match self.config.protocol {
+            Protocol::Grpc => grpc::unframe(&grpc::response(&head, body, headers)?, RESPONSE_MAX_BYTES),
+            Protocol::HttpProtobuf => Some(http_protobuf::response(&head, body.to_bytes(), headers)?),
+        };
         // The responses for all signals have the same wire format.
-        let response = grpc::unframe(&body.to_bytes(), RESPONSE_MAX_BYTES)
+        let response = message
             .and_then(|message| ExportTraceServiceResponse::decode(message).ok())
             .ok_or_else(|| Failure::permanent("the response is not a valid OTLP message"))?;
         let partial = response.partial_success.unwrap_or_default();
@@ -189,11 +186,36 @@ impl Channel {
 }
 
 impl Connection {
-    async fn open(stream: Stream) -> hyper::Result<Self> {
-        let tasks = Tasks::default();
-        let (sender, driver) = handshake(tasks.spawner(), TokioIo::new(stream)).await?;
-        tasks.spawner().execute(driver);
+    async fn open(stream: Stream, protocol: Protocol) -> hyper::Result<Self> {
+        let (tasks, stream) = (Tasks::default(), TokioIo::new(stream));
+        let sender = match protocol {
+            Protocol::Grpc => {
+                let (sender, driver) = http2::handshake(tasks.spawner(), stream).await?;
+                tasks.spawner().execute(driver);
+                Sender::Http2(sender)
+            }
+            Protocol::HttpProtobuf => {
+                let (sender, driver) = http1::handshake(stream).await?;
+                tasks.spawner().execute(driver);
+                Sender::Http1(sender)
+            }
+        };
         Ok(Self { sender, _tasks: tasks })
+    }
+
+    /// Fails if the connection has been closed.
+    async fn ready(&mut self) -> hyper::Result<()> {
+        match &mut self.sender {
+            Sender::Http1(sender) => sender.ready().await,
+            Sender::Http2(sender) => sender.ready().await,
+        }
+    }
+
+    async fn send(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Response<Incoming>> {
+        match &mut self.sender {
+            Sender::Http1(sender) => sender.send_request(request).await,
+            Sender::Http2(sender) => sender.send_request(request).await,
+        }
     }
 }
 

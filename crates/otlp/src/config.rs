@@ -41,6 +41,8 @@ impl Signal {
 pub struct Config {
     /// `http://host:4317`, or `https://host:4317` for TLS. Default empty: no export.
     pub endpoint: String,
+    /// The transport. Default `grpc`.
+    pub protocol: Protocol,
     /// PEM file with the CAs that verify the collector. Default empty: the system's CAs.
     pub ca: PathBuf,
     /// PEM file with a client certificate. Default empty: none.
@@ -58,6 +60,17 @@ pub struct Config {
     /// and exports fail until the files are usable.
     #[serde(skip)]
     pub is_from_variables: bool,
+}
+
+/// The transport of OTLP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protocol {
+    /// gRPC, usually on port 4317.
+    #[serde(rename = "grpc")]
+    Grpc,
+    /// HTTP/1.1 with binary protobuf, usually on port 4318.
+    #[serde(rename = "http/protobuf")]
+    HttpProtobuf,
 }
 
 /// The compression of requests.
@@ -105,6 +118,7 @@ impl Config {
     pub fn new(endpoint: &str) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
+            protocol: Protocol::Grpc,
             ca: PathBuf::new(),
             certificate: PathBuf::new(),
             key: PathBuf::new(),
@@ -133,7 +147,8 @@ impl Config {
     /// Likely mistakes that [`Config::check`] accepts.
     pub fn warnings(&self) -> Vec<String> {
         let Ok(endpoint) = self.parse_endpoint() else { return Vec::new() };
-        let mut warnings: Vec<String> = endpoint.warnings().into_iter().map(str::to_owned).collect();
+        let mut warnings: Vec<String> =
+            endpoint.warnings(self.protocol).into_iter().map(str::to_owned).collect();
         let is_private = endpoint.is_tls || flotilla_types::endpoint::is_loopback(&endpoint.address());
         if !is_private && !self.headers.is_empty() {
             warnings.push("the headers are sent without TLS and can be intercepted".to_owned());

@@ -1,16 +1,19 @@
 //! The URL of a collector.
 
+use crate::config::{Protocol, Signal};
 use http::Uri;
 use std::fmt;
 
 /// A parsed collector URL. It is displayed without credentials, path and query, any of which may be secret.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Endpoint {
     pub is_tls: bool,
     /// The host, and the port if the URL has one.
-    authority: String,
+    pub authority: String,
     has_credentials: bool,
-    has_path: bool,
+    /// `None` if it is empty or `/`.
+    path: Option<String>,
+    query: Option<String>,
 }
 
 impl Endpoint {
@@ -31,7 +34,8 @@ impl Endpoint {
             is_tls,
             authority: authority.rsplit_once('@').map_or(authority, |(_, host)| host).to_owned(),
             has_credentials: authority.contains('@'),
-            has_path: !uri.path().trim_matches('/').is_empty() || uri.query().is_some(),
+            path: (!uri.path().trim_matches('/').is_empty()).then(|| uri.path().to_owned()),
+            query: uri.query().map(str::to_owned),
         })
     }
 
@@ -43,24 +47,40 @@ impl Endpoint {
         format!("{}:{}", self.authority, if self.is_tls { 443 } else { 80 })
     }
 
+    /// The path and query of an OTLP/HTTP request.
+    pub fn target(&self, signal: Signal) -> String {
+        let path = self.path.clone().unwrap_or_else(|| format!("/v1/{}", signal.name()));
+        self.query.as_ref().map_or(path.clone(), |query| format!("{path}?{query}"))
+    }
+
     /// Likely mistakes. They are not errors, because existing configurations with such URLs must keep working.
-    pub fn warnings(&self) -> Vec<&'static str> {
-        let address = self.address();
+    pub fn warnings(&self, protocol: Protocol) -> Vec<&'static str> {
+        let (address, is_grpc) = (self.address(), protocol == Protocol::Grpc);
         [
             (flotilla_types::endpoint::check(&address).is_err(), "expected a host and a port from 1 to 65535"),
             (
-                address.ends_with(":4318"),
-                "4318 is the port for OTLP/HTTP, which is not supported; use the gRPC port, usually 4317",
+                is_grpc && address.ends_with(":4318"),
+                "4318 is the port for OTLP/HTTP; use the protocol http/protobuf, or the gRPC port, usually 4317",
             ),
             (
-                self.has_path,
-                "the path of the URL is ignored; paths such as /v1/traces belong to OTLP/HTTP, and Flotilla uses gRPC",
+                !is_grpc && address.ends_with(":4317"),
+                "4317 is the port for gRPC; use the protocol grpc, or the port for OTLP/HTTP, usually 4318",
+            ),
+            (
+                is_grpc && (self.path.is_some() || self.query.is_some()),
+                "the path of the URL is ignored; paths such as /v1/traces require the protocol http/protobuf",
             ),
             (self.has_credentials, "the credentials in the URL are ignored; set an authorization header"),
         ]
         .into_iter()
         .filter_map(|(applies, warning)| applies.then_some(warning))
         .collect()
+    }
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -87,9 +107,19 @@ mod tests {
             ("http://a:0", "a:0", "1 to 65535"),
         ] {
             let endpoint = Endpoint::parse(url).unwrap();
-            let warnings = endpoint.warnings().concat();
+            let warnings = endpoint.warnings(Protocol::Grpc).concat();
             assert_eq!((endpoint.address().as_str(), warnings.is_empty()), (address, warning.is_empty()));
             assert!(warnings.contains(warning), "{url}: {warnings}");
+        }
+        for (url, target, warnings) in [
+            ("http://a:4318", "/v1/traces", 0),
+            ("http://a:4318/?key=1", "/v1/traces?key=1", 0),
+            ("https://a/api/otlp/traces", "/api/otlp/traces", 0),
+            ("http://a:4317", "/v1/traces", 1),
+        ] {
+            let endpoint = Endpoint::parse(url).unwrap();
+            assert_eq!(endpoint.target(Signal::Traces), target);
+            assert_eq!(endpoint.warnings(Protocol::HttpProtobuf).len(), warnings, "{url}");
         }
         for url in ["", "localhost:4317", "grpc://a:4317", "http://", "http://a b", "user:secret@a:4317"] {
             let message = Endpoint::parse(url).unwrap_err();

@@ -1,10 +1,13 @@
 //! Classifies failed export requests as the OTLP specification requires, and describes them with a remedy.
 
+use crate::config::Protocol;
 use crate::grpc::code_name;
 use crate::headers::Headers;
-use flotilla_tls::probe::Protocol;
+use flotilla_tls::probe;
 use flotilla_tls::{Cause, TlsError};
-use http::StatusCode;
+use http::HeaderMap;
+use http::header::{DATE, RETRY_AFTER};
+use http::response::Parts;
 use std::time::Duration;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -13,7 +16,9 @@ const QUOTE_MAX_CHARS: usize = 300;
 /// How gRPC servers in Go and C++, Java, .NET and Rust describe an oversized request. It has no status code of its own.
 const TOO_LARGE: [&str; 4] = ["larger than", "exceeds maximum size", "exceeds the maximum", "too large"];
 const NOT_GRPC: &str = "the server does not speak gRPC: is this the port for OTLP/HTTP? Use the collector's gRPC port, \
-                        usually 4317";
+                        usually 4317, or the protocol http/protobuf";
+const NOT_HTTP: &str = "the server does not speak HTTP/1.1: is this the port for gRPC? Use the collector's port for \
+                        OTLP/HTTP, usually 4318, or the protocol grpc";
 const CHECK_CREDENTIALS: &str = "; check the credentials in the export headers";
 
 /// A failed request.
@@ -76,46 +81,85 @@ impl Failure {
         Self { kind, message: format!("the collector returned {code}: {text}{hint}") }
     }
 
-    /// A response without a gRPC status, from a proxy or an HTTP server.
-    pub fn from_http(status: StatusCode) -> Self {
-        let (kind, hint) = match status.as_u16() {
-            429 | 502..=504 => (Kind::Retryable, ""),
-            413 => (Kind::TooLarge, ""),
-            401 | 403 => (Kind::Permanent, CHECK_CREDENTIALS),
-            500.. => (Kind::Permanent, ""),
-            _ => return Self::permanent(format!("{NOT_GRPC} (it returned HTTP {status})")),
+    /// An HTTP error, with the explanation from its body.
+    pub fn from_http(head: &Parts, message: &str, headers: &Headers) -> Self {
+        let (kind, hint) = match (head.status.as_u16(), retry_after(&head.headers)) {
+            (429 | 502..=504, Some(delay)) => {
+                (Kind::Throttled(delay), format!("; it requested a delay of {delay:?}"))
+            }
+            (429 | 502..=504, None) => (Kind::Retryable, String::new()),
+            (413, _) => (Kind::TooLarge, String::new()),
+            (400, _) if TOO_LARGE.iter().any(|text| message.contains(text)) => {
+                (Kind::TooLarge, String::new())
+            }
+            (401 | 403, _) => (Kind::Permanent, CHECK_CREDENTIALS.to_owned()),
+            (300..=399, _) => {
+                (Kind::Permanent, "; redirects are not followed, so use the final URL".to_owned())
+            }
+            (404 | 405, _) => {
+                (Kind::Permanent, "; check the path, and that the collector accepts this signal".to_owned())
+            }
+            _ => (Kind::Permanent, String::new()),
         };
-        Self { kind, message: format!("the server returned HTTP {status}{hint}") }
+        let text = if message.is_empty() { String::new() } else { format!(": {}", quote(message, headers)) };
+        Self { kind, message: format!("the server returned HTTP {}{text}{hint}", head.status) }
     }
 
-    pub fn from_tls(error: &TlsError) -> Self {
+    /// The response of a proxy or an HTTP server to a gRPC request.
+    pub fn without_grpc_status(head: &Parts, headers: &Headers) -> Self {
+        match head.status.as_u16() {
+            401 | 403 | 413 | 429 | 500.. => Self::from_http(head, "", headers),
+            _ => Self::permanent(format!("{NOT_GRPC} (it returned HTTP {})", head.status)),
+        }
+    }
+
+    pub fn from_tls(error: &TlsError, protocol: Protocol) -> Self {
         Self::connection(match error.cause {
             Cause::NoTls => format!("{error}; use http:// for a plaintext collector"),
             Cause::NotTrusted => format!("{error}; set the CA file, for example in OTEL_EXPORTER_OTLP_CERTIFICATE"),
             Cause::CertificateWanted => "the collector requires a client certificate: set one, for example in \
                                          OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY"
                 .to_owned(),
-            _ if error.message.contains("ALPN") => NOT_GRPC.to_owned(),
+            _ if error.message.contains("ALPN") => mismatch(protocol).to_owned(),
             _ => error.to_string(),
         })
     }
 
-    /// Identifies a server by the first bytes of its response to the HTTP/2 preface. `None` if it speaks HTTP/2.
-    pub fn from_preface(protocol: Protocol, is_tls: bool) -> Option<Self> {
-        Some(match protocol {
-            Protocol::Http2 => return None,
-            Protocol::Tls => Self::connection("the collector requires TLS: use https://"),
-            Protocol::Closed => {
+    /// Identifies a server by the first bytes of its response to the HTTP/2 preface. `None` if it speaks `expected`.
+    pub fn from_preface(found: probe::Protocol, expected: Protocol, is_tls: bool) -> Option<Self> {
+        Some(match (found, expected) {
+            (probe::Protocol::Http2, Protocol::Grpc) | (probe::Protocol::Http1, Protocol::HttpProtobuf) => {
+                return None;
+            }
+            (probe::Protocol::Tls, _) => Self::connection("the collector requires TLS: use https://"),
+            (probe::Protocol::Closed, _) => {
                 let hint =
                     if is_tls { "check the client certificate" } else { "use https:// if it requires TLS" };
                 Self::connection(format!(
-                    "the server closed the connection without a response: {hint}, and check that this is the \
-                     collector's gRPC port (usually 4317), not the port for OTLP/HTTP"
+                    "the server closed the connection without a response: {hint}, and check the port, which is \
+                     usually 4317 for gRPC and 4318 for OTLP/HTTP"
                 ))
             }
-            Protocol::Http1 | Protocol::Other => Self::connection(NOT_GRPC),
+            _ => Self::connection(mismatch(expected)),
         })
     }
+}
+
+fn mismatch(expected: Protocol) -> &'static str {
+    match expected {
+        Protocol::Grpc => NOT_GRPC,
+        Protocol::HttpProtobuf => NOT_HTTP,
+    }
+}
+
+/// The delay in `Retry-After`. A date is compared with the response's `Date`, so the clocks need not agree.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    if let Ok(seconds) = text(RETRY_AFTER)?.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    date(RETRY_AFTER)?.duration_since(date(DATE)?).ok()
 }
 
 /// A collector's text, made safe for logs and terminals.

@@ -1,16 +1,57 @@
 //! The wire format of a unary gRPC call: message framing, gzip and the status.
 
-use crate::config::Compression;
+use crate::config::{Compression, Config, Signal};
+use crate::endpoint::Endpoint;
+use crate::failure::Failure;
+use crate::gzip;
+use crate::headers::Headers;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
-use flate2::read::{GzDecoder, GzEncoder};
-use http::{HeaderMap, HeaderValue};
-use std::io::Read as _;
+use http::header::{CONTENT_TYPE, TE};
+use http::response::Parts;
+use http::{HeaderMap, HeaderValue, Request};
+use http_body_util::Collected;
 use tonic::{Code, Status};
 
 /// The compression flag and the message length.
 const PREFIX_BYTES: usize = 5;
+
+/// The request that carries `message`.
+pub(crate) fn request(
+    endpoint: &Endpoint,
+    signal: Signal,
+    config: &Config,
+    message: &[u8],
+) -> http::Result<Request<Bytes>> {
+    let service = match signal {
+        Signal::Traces => "trace.v1.TraceService",
+        Signal::Metrics => "metrics.v1.MetricsService",
+    };
+    let mut builder = Request::post(format!("{endpoint}/opentelemetry.proto.collector.{service}/Export"))
+        .header(CONTENT_TYPE, "application/grpc")
+        .header(TE, "trailers")
+        .header("grpc-accept-encoding", "gzip")
+        .header("grpc-timeout", format!("{}m", config.timeout.as_millis()));
+    if config.compression == Compression::Gzip {
+        builder = builder.header("grpc-encoding", "gzip");
+    }
+    builder.body(frame(message, config.compression))
+}
+
+/// The framed message of a successful response. `headers` are those of the request.
+pub(crate) fn response(head: &Parts, body: Collected<Bytes>, headers: &Headers) -> Result<Bytes, Failure> {
+    let is_grpc =
+        head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    match body.trailers().and_then(status).or_else(|| status(&head.headers)) {
+        Some(status) if status.code() == Code::Ok => Ok(body.to_bytes()),
+        Some(status) => Err(Failure::from_status(&status, headers)),
+        None if is_grpc && head.status.is_success() => {
+            Err(Failure::retryable("the response ended without a gRPC status"))
+        }
+        None => Err(Failure::without_grpc_status(head, headers)),
+    }
+}
 
 /// The body that carries `message`.
 pub(crate) fn frame(message: &[u8], compression: Compression) -> Bytes {
@@ -19,8 +60,7 @@ pub(crate) fn frame(message: &[u8], compression: Compression) -> Bytes {
         Compression::None => body.extend_from_slice(message),
         Compression::Gzip => {
             body[0] = 1;
-            let mut encoder = GzEncoder::new(message, flate2::Compression::fast());
-            encoder.read_to_end(&mut body).expect("reading from memory cannot fail");
+            gzip::compress(message, &mut body);
         }
     }
     let length = (body.len() - PREFIX_BYTES) as u32;
@@ -37,14 +77,12 @@ pub(crate) fn unframe(body: &Bytes, max_bytes: usize) -> Option<Bytes> {
     if *is_compressed == 0 || message.is_empty() {
         return Some(body.slice(PREFIX_BYTES..));
     }
-    let mut plain = Vec::new();
-    GzDecoder::new(message).take((max_bytes as u64).saturating_add(1)).read_to_end(&mut plain).ok()?;
-    (plain.len() <= max_bytes).then(|| plain.into())
+    gzip::decompress(message, max_bytes)
 }
 
 /// The status in the headers or trailers of a response. `Status::from_header_map` would panic on malformed details,
 /// which would let a collector stop a node.
-pub(crate) fn status(headers: &HeaderMap) -> Option<Status> {
+fn status(headers: &HeaderMap) -> Option<Status> {
     let field = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
     let code = Code::from_bytes(field("grpc-status")?);
     let message =

@@ -1,4 +1,4 @@
-//! Export of spans and metrics to a collector, using OTLP over gRPC.
+//! Export of spans and metrics to a collector, using OTLP over gRPC or HTTP.
 //!
 //! [`spans`] batches the spans of nodes and clients from a bounded queue. `metrics`, a feature that only nodes enable,
 //! exports a registry periodically. Both use the same exporter for TLS, headers, compression, retries and throttling.
@@ -21,7 +21,9 @@ mod endpoint;
 mod exporter;
 mod failure;
 mod grpc;
+mod gzip;
 mod headers;
+mod http_protobuf;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 pub mod service;
@@ -29,7 +31,7 @@ pub mod spans;
 mod tasks;
 mod variables;
 
-pub use config::{Batching, Compression, Config, INTERVALS, InvalidSetting, Signal};
+pub use config::{Batching, Compression, Config, INTERVALS, InvalidSetting, Protocol, Signal};
 pub use exporter::WarningHandler;
 pub use grpc::code_name;
 pub use headers::Headers;

@@ -1,11 +1,11 @@
 //! Spans on their way out: batches from a bounded queue, each given a while, none tried for ever.
 
-mod bridge;
+mod encoder;
 
 use crate::exporter::{Batch, Exporter, Outcome};
 use crate::{Batching, Config, InvalidSetting, LAST_MAX, Service, Signal, WarningHandler};
-use bridge::Bridge;
 use bytes::Bytes;
+use encoder::Encoder;
 use flotilla_types::trace::Span;
 use std::fmt::Debug;
 use std::future::Future;
@@ -69,15 +69,15 @@ pub fn queue(batching: Batching, counts: Arc<dyn Counts>) -> (Queue, Outgoing) {
 #[derive(Debug)]
 pub struct Collector {
     exporter: Exporter,
-    bridge: Bridge,
+    encoder: Encoder,
 }
 
 impl Collector {
-    /// Exports the spans of `service`. Must be called inside a tokio runtime.
+    /// Exports the spans of `service`.
     pub fn new(config: &Config, service: &Service) -> Result<Self, InvalidSetting> {
         let exporter = Exporter::new(Signal::Traces, config)?;
-        let bridge = Bridge::new(service).map_err(|why| InvalidSetting { key: "exporter", why })?;
-        Ok(Self { exporter, bridge })
+        let encoder = Encoder::new(service).map_err(|why| InvalidSetting { key: "exporter", why })?;
+        Ok(Self { exporter, encoder })
     }
 
     /// Passes warnings to `handler` instead of logging them.
@@ -120,11 +120,11 @@ impl Outgoing {
 
     /// Exports batches until the queue is closed and empty, or the collector is unavailable during shutdown.
     async fn forward(&mut self, collector: &mut Collector) {
-        let Collector { exporter, bridge } = collector;
+        let Collector { exporter, encoder } = collector;
         let mut closing = exporter.closing.subscribe();
         loop {
             let counts = Arc::clone(&self.counts);
-            let mut batch = SpanBatch { spans: Vec::new(), accepted: AtomicUsize::new(0), bridge, counts };
+            let mut batch = SpanBatch { spans: Vec::new(), accepted: AtomicUsize::new(0), encoder, counts };
             self.fill(&mut batch.spans, 1, &mut closing).await;
             if batch.spans.is_empty() {
                 return;
@@ -166,7 +166,7 @@ impl Outgoing {
 struct SpanBatch<'a> {
     spans: Vec<Arc<Span>>,
     accepted: AtomicUsize,
-    bridge: &'a Bridge,
+    encoder: &'a Encoder,
     counts: Arc<dyn Counts>,
 }
 
@@ -176,7 +176,7 @@ impl Batch for SpanBatch<'_> {
     }
 
     fn encode(&self, items: Range<usize>) -> impl Future<Output = Result<Bytes, String>> + Send {
-        self.bridge.request(&self.spans[items])
+        self.encoder.encode(&self.spans[items])
     }
 
     fn accepted(&self, count: usize) {

@@ -1,4 +1,4 @@
-//! Owns the background tasks of an HTTP/2 connection, so that an unresponsive peer cannot keep them alive.
+//! Owns the background tasks of a connection, so that an unresponsive peer cannot keep them alive.
 
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};

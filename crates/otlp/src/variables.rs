@@ -3,7 +3,7 @@
 //! Usage is tracked instead of listed, so misspelled variables and those of future specifications are reported too.
 
 use crate::config::{
-    BATCH_SPANS, Batching, Compression, Config, DELAYS, INTERVALS, QUEUE_SPANS, Signal, TIMEOUTS,
+    BATCH_SPANS, Batching, Compression, Config, DELAYS, INTERVALS, Protocol, QUEUE_SPANS, Signal, TIMEOUTS,
 };
 use crate::endpoint::Endpoint;
 use crate::headers::Headers;
@@ -212,23 +212,16 @@ impl Variables {
                 }
             }
         }
-        let protocol = self.find(&names(signal, "PROTOCOL"), None, |text| {
-            if text.to_lowercase().starts_with("http") { Ok(false) } else { choice(text, &[("grpc", true)]) }
-        });
-        if let Some((name, false)) = protocol
-            && !self.disabled.contains(&signal)
-        {
-            self.notes.insert(format!("{name} selects OTLP/HTTP, but only grpc is supported"));
-            skip.get_or_insert_with(|| format!("it is an OTLP/HTTP endpoint according to {name}"));
-        }
         let insecure = self.find(&names(signal, "INSECURE"), None, flag);
         let scheme = if matches!(insecure, Some((_, true))) { "http" } else { "https" };
-        let url = self.get(&names(signal, "ENDPOINT"), skip, |text| {
+        let url = self.find(&names(signal, "ENDPOINT"), skip, |text| {
             let url = if text.contains("://") { text.to_owned() } else { format!("{scheme}://{text}") };
             Endpoint::parse(&url).map(|_| url)
         });
-        if let Some(url) = url {
-            config.endpoint = url;
+        self.protocol(signal, config, url.is_some());
+        if let Some((name, url)) = url {
+            let is_base = config.protocol == Protocol::HttpProtobuf && name == "OTEL_EXPORTER_OTLP_ENDPOINT";
+            config.endpoint = if is_base { signal_url(&url, signal) } else { url };
             config.is_from_variables = true;
         }
         if let Some((name, is_insecure)) = insecure
@@ -238,6 +231,29 @@ impl Variables {
         }
         if !config.is_enabled() && !self.disabled.contains(&signal) && self.used.remove(&exporter) {
             self.skipped.insert(exporter, format!("{NO_COLLECTOR}, and there is no default endpoint"));
+        }
+    }
+
+    /// The protocol variables describe the endpoint variables. An explicit endpoint may be another port, so it keeps gRPC.
+    fn protocol(&mut self, signal: Signal, config: &mut Config, has_endpoint_variable: bool) {
+        const PROTOCOLS: [(&str, Protocol); 3] = [
+            ("grpc", Protocol::Grpc),
+            ("http/protobuf", Protocol::HttpProtobuf),
+            ("http/json", Protocol::HttpProtobuf),
+        ];
+        let found = self.find(&names(signal, "PROTOCOL"), None, |text| choice(text, &PROTOCOLS));
+        let Some((name, protocol)) = found else { return };
+        let overridden = self.overridden(signal, "protocol").or_else(|| {
+            let explicit = self.explicit.get(&format!("{}.endpoint", signal.name()))?;
+            config.is_enabled().then(|| format!("it does not apply to {explicit}"))
+        });
+        if let Some(why) = overridden.filter(|_| protocol != config.protocol) {
+            self.notes.insert(format!("ignoring {name} for {}: {why}", signal.name()));
+        } else if has_endpoint_variable {
+            config.protocol = protocol;
+            if self.values[&name].eq_ignore_ascii_case("http/json") {
+                self.notes.insert(format!("{name} selects http/json, but http/protobuf is sent instead"));
+            }
         }
     }
 
@@ -319,6 +335,12 @@ impl Variables {
 fn names(signal: Signal, option: &str) -> [String; 2] {
     let signal = signal.name().to_uppercase();
     [format!("OTEL_EXPORTER_OTLP_{signal}_{option}"), format!("OTEL_EXPORTER_OTLP_{option}")]
+}
+
+/// Appends the path of `signal` to a base URL.
+fn signal_url(base: &str, signal: Signal) -> String {
+    let (path, query) = base.split_at(base.find('?').unwrap_or(base.len()));
+    format!("{}/v1/{}{query}", path.trim_end_matches('/'), signal.name())
 }
 
 fn choice<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {

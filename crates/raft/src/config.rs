@@ -131,9 +131,12 @@ impl Config {
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             enable_pre_vote: Some(true),
+            // The host's ticker sends the heartbeats.
+            enable_tick: false,
+            // A restarted leader has usually been replaced, so it waits for its election timer.
+            enable_leader_restore: Some(false),
             max_payload_entries: 256,
             max_append_entries: Some(4096),
-            api_batch_linger_ms: 0,
             api_channel_size: Some(self.proposals_max as u64),
             // The notification channel keeps the library's size, 65,536. A core that waits for the disk reads
             // no notifications while ticks go on; if the channel were full, the core would wait for itself.

@@ -117,7 +117,6 @@ impl Host {
             shard.resume_as_follower("its leader is gone", self.links.config.election_max());
         }
         if ending == LeaderLoss::Gone {
-            shard.leader_contact.end();
             // A transfer to another node than this one: it only ends the lease.
             let end_lease = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
             if shard.raft.handle_transfer_leader(end_lease).await.is_err() {

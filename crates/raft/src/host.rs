@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::fast_election::{CAMPAIGNS_AT_ONCE, LongerLog};
 use crate::health::Health;
 use crate::inbound::Intake;
-use crate::lease::{Acknowledgements, VoteDelay};
+use crate::lease::Acknowledgements;
 use crate::links::Links;
 use crate::liveness::Table;
 use crate::log_store::{Limits, LogStore, blocking};
@@ -20,7 +20,6 @@ use crate::replica::{Parts, Replica};
 use crate::shard::Shard;
 use crate::spans::Spans;
 use crate::status::{KnownLeaders, Leadership};
-use crate::ticker::LeaderContact;
 use crate::transport::{Frame, Inbound, PeerState, Transport};
 use crate::types::{Raft, raft_id};
 use crate::wire::FrameKind;
@@ -218,8 +217,6 @@ impl Host {
         let matched = Arc::new(Matched::default());
         let peers_without_shard = Arc::new(PeersWithoutShard::default());
         let acknowledgements = Arc::new(Acknowledgements::default());
-        let may_have_granted_lease = log.vote().is_some_and(|vote| vote.committed);
-        let lease_end = self.clock.monotonic().plus(self.links.config.election_min());
         let network = Network {
             acknowledgements: acknowledgements.clone(),
             links: self.links.clone(),
@@ -245,10 +242,8 @@ impl Host {
             gate: Mutex::default(),
             barrier: Barrier::default(),
             acknowledgements,
-            vote_delay: VoteDelay::until(may_have_granted_lease.then_some(lease_end)),
             isolated: AtomicBool::new(false),
             longer_log: LongerLog::default(),
-            leader_contact: LeaderContact::default(),
             matched,
             peers_without_shard,
             campaign,

@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use flotilla_machine::Kind;
 use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, planted};
 use futures::StreamExt;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -224,10 +225,9 @@ impl Host {
             let answered = calls.lock().pop_front();
             let (call, arrived) = answered.map_or((0, None), |(call, arrived, _)| (call, arrived));
             let accepted = matches!(answer, Ok(Ok(_)));
-            if accepted {
-                shard.note_leader_contact();
-            }
-            let answer = answer.map_or(Answer::Refused(Refusal::Stopped), Answer::Append);
+            let answer = answer.map_or(Answer::Refused(Refusal::Stopped), |result| {
+                Answer::Append(result.map_err(Into::into))
+            });
             self.links.answer(from, shard.id(), call, answer).await;
             if let Some(arrived) = arrived {
                 self.links.spans.answered(shard.id(), &arrived, accepted);
@@ -243,21 +243,18 @@ impl Host {
             let once = futures::stream::iter([request]);
             let mut answers = Box::pin(shard.raft.stream_append(once));
             let answer = match answers.next().await {
-                Some(Ok(answer)) => Answer::Append(answer),
+                Some(Ok(result)) => Answer::Append(result.map_err(Into::into)),
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
-            if matches!(answer, Answer::Append(Ok(_))) {
-                shard.note_leader_contact();
-            }
             links.answer(from, shard.id(), call, answer).await;
         });
     }
 
     fn vote(&self, from: NodeId, shard: Arc<Shard>, kind: FrameKind, frame: &Frame) -> Result<(), Refusal> {
-        let request = wire::read_vote(frame).map_err(|_| Refusal::Malformed)?;
+        let (mut request, is_transfer) = wire::read_vote(frame).map_err(|_| Refusal::Malformed)?;
         // A quiesced replica has not heard from its leader for long, and would vote for any candidate. But
         // the leader is alive: ask it to resume and send heartbeats, and let the candidate try again.
-        if shard.is_quiesced() && !request.leadership_transfer {
+        if shard.is_quiesced() && !is_transfer {
             let leader = shard.observe().leader;
             if let Some(leader) = leader.filter(|leader| *leader != from && self.is_alive(*leader)) {
                 shard.resume_as_follower("another replica campaigns", self.links.config.election_max());
@@ -269,17 +266,18 @@ impl Host {
             shard.resume("another replica campaigns");
         }
         let (links, call) = (self.links.clone(), frame.call);
-        let (is_succession, theirs) = (request.leadership_transfer, request.last_log_id);
-        let term = request.vote.leader_id.term;
+        let (term, theirs) = (request.vote.leader_id.term, request.last_log_id);
+        // The frame does not name the leader that authorized a transfer, but it is the leader of the preceding term.
+        let followed = shard.raft.server_metrics().borrow_watched().vote;
+        let is_authorized =
+            is_transfer && followed.committed && term.checked_sub(1) == Some(followed.leader_id.term);
+        request.leadership_transfer_from = is_authorized.then_some(followed);
         self.runtime.spawn(async move {
-            if let Some(delay) = shard.vote_delay.remaining(links.now()).filter(|_| !is_succession) {
-                tokio::time::sleep(delay).await;
-            }
             let response = match kind {
                 FrameKind::PreVote => shard.raft.pre_vote(request).await,
                 _ => shard.raft.vote(request).await,
             };
-            if is_succession
+            if is_transfer
                 && response.as_ref().is_ok_and(|ours| !ours.vote_granted && ours.last_log_id > theirs)
             {
                 shard.longer_log.note(term);
@@ -293,7 +291,6 @@ impl Host {
     fn transfer(&self, from: NodeId, shard: Arc<Shard>, frame: &Frame) -> Result<(), Refusal> {
         let request = wire::read_transfer(frame).map_err(|_| Refusal::Malformed)?;
         shard.resume("leadership is handed over");
-        shard.leader_contact.end();
         shard.note_cause(Cause::Transfer);
         let (links, call) = (self.links.clone(), frame.call);
         self.runtime.spawn(async move {

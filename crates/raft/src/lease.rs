@@ -61,25 +61,6 @@ impl Acknowledgements {
     }
 }
 
-/// A replica that restarts has forgotten the lease that it granted. It delays votes until that lease has expired.
-#[derive(Debug, Default)]
-pub(crate) struct VoteDelay(Mutex<Option<Monotonic>>);
-
-impl VoteDelay {
-    pub fn until(end: Option<Monotonic>) -> Self {
-        Self(Mutex::new(end))
-    }
-
-    /// The replica has granted a new lease, which outlasts the forgotten one.
-    pub fn end(&self) {
-        *self.0.lock() = None;
-    }
-
-    pub fn remaining(&self, now: Monotonic) -> Option<Duration> {
-        self.0.lock().filter(|end| *end > now).map(|end| end.since(now))
-    }
-}
-
 impl Shard {
     /// Proves that this node was the only leader at some instant during the call. Free while the lease is valid;
     /// otherwise takes a [read barrier](Shard::read_barrier), which renews the lease.

@@ -79,7 +79,6 @@ impl LogStore {
         let marks = store.shard_marks(shard).map_err(|error| health.read_failed(&error))?;
         let vote = marks.vote.map(decode_vote).transpose().map_err(|error| format!("vote {error}"))?;
         let own = ReplicaId { node: store.identity().node, generation };
-        let vote = vote.map(|vote| step_down(vote, own));
         let purged = marks
             .purged
             .map(|purged| decode_log_id(purged.mark))
@@ -226,15 +225,6 @@ impl LogStore {
         );
         wait.await.unwrap_or(Err(WriteError::Closed)).map(drop).map_err(io::Error::other)
     }
-}
-
-/// A leader that restarts must not resume its old term. Followers may hold entries of that term that the
-/// leader had sent but not synced. If it wrote others in their place, two entries would have the same log id,
-/// and no check would find them. So its vote is loaded as not granted yet: it has to campaign, and can lead
-/// only in a new term.
-fn step_down(vote: Vote, me: ReplicaId) -> Vote {
-    let led = !planted(Mutant::OldTermResumed) && vote.committed && vote.leader_id.voted_for == raft_id(me);
-    Vote { committed: vote.committed && !led, ..vote }
 }
 
 /// Reads from disk may block. On a runtime with several threads, the others take over this thread's tasks.

@@ -73,7 +73,7 @@ impl Shard {
             is_committed: entry == metrics.committed_membership_config.log_id(),
             voters: members.voter_ids().map(replica_id).collect(),
             is_joint: members.get_joint_config().len() > 1,
-            learners: members.learner_ids().map(replica_id).collect(),
+            learners: members.non_write_voter_ids().map(replica_id).collect(),
         }
     }
 

@@ -19,8 +19,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, EmptyNode, OptionalSend};
 use parking_lot::Mutex;
@@ -254,23 +254,17 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let once = futures::stream::iter([request]);
         let mut answers = self.stream_append(once, option).await?;
-        match answers.next().await {
-            Some(answer) => Ok(AppendEntriesResponse::from(answer?)),
-            None => Err(failed(CallError::UnexpectedAnswer)),
-        }
+        answers.next().await.unwrap_or_else(|| Err(failed(CallError::UnexpectedAnswer)))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -293,7 +287,7 @@ impl RaftNetworkV2<Types> for Peer {
             let answers: BoxStream<'s, _> =
                 Box::pin(futures::stream::unfold(pipeline, async |mut pipeline| {
                     let answer = pipeline.next().await?;
-                    Some((answer, pipeline))
+                    Some((answer.map(|result| result.map_err(Into::into)), pipeline))
                 }));
             Ok(answers)
         })

@@ -105,7 +105,7 @@ impl Shard {
             return false;
         }
         if !self.quiesced.swap(true, Ordering::AcqRel) {
-            self.raft.runtime_config().tick(false);
+            self.raft.runtime_config().elect(false);
             self.log.shrink();
             self.links.metrics.shards_resting.inc();
         }
@@ -114,36 +114,48 @@ impl Shard {
 
     /// Restarts the timers. Returns true if the shard was quiesced.
     pub(crate) fn resume(&self, why: &'static str) -> bool {
+        let was_quiesced = self.end_quiescence(why);
+        if was_quiesced {
+            self.enable_elections();
+        }
+        was_quiesced
+    }
+
+    /// Resumes, but does not campaign before `grace` has passed. The leader's lease expired while the replica was
+    /// quiesced, so it would otherwise campaign at once.
+    pub(crate) fn resume_as_follower(self: &Arc<Self>, why: &'static str, grace: Duration) -> bool {
+        let was_quiesced = self.end_quiescence(why);
+        if was_quiesced {
+            let shard = self.clone();
+            self.runtime.spawn(async move {
+                tokio::time::sleep(grace).await;
+                shard.enable_elections();
+            });
+        }
+        was_quiesced
+    }
+
+    fn end_quiescence(&self, why: &'static str) -> bool {
         let was_quiesced = {
             let _gate = self.gate.lock();
             self.quiesced.swap(false, Ordering::AcqRel)
         };
         if was_quiesced {
             tracing::debug!(shard = %self.id(), why, "resumes");
-            self.raft.runtime_config().tick(true);
             self.replica.touch();
             self.links.metrics.shards_resting.dec();
             self.links.metrics.wakes.inc();
-            // The task that watches the shard tells the peers, if this node leads.
+            // The task that watches the shard notifies the peers, if this node leads.
             self.replica.changed.notify_one();
         }
         was_quiesced
     }
 
-    /// Resumes, but does not campaign before `grace` has passed: the replica's election timer stood still, so
-    /// it would take any leader for dead.
-    pub(crate) fn resume_as_follower(self: &Arc<Self>, why: &'static str, grace: Duration) -> bool {
-        self.raft.runtime_config().elect(false);
-        let was_quiesced = self.resume(why);
-        if !was_quiesced {
+    /// Starts the election timer, unless the shard has been quiesced again.
+    fn enable_elections(&self) {
+        let _gate = self.gate.lock();
+        if !self.is_quiesced() {
             self.raft.runtime_config().elect(true);
-            return false;
         }
-        let shard = self.clone();
-        self.runtime.spawn(async move {
-            tokio::time::sleep(grace).await;
-            shard.raft.runtime_config().elect(true);
-        });
-        true
     }
 }

@@ -4,7 +4,7 @@ use crate::barrier::Barrier;
 use crate::campaign::Campaign;
 use crate::error::{Error, ProposeError};
 use crate::fast_election::LongerLog;
-use crate::lease::{Acknowledgements, VoteDelay};
+use crate::lease::Acknowledgements;
 use crate::links::Links;
 use crate::log_store::LogStore;
 use crate::metrics::Cause;
@@ -12,7 +12,6 @@ use crate::network::{Matched, PeersWithoutShard};
 use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, write_result};
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
-use crate::ticker::LeaderContact;
 use crate::types::{Data, Raft, Reply, from_raft, node, raft_id};
 use bytes::Bytes;
 use flotilla_machine::Command;
@@ -52,11 +51,9 @@ pub struct Shard {
     pub(crate) gate: Mutex<Gate>,
     pub(crate) barrier: Barrier,
     pub(crate) acknowledgements: Arc<Acknowledgements>,
-    pub(crate) vote_delay: VoteDelay,
     /// See [`Leadership::is_isolated`]. Written by the ticker.
     pub(crate) isolated: AtomicBool,
     pub(crate) longer_log: LongerLog,
-    pub(crate) leader_contact: LeaderContact,
     pub(crate) matched: Arc<Matched>,
     pub(crate) peers_without_shard: Arc<PeersWithoutShard>,
     pub(crate) campaign: Arc<Campaign>,
@@ -256,7 +253,7 @@ impl Shard {
             is_leader: leads && has_begun && !self.is_stopped() && self.broken().is_none(),
             is_isolated: leads && self.isolated.load(Ordering::Acquire),
             voters: membership.voter_ids().map(node).collect(),
-            learners: membership.learner_ids().map(node).collect(),
+            learners: membership.non_write_voter_ids().map(node).collect(),
         }
     }
 
@@ -307,8 +304,8 @@ impl Shard {
         }
     }
 
-    /// Consensus' queue is full, or consensus ends. The call goes on in a task of its own, see
-    /// [`Shard::run_to_end`]; later commands wait at the gate until it is done.
+    /// Completes a call in a separate task because openraft's queue is full or it is stopping. Later commands wait at
+    /// the gate.
     fn finish_sending(&self, gate: &mut Gate, sent: Sent, caller: Arc<ReplySender>) {
         gate.block();
         let me = self.me.clone();
@@ -331,9 +328,7 @@ impl Shard {
         }
     }
 
-    /// Runs a call to consensus to its end, even if its caller is dropped. openraft panics at the next call
-    /// if one that waits for the end of consensus was dropped (`RaftInner::join_core_task`). `None` if the
-    /// process ends.
+    /// Runs a call to openraft to completion, even if its caller is dropped. `None` if the process is exiting.
     pub(crate) async fn run_to_end<C>(&self, call: impl FnOnce(Raft) -> C) -> Option<C::Output>
     where
         C: Future<Output: Send> + Send + 'static,
@@ -390,13 +385,10 @@ impl Shard {
     /// Renews openraft's lease for writes with a round trip to a majority. Everything up to the returned index is
     /// applied here. Not sufficient for reads: see [`Shard::read_barrier`].
     pub(crate) async fn reach_majority(&self) -> Result<LogIndex, ProposeError> {
-        let read = self.run_to_end(|raft| async move {
-            raft.ensure_linearizable(LinearizerOption::from(ReadPolicy::ReadIndex)).await
-        });
+        let read = self.raft.ensure_linearizable(LinearizerOption::from(ReadPolicy::ReadIndex));
         match tokio::time::timeout(self.links.config.call_timeout(), read).await {
-            Ok(Some(Ok(read))) => Ok(LogIndex(read.log_id().index)),
-            Ok(None) => Err(ProposeError::Stopped),
-            Ok(Some(Err(error))) => Err(match error.forward_to_leader() {
+            Ok(Ok(read)) => Ok(LogIndex(read.log_id().index)),
+            Ok(Err(error)) => Err(match error.forward_to_leader() {
                 Some(to) if to.leader_id != Some(raft_id(self.replica_id())) => {
                     ProposeError::NotLeader { leader: self.known(to) }
                 }

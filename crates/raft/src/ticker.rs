@@ -1,15 +1,9 @@
-//! One timer for all active shards of a node, in place of a timer for each.
+//! Sends the heartbeats of all leaders on a node from one timer.
 //!
-//! openraft wakes every replica five times per heartbeat interval to look at its deadlines. With a thousand
-//! shards that costs more than their entries. So the host visits each active shard once per interval:
-//!
-//! - A leader sends its heartbeats then. Those of many shards share a packet.
-//! - With many active shards, a partition's leader sends only the heartbeats that its lease needs. The liveness
-//!   exchange notices a silent node without them.
-//! - A follower that hears its leader has nothing to do.
-//! - Any other replica gets openraft's ticks back, before its election timeout can have passed.
+//! A timer per shard would wake each leader separately, and its heartbeats would not share a packet with others. With many
+//! active shards, a partition's leader sends only the heartbeats that its lease needs, because the liveness exchange
+//! detects a silent node without them.
 
-use crate::config::Config;
 use crate::host::Host;
 use crate::shard::Shard;
 use crate::types::replica_id;
@@ -18,33 +12,11 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The host spreads its visits over this many slots of an interval, so that heartbeats come in small bursts.
 const SLOTS: u32 = 8;
 /// With more active shards than this on a node, heartbeats in every interval would cost as much as the entries.
 const MANY_SHARDS: usize = 128;
-
-/// Whether a follower has heard its leader lately, as the number of visits for which that still holds.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderContact(AtomicU64);
-
-impl LeaderContact {
-    /// The follower has accepted entries or a heartbeat. It does not campaign during the lease that this grants.
-    pub fn renew(&self, config: &Config) {
-        self.0.store(config.election_max_ms / config.heartbeat_ms, Ordering::Relaxed);
-    }
-
-    /// The lease may have ended early: leadership is transferred, or the leader is gone.
-    pub fn end(&self) {
-        self.0.store(0, Ordering::Relaxed);
-    }
-
-    /// Counts one visit. Returns true if the contact is still recent.
-    fn count_down(&self) -> bool {
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
-    }
-}
 
 impl Host {
     /// Starts the task that visits the shards. It ends with the host: a node that hands over its leadership
@@ -74,25 +46,12 @@ impl Host {
 }
 
 impl Shard {
-    /// Follower only: entries or a heartbeat were accepted, which grants the leader a lease.
-    pub(crate) fn note_leader_contact(&self) {
-        self.leader_contact.renew(&self.links.config);
-        self.vote_delay.end();
-    }
-
-    /// Turns openraft's ticks on only if the replica may have to campaign, and sends a leader's heartbeats.
+    /// Sends a leader's heartbeats.
     fn visit(&self, among_many: bool) {
-        let leads = self.leads();
-        let hears_leader = self.leader_contact.count_down();
-        {
-            // `Shard::quiesce` stops the ticks under this lock, so a visit cannot restart them afterwards.
-            let _gate = self.gate.lock();
-            if self.is_quiesced() || self.is_stopped() {
-                return;
-            }
-            // A replica without entries is not a voter.
-            self.raft.runtime_config().tick(!leads && !hears_leader && self.log.last().is_some());
+        if self.is_quiesced() || self.is_stopped() {
+            return;
         }
+        let leads = self.leads();
         // Followers that receive heartbeats but cannot respond would never elect a leader that can commit.
         let is_isolated = self.update_isolation(leads);
         if leads && !is_isolated && !(among_many && self.id().is_partition() && self.leases_last()) {

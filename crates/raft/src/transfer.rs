@@ -1,8 +1,7 @@
 //! Leadership transfers.
 //!
-//! openraft cannot cancel a transfer and does not check its target: the leader sends no heartbeats and rejects writes and
-//! membership changes for the rest of its term. Only another voter can end that term, so the target must still be a
-//! voter when the transfer starts.
+//! openraft does not check the target of a transfer, and the leader rejects writes until the transfer completes or times
+//! out. The target must therefore still be a voter when the transfer starts.
 
 use crate::error::Error;
 use crate::shard::Shard;
@@ -69,8 +68,8 @@ impl Shard {
         started.await.unwrap_or(Err(Error::Stopped { shard }))
     }
 
-    /// Waits a moment for a replica to have nearly all of the log. From the transfer on consensus refuses
-    /// writes, and does not accept them again if the replica does not take over.
+    /// Waits a moment for a replica to have nearly all of the log. The shard rejects writes during the
+    /// transfer.
     async fn wait_for_catch_up(&self, node: NodeId) -> Result<(), Error> {
         let mut metrics = self.raft.data_metrics();
         let caught_up = async { while self.lag_of(node).is_some() && metrics.changed().await.is_ok() {} };

@@ -19,7 +19,9 @@ impl openraft::RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Data, u64, openraft::EmptyNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, openraft::EmptyNode>;
+    type Payload = openraft::EntryPayload<Data, Membership>;
     type Entry = openraft::Entry<leader_id_std::CommittedLeaderId<u64>, Self::Payload>;
     type Responder<T>
         = Reply<T>

@@ -190,14 +190,14 @@ pub(crate) fn vote(kind: FrameKind, shard: ShardId, request: &VoteRequest<Types>
     let mut out = versioned(48);
     out.put_vote(&request.vote);
     out.put_option_log_id(request.last_log_id.as_ref());
-    out.put_flag(request.leadership_transfer);
+    out.put_flag(request.leadership_transfer_from.is_some());
     frame(kind, shard, with_crc(out))
 }
 
-pub(crate) fn read_vote(frame: &Frame) -> Result<VoteRequest<Types>, Malformed> {
+/// A vote request, and whether it belongs to a leadership transfer.
+pub(crate) fn read_vote(frame: &Frame) -> Result<(VoteRequest<Types>, bool), Malformed> {
     let mut header = open(&frame.header)?;
-    let mut request = VoteRequest::new(header.vote()?, header.option_log_id()?);
-    request.leadership_transfer = header.flag()?;
+    let request = (VoteRequest::new(header.vote()?, header.option_log_id()?), header.flag()?);
     header.end().map(|()| request)
 }
 

@@ -44,7 +44,6 @@ mutants! {
     AckBeforeQuorum = "ack_before_quorum": "an unresponsive follower counts toward the quorum",
     StaleLeaderRead = "stale_leader_read": "a leader serves reads without confirming its leadership",
     OffsetReuseAfterTruncate = "offset_reuse_after_truncate": "truncated entries are still served from the cache",
-    OldTermResumed = "old_term_resumed": "a restarted leader continues in its old term",
     RevertedFollowerTrusted = "reverted_follower_trusted": "a follower that lost acknowledged entries is still trusted",
     LossCalledDefinite = "loss_called_definite": "an unknown outcome is reported as a definite failure",
     AckBeforeApplyDedup = "ack_before_apply_dedup": "duplicate detection ignores the producer's latest batch",

@@ -3,7 +3,7 @@
 mod mock;
 
 use super::*;
-use crate::{Batching, Compression, LAST_MAX, Service, metrics, spans};
+use crate::{Batching, Compression, LAST_MAX, Protocol, Service, metrics, spans};
 use flotilla_tls::issue::{Authority, days};
 use flotilla_tls::{NodeTls, Port, Require};
 use flotilla_types::Clock;
@@ -109,24 +109,46 @@ fn throttle(code: Code, delay: Duration) -> Reply {
 
 #[tokio::test]
 async fn every_response_is_handled_as_the_specification_requires() {
+    const DATE: &str = "Sun, 06 Nov 1994 08:49:37 GMT";
+    const PROTOBUF: &[(&str, &str)] = &[("content-type", "application/x-protobuf")];
     let error = |code: Code, message: &str| Reply::Error(Status::new(code, message));
     let oversized = error(Code::ResourceExhausted, "grpc: received message larger than max (9 vs. 8)");
     // The replies; the items in each request; the lost items; a part of the warning.
-    let mut cases: Vec<(Vec<Reply>, Vec<usize>, u64, &str)> = vec![
+    let common: Vec<(Vec<Reply>, Vec<usize>, u64, &str)> = vec![
         (vec![], vec![6], 0, ""),
         (vec![Reply::Accept(2, "too old")], vec![6], 2, "were rejected: \"too old\""),
         (vec![Reply::Accept(99, "")], vec![6], 6, "were rejected"),
         (vec![Reply::Accept(0, "hunter2 expires")], vec![6], 0, "with a warning: \"*** expires\""),
         (vec![Reply::Accept(-1, "")], vec![6], 0, ""),
+        (vec![Reply::Http(413)], vec![6, 3, 3], 0, ""),
+        (vec![Reply::Http(503)], vec![6, 6], 0, "HTTP 503"),
+        (vec![Reply::Http(500)], vec![6], 6, "HTTP 500"),
+        (vec![Reply::Http(401)], vec![6], 6, "check the credentials"),
+        (vec![Reply::HttpWith(429, &[("retry-after", "0")], b"")], vec![6, 6], 0, "requested a delay of 0ns"),
+        (
+            vec![Reply::HttpWith(503, &[("retry-after", DATE), ("date", DATE)], b"")],
+            vec![6, 6],
+            0,
+            "a delay of 0ns",
+        ),
+    ];
+    let http = vec![
+        (vec![Reply::Http(204)], vec![6], 0, ""),
+        (vec![Reply::HttpWith(200, &[("content-type", "application/json")], b"{}")], vec![6], 0, ""),
+        (vec![Reply::HttpWith(200, &[("content-type", "text/html")], b"<p>")], vec![6], 6, "a web page"),
+        (vec![Reply::HttpWith(200, PROTOBUF, b"\xff")], vec![6], 6, "not a valid OTLP message"),
+        (vec![Reply::HttpWith(400, PROTOBUF, b"\x12\x0bbad hunter2")], vec![6], 6, "Request: \"bad ***\""),
+        (vec![Reply::HttpWith(400, &[], b"http: request body too large")], vec![6, 3, 3], 0, ""),
+        (vec![Reply::Http(308)], vec![6], 6, "redirects are not followed"),
+        (vec![Reply::Http(404)], vec![6], 6, "check the path"),
+    ];
+    let mut cases = vec![
         (vec![error(Code::Unauthenticated, "hunter2\n")], vec![6], 6, "\"***\\n\"; check the credentials"),
         (vec![throttle(Code::ResourceExhausted, Duration::ZERO)], vec![6, 6], 0, "requested a delay"),
         (vec![throttle(Code::InvalidArgument, Duration::ZERO)], vec![6], 6, "INVALID_ARGUMENT"),
         (vec![oversized.clone()], vec![6, 3, 3], 0, ""),
         (vec![oversized; 3], vec![6, 3, 1, 2, 3], 1, "larger than max"),
         (vec![error(Code::OutOfRange, "decoded message length too large")], vec![6, 3, 3], 0, ""),
-        (vec![Reply::Http(413)], vec![6, 3, 3], 0, ""),
-        (vec![Reply::Http(503)], vec![6, 6], 0, "HTTP 503"),
-        (vec![Reply::Http(401)], vec![6], 6, "check the credentials"),
         (vec![Reply::Http(404)], vec![6], 6, "port for OTLP/HTTP"),
         (vec![Reply::Http(200)], vec![6], 6, "port for OTLP/HTTP"),
         (vec![Reply::MalformedDetails], vec![6, 6], 0, "UNAVAILABLE"),
@@ -137,12 +159,15 @@ async fn every_response_is_handled_as_the_specification_requires() {
         let (requests, lost) = if retryable.contains(&name) { (vec![6, 6], 0) } else { (vec![6], 6) };
         cases.push((vec![error(code, "no")], requests, lost, name));
     }
-    for (script, requests, lost, warning) in cases {
+    let grpc = common.iter().cloned().chain(cases).map(|case| (Protocol::Grpc, case));
+    let http = common.iter().cloned().chain(http).map(|case| (Protocol::HttpProtobuf, case));
+    for (protocol, (script, requests, lost, warning)) in grpc.chain(http) {
         for signal in SIGNALS {
-            let (mock, observed) = (Mock::start(&script, None).await, Arc::new(Observed::default()));
+            let (mock, observed) =
+                (Mock::start(protocol, &script, None).await, Arc::new(Observed::default()));
             export(signal, &mock.config, &observed, false).await;
             let warnings = observed.warnings.lock().clone();
-            let case = format!("{signal:?} {script:?}: {warnings}");
+            let case = format!("{protocol:?} {signal:?} {script:?}: {warnings}");
             assert_eq!(
                 mock.received().iter().map(|request| request.items).collect::<Vec<_>>(),
                 requests,
@@ -159,12 +184,12 @@ async fn every_response_is_handled_as_the_specification_requires() {
 async fn a_retry_waits_for_the_requested_delay_even_at_shutdown() {
     let delay = BACKOFF_FIRST * 2;
     for signal in SIGNALS {
-        let mock = Mock::start(&[throttle(Code::Unavailable, delay)], None).await;
+        let mock = Mock::start(Protocol::Grpc, &[throttle(Code::Unavailable, delay)], None).await;
         export(signal, &mock.config, &Arc::default(), false).await;
         let received = mock.received();
         assert!(received[1].at.since(received[0].at) >= delay, "{received:?}");
 
-        let mock = Mock::start(&[throttle(Code::Unavailable, HOUR)], None).await;
+        let mock = Mock::start(Protocol::Grpc, &[throttle(Code::Unavailable, HOUR)], None).await;
         let observed = Arc::new(Observed::default());
         export(signal, &mock.config, &observed, true).await;
         assert_eq!(*observed.counts.lock(), [0, ITEMS]);
@@ -173,7 +198,7 @@ async fn a_retry_waits_for_the_requested_delay_even_at_shutdown() {
 
 #[tokio::test]
 async fn throttling_also_delays_the_next_export() {
-    let mock = Mock::start(&[throttle(Code::Unavailable, HOUR)], None).await;
+    let mock = Mock::start(Protocol::Grpc, &[throttle(Code::Unavailable, HOUR)], None).await;
     let clock = Arc::new(SystemClock::new());
     let mut collector = metrics::Collector::new(&mock.config, &Service::new("test", "1"), clock).unwrap();
     for _ in 0..3 {
@@ -195,11 +220,12 @@ fn backoff_doubles_up_to_a_limit_and_has_jitter() {
 #[tokio::test(start_paused = true)]
 async fn retries_and_the_final_flush_are_bounded_if_the_collector_hangs() {
     for signal in SIGNALS {
-        for (is_closing, limit, warning) in [
-            (false, HOUR, "no response within 60s"),
-            (true, LAST_MAX * 11 / 10, "did not complete within 1s"),
+        for (protocol, is_closing, limit, warning) in [
+            (Protocol::Grpc, false, HOUR, "no response within 60s"),
+            (Protocol::HttpProtobuf, false, HOUR, "no response within 60s"),
+            (Protocol::Grpc, true, LAST_MAX * 11 / 10, "did not complete within 1s"),
         ] {
-            let mock = Mock::start(&vec![Reply::Hang; 100], None).await;
+            let mock = Mock::start(protocol, &vec![Reply::Hang; 100], None).await;
             let observed = Arc::new(Observed::default());
             tokio::time::timeout(limit, export(signal, &mock.config, &observed, is_closing)).await.unwrap();
             assert_eq!(*observed.counts.lock(), [0, ITEMS]);
@@ -235,9 +261,24 @@ async fn tls_headers_and_gzip_work_and_each_mismatch_is_explained() {
         (None, Reply::Raw(b"HTTP/1.1 400 Bad Request\r\n\r\n"), None, false, "does not speak gRPC"),
         (Some(Port::Http), ok(), Some(&ca), false, "does not speak gRPC"),
     ];
-    for (port, reply, ca, has_certificate, expected) in cases {
+    let http = [
+        (None, ok(), None, false, ""),
+        (Some(Port::Http), ok(), Some(&ca), false, ""),
+        (Some(Port::Http), ok(), Some(&other_ca), false, "OTEL_EXPORTER_OTLP_CERTIFICATE"),
+        (None, ok(), Some(&ca), false, "use http://"),
+        (None, Reply::Raw(b"\x15\x03\x03\0\x02\x02\x32"), None, false, "requires TLS: use https://"),
+        (None, Reply::Raw(b"\0\0\0\x04\0\0\0\0\0"), None, false, "is this the port for gRPC?"),
+        (Some(Port::Client), ok(), Some(&ca), true, "is this the port for gRPC?"),
+    ];
+    let cases = cases
+        .map(|case| (Protocol::Grpc, case))
+        .into_iter()
+        .chain(http.map(|case| (Protocol::HttpProtobuf, case)));
+    for (protocol, (port, reply, ca, has_certificate, expected)) in cases {
         for signal in SIGNALS {
-            let mock = Mock::start(std::slice::from_ref(&reply), port.map(|port| tls.acceptor(port))).await;
+            let mock =
+                Mock::start(protocol, std::slice::from_ref(&reply), port.map(|port| tls.acceptor(port)))
+                    .await;
             let mut config = Config { compression: Compression::Gzip, ..mock.config.clone() };
             if let Some(ca) = ca {
                 config.endpoint = config.endpoint.replace("http", "https");
@@ -252,7 +293,8 @@ async fn tls_headers_and_gzip_work_and_each_mismatch_is_explained() {
                 assert_eq!(warning, "");
                 let request = &mock.received()[0];
                 assert_eq!(request.headers["authorization"], "Bearer hunter2");
-                assert!(request.is_compressed && request.headers["grpc-encoding"] == "gzip");
+                let encoding = if protocol == Protocol::Grpc { "grpc-encoding" } else { "content-encoding" };
+                assert!(request.is_compressed && request.headers[encoding] == "gzip");
             }
         }
     }

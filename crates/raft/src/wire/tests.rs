@@ -60,7 +60,7 @@ fn frames() -> Vec<(Frame, IsRead)> {
     let led = LeaderClaim { shard: SHARD, term: Term(3), leads: true, quiesced: true };
     let told = Liveness { incarnation: 5, seen: (6, 7), from_version: 8, to_version: 9, led: vec![led] };
     let mut asked = VoteRequest::new(vote_of(2), Some(id(1, 5)));
-    asked.leadership_transfer = true;
+    asked.leadership_transfer_from = Some(vote_of(1));
     let piece = SnapshotPiece { transfer: 1, vote: vote_of(2), at: id(2, 3), total_bytes: 4, offset: 0 };
     let offer = QuiesceOffer { shard: SHARD, last: id(1, 2), term: Term(3) };
     vec![

@@ -34,10 +34,12 @@ const ERROR_MAX_BYTES: usize = 1_500;
 const PREFIX: &str = "FLOTILLA_";
 
 /// Settings whose values are read in letters of any case.
-const WORDS: [&str; 5] = [
+const WORDS: [&str; 7] = [
     "log.format",
     "tls.require",
     "auth.mode",
+    "telemetry.traces.protocol",
+    "telemetry.metrics.protocol",
     "telemetry.traces.compression",
     "telemetry.metrics.compression",
 ];

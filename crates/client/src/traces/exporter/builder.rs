@@ -3,7 +3,9 @@
 use super::Exporter;
 use crate::config::Tls;
 use crate::error::{Error, Result};
-use flotilla_otlp::{Batching, Collector, Compression, Config, Service, Signal, Variables, WarningHandler};
+use flotilla_otlp::{
+    Batching, Collector, Compression, Config, Protocol, Service, Signal, Variables, WarningHandler,
+};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +43,12 @@ impl ExporterBuilder {
     pub fn endpoint(mut self, endpoint: impl Into<String>) -> Self {
         self.config.endpoint = endpoint.into();
         self.set("endpoint")
+    }
+
+    /// Sets whether spans are sent with OTLP/HTTP, usually to port 4318, instead of gRPC. Default false.
+    pub fn http(mut self, is_enabled: bool) -> Self {
+        self.config.protocol = if is_enabled { Protocol::HttpProtobuf } else { Protocol::Grpc };
+        self.set("protocol")
     }
 
     /// Sets `service.name`.

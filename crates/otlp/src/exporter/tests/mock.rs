@@ -1,7 +1,7 @@
 //! A collector on loopback that follows a script of responses and records what it receives.
 
 use crate::tasks::Tasks;
-use crate::{Compression, Config, grpc};
+use crate::{Compression, Config, Protocol, grpc, gzip};
 use bytes::Bytes;
 use flotilla_tls::{Accepted, Acceptor, Stream};
 use flotilla_types::time::SystemClock;
@@ -10,7 +10,7 @@ use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::rt::Executor as _;
-use hyper::server::conn::http2;
+use hyper::server::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
 use opentelemetry_proto::tonic::collector::metrics::v1::{
     ExportMetricsPartialSuccess, ExportMetricsServiceRequest, ExportMetricsServiceResponse,
@@ -33,8 +33,10 @@ pub(super) enum Reply {
     Error(Status),
     MalformedDetails,
     Http(u16),
+    /// A status, headers and a body.
+    HttpWith(u16, &'static [(&'static str, &'static str)], &'static [u8]),
     Hang,
-    /// As the first reply: every connection receives these bytes instead of HTTP/2.
+    /// As the first reply: every connection receives these bytes instead of HTTP.
     Raw(&'static [u8]),
 }
 
@@ -54,6 +56,7 @@ pub(super) struct Mock {
 }
 
 struct State {
+    protocol: Protocol,
     /// Requests after the end of the script are accepted.
     script: Vec<Reply>,
     received: Mutex<Vec<Received>>,
@@ -61,12 +64,14 @@ struct State {
 }
 
 impl Mock {
-    pub async fn start(script: &[Reply], tls: Option<Acceptor>) -> Self {
+    pub async fn start(protocol: Protocol, script: &[Reply], tls: Option<Acceptor>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut config = Config::new(&format!("http://{}", listener.local_addr().unwrap()));
+        config.protocol = protocol;
         config.timeout = std::time::Duration::from_secs(60);
         config.headers.add("authorization", "Bearer hunter2").unwrap();
         let state = Arc::new(State {
+            protocol,
             script: script.to_vec(),
             received: Mutex::default(),
             clock: SystemClock::new(),
@@ -98,16 +103,23 @@ async fn serve(mut stream: Stream, state: Arc<State>) {
         stream.shutdown().await.ok();
         return pending().await;
     }
-    let tasks = Tasks::default();
+    let (tasks, protocol, stream) = (Tasks::default(), state.protocol, TokioIo::new(stream));
     let handler = hyper::service::service_fn(move |request| respond(request, Arc::clone(&state)));
-    http2::Builder::new(tasks.spawner()).serve_connection(TokioIo::new(stream), handler).await.ok();
+    match protocol {
+        Protocol::Grpc => http2::Builder::new(tasks.spawner()).serve_connection(stream, handler).await.ok(),
+        Protocol::HttpProtobuf => http1::Builder::new().serve_connection(stream, handler).await.ok(),
+    };
 }
 
 async fn respond(request: Request<Incoming>, state: Arc<State>) -> hyper::Result<Response<Body>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
-    let is_compressed = body[0] == 1;
-    let items = count(head.uri.path(), grpc::unframe(&body, usize::MAX).unwrap());
+    let (is_compressed, message) = match state.protocol {
+        Protocol::Grpc => (body[0] == 1, grpc::unframe(&body, usize::MAX)),
+        _ if head.headers.contains_key("content-encoding") => (true, gzip::decompress(&body, usize::MAX)),
+        Protocol::HttpProtobuf => (false, Some(body)),
+    };
+    let items = count(head.uri.path(), message.unwrap());
     let reply = {
         let mut received = state.received.lock();
         received.push(Received { headers: head.headers, is_compressed, items, at: state.clock.monotonic() });
@@ -118,6 +130,10 @@ async fn respond(request: Request<Incoming>, state: Arc<State>) -> hyper::Result
             let partial =
                 ExportMetricsPartialSuccess { rejected_data_points, error_message: message.to_owned() };
             let message = ExportMetricsServiceResponse { partial_success: Some(partial) }.encode_to_vec();
+            if state.protocol == Protocol::HttpProtobuf {
+                let response = Response::builder().header("content-type", "application/x-protobuf");
+                return Ok(response.body(Body::new(Full::new(Bytes::from(message)))).unwrap());
+            }
             let mut trailers = HeaderMap::new();
             Status::ok("").add_header(&mut trailers).unwrap();
             let body =
@@ -131,12 +147,18 @@ async fn respond(request: Request<Incoming>, state: Arc<State>) -> hyper::Result
             response.body(Body::empty()).unwrap()
         }
         Reply::Http(status) => Response::builder().status(status).body(Body::empty()).unwrap(),
+        Reply::HttpWith(status, headers, body) => {
+            let response = Response::builder().status(status);
+            let response =
+                headers.iter().fold(response, |response, (name, value)| response.header(*name, *value));
+            response.body(Body::new(Full::new(Bytes::from_static(body)))).unwrap()
+        }
         Reply::Hang | Reply::Raw(_) => pending().await,
     })
 }
 
 fn count(path: &str, message: Bytes) -> usize {
-    if path == "/opentelemetry.proto.collector.trace.v1.TraceService/Export" {
+    if matches!(path, "/opentelemetry.proto.collector.trace.v1.TraceService/Export" | "/v1/traces") {
         return ExportTraceServiceRequest::decode(message).unwrap().resource_spans[0].scope_spans[0]
             .spans
             .len();
