@@ -2,9 +2,9 @@
 //! the node has everything that was acknowledged.
 
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
 

@@ -3,11 +3,11 @@
 
 use crate::capabilities;
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::until;
 use flotilla_tests::cluster::{Cluster, Place};
 use flotilla_tests::command::{Going, run, run_at};
 use flotilla_tests::history::machine_time;
 use flotilla_tests::network::Network;
-use flotilla_tests::wait::until;
 use flotilla_tests::wire::Wire;
 
 const TOPIC: &str = "orders";

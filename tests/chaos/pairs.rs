@@ -5,6 +5,7 @@
 //! `FLOTILLA_TEST_PAIR` runs only one, `FLOTILLA_TEST_FIGURES` names a file that gets a line for each pair.
 
 use crate::capabilities;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::dice::Dice;
 use flotilla_tests::disk::Format;
 use flotilla_tests::group::{Watcher, all_done, settled};
@@ -13,7 +14,6 @@ use flotilla_tests::member::{Manner, Member};
 use flotilla_tests::metadata_load::Administrators;
 use flotilla_tests::nemesis::{Arena, Fault};
 use flotilla_tests::settings;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::workload::{Load, Running, client, judge, scan, scan_replicas};
 use std::collections::BTreeMap;
 use std::io::Write as _;

@@ -7,6 +7,7 @@ mod compaction;
 
 use crate::capabilities;
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::binaries;
 use flotilla_tests::checkers;
 use flotilla_tests::cluster::Cluster;
@@ -14,7 +15,6 @@ use flotilla_tests::disk::{Disk, Format};
 use flotilla_tests::history::History;
 use flotilla_tests::nemesis::SETTINGS;
 use flotilla_tests::node::Node;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! The balancer gives a new node its share of the replicas under load, controlled from the command line.
 
 use crate::mixed_load::MixedLoad;
+use flotilla_test_util::until;
 use flotilla_tests::cluster::{Cluster, Identity};
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::until;
 use serde_json::{Value, json};
 
 /// All nodes share the disk of the machine that runs the tests, which may be nearly full.

@@ -2,9 +2,9 @@
 
 use flotilla_client::{Options, ProducerOptions, Record, types};
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::{History, Operation, Stage};
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{encode, judge, scan, scan_replicas};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! A default of the command line or the library does not override a setting of the cluster or of another member.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Going, flotilla};
-use flotilla_tests::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_explicit_options_override_the_cluster() {

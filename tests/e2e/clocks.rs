@@ -1,9 +1,9 @@
 //! Real nodes with wrong wall clocks.
 
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_types::time::{Clock, SystemClock};
 
 const DAY_MS: i64 = 86_400_000;

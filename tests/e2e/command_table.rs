@@ -6,8 +6,8 @@ mod prompts;
 mod shell;
 mod shutdown;
 
+use flotilla_test_util::until;
 use flotilla_tests::node::CLIENT_PORT;
-use flotilla_tests::wait::until;
 use futures::{FutureExt, StreamExt};
 use rustix::process::Signal;
 use serde::Deserialize;

@@ -1,8 +1,8 @@
 //! A compacted topic from the command line, on a real node.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::until;
 
 /// Prints the offset, key and value of each record.
 const CONSUME: &str = "consume prices -f %o:%k=%v{json};";

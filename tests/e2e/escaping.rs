@@ -1,9 +1,9 @@
 //! Hostile text on a real node: on a terminal, in pipes, in errors and in the audit log.
 
+use flotilla_test_util::until;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended};
-use flotilla_tests::wait::until;
 use std::path::Path;
 
 const HOSTILE: &str = "=1+1\x1b[31m\u{9b}\u{202e}";

@@ -1,7 +1,7 @@
 //! How long nothing is acknowledged when a leader goes: on request, by SIGKILL, and when it only falls silent.
 
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, NEVER, Running, judge, scan, silences};
 use std::time::Duration;

@@ -5,9 +5,9 @@
 //! `<!-- test: skip -->` before a block excludes it, and `<!-- test: jaeger -->` runs it only if Jaeger is available.
 //! A step that starts with `python` runs only if Python is available, and uses the package in this checkout.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::own_network;
 use flotilla_tests::jaeger::Jaeger;
-use flotilla_tests::wait::until;
 use flotilla_tests::{binaries, child, provided};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::process::CommandExt;

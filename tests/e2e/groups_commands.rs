@@ -18,20 +18,11 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// Asks until the answer is as it should be.
 async fn until(cluster: &Cluster, arguments: &[&str], what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    const LOOK: Duration = Duration::from_millis(50);
-    let mut told = None;
-    for _ in 0..LIMIT.as_millis() / LOOK.as_millis() {
+    let check = async || {
         let ended = run(cluster, arguments, "");
-        if ended.code == Some(0) {
-            let answer = ended.json();
-            if holds(&answer) {
-                return answer;
-            }
-        }
-        told = Some(ended);
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("{what} within {LIMIT:?}: {told:?}");
+        (ended.code == Some(0)).then(|| ended.json()).filter(&holds).ok_or(format!("{ended:?}"))
+    };
+    flotilla_test_util::until(what, check).await
 }
 
 fn describe() -> [&'static str; 5] {
@@ -169,7 +160,7 @@ async fn a_group_is_described_explained_moved_paused_and_deleted_while_it_reads(
 
     // A topic that does not exist is waited for, and that is said.
     let typo = Going::start(&cluster, "typo", &["consume", "ordres", "-g", "typo"]);
-    flotilla_tests::wait::until("the reason of a wait", async || {
+    flotilla_test_util::until("the reason of a wait", async || {
         let errors = typo.errors();
         if errors.contains("topic ordres does not exist") { Ok(()) } else { Err(errors) }
     })

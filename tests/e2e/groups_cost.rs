@@ -6,8 +6,8 @@
 use flotilla_proto::v1::groups_client::GroupsClient;
 use flotilla_proto::v1::heartbeat_request::Subscription;
 use flotilla_proto::v1::{self, HeartbeatRequest, TopicPartition, TopicPartitions};
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -100,14 +100,6 @@ async fn live(mut client: Groups, mut next: HeartbeatRequest, counts: Arc<Counts
             owned,
             ..Default::default()
         };
-    }
-}
-
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so().await {
-        assert!(begun.elapsed() < PROGRESS, "waited {PROGRESS:?} for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

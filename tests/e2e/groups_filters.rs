@@ -2,9 +2,9 @@
 
 use flotilla_client::transactions::{ProcessError, Transaction};
 use flotilla_client::{Client, ConsumedRecord, Filter, Options};
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::until;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(50);

@@ -1,11 +1,11 @@
 //! New versions of everything, one process after the other: of static members, and of nodes.
 
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::group::{Watcher, all_done, owners, settled};
 use flotilla_tests::history::{History, Operation};
 use flotilla_tests::member::{Manner, Member};
 use flotilla_tests::member_process::MemberProcess;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, client, judge, scan};
 use std::collections::{BTreeMap, BTreeSet};

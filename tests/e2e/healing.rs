@@ -3,10 +3,10 @@
 use crate::identity::{assert_recovers, cluster_with_record, copy, not_ready, produce, replace};
 use crate::mixed_load::MixedLoad;
 use flotilla_proto::v1;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::strikes;
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

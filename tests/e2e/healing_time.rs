@@ -3,10 +3,10 @@
 use crate::groups_join::percentile;
 use flotilla_client::{ProducerOptions, Record, types};
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::digest::Digest;
 use flotilla_tests::history::{Event, History, Operation, Stage};
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, client, encode, judge, scan, scan_replicas};
 use std::collections::HashMap;

@@ -1,9 +1,9 @@
 //! Nodes that start from an old copy or an empty directory stay out of consensus, and every node reports why.
 
 use flotilla_proto::v1;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use std::path::Path;
 use std::process::Command;

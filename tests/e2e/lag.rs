@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
-/// Lags are measured every 15 seconds, by the leader of the group's coordinator.
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// The series of whichever node shows it.
 fn shown(cluster: &Cluster, series: &str) -> Option<f64> {
@@ -21,15 +19,11 @@ fn shown(cluster: &Cluster, series: &str) -> Option<f64> {
 }
 
 async fn until(cluster: &Cluster, series: &str, what: &str, holds: impl Fn(f64) -> bool) -> f64 {
-    let begun = Instant::now();
-    loop {
+    let check = async || {
         let value = shown(cluster, series);
-        match value {
-            Some(value) if holds(value) => return value,
-            _ if begun.elapsed() > LIMIT => panic!("{series} is {value:?} after {LIMIT:?}, not {what}"),
-            _ => tokio::time::sleep(Duration::from_millis(200)).await,
-        }
-    }
+        value.filter(|value| holds(*value)).ok_or(format!("{series} is {value:?}"))
+    };
+    flotilla_test_util::until(what, check).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,10 +3,10 @@
 
 use flotilla_client::{Client, Options, ProducerOptions, Record};
 use flotilla_proto::v1;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command;
 use flotilla_tests::node::{LOOK, Node};
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::{Wire, batch, request};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -3,6 +3,7 @@
 use crate::txn_killed::{self, INPUT, OUTPUT, PARTITIONS, WORKER};
 use flotilla_client::{Client, Isolation};
 use flotilla_proto::v1;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::digest::{Digest, Outcome};
 use flotilla_tests::exactly_once::Written;
@@ -11,7 +12,6 @@ use flotilla_tests::history::{History, Operation};
 use flotilla_tests::member::{Manner, Member};
 use flotilla_tests::queue::{self, Part, Verdict, Workers};
 use flotilla_tests::strikes;
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use flotilla_tests::worker::{Task, Worker};
 use flotilla_tests::workload::{Load, Running, client, judge, scan, scan_replicas};

@@ -4,10 +4,10 @@ use crate::healing::healed;
 use crate::identity::{assert_recovers, cluster_with_record, not_ready, produce};
 use crate::mixed_load::{GROUP, MixedLoad};
 use crate::txn_killed::INPUT;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::cluster::{Cluster, Identity};
 use flotilla_tests::command::{flotilla, run};
 use flotilla_tests::strikes;
-use flotilla_tests::wait::{PROGRESS, until};
 use serde_json::{Value, json};
 
 /// The tests expect replicas to move only on request.

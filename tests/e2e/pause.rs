@@ -1,8 +1,8 @@
 //! A leader whose process stood still comes back to a cluster that went on without it.
 
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::{Operation, Stage};
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::{self, Wire};
 use flotilla_tests::workload::{self, Load, Running, judge, scan, scan_replicas};
 use tokio::task::JoinSet;

@@ -2,9 +2,9 @@
 
 use flotilla_proto::v1::queue_client::QueueClient;
 use flotilla_proto::v1::{PullRequest, TopicConfig};
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{run, run_at};
-use flotilla_tests::wait::until;
 use flotilla_tests::wire::{Wire, told};
 use std::time::Duration;
 

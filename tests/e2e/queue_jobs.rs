@@ -2,8 +2,9 @@
 
 use crate::mock::{Mock, TOPIC};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_test_util::eventually;
+use flotilla_test_util::until;
 use flotilla_tests::command::run_at;
-use flotilla_tests::wait::until;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::fs::{self, File};
@@ -49,10 +50,6 @@ fn worker(mock: &Mock, job: &str, flags: &str) -> Command {
     command.args(["queue", "receive", TOPIC, "-g", "billing", "--exec", job]).args(flags.split_whitespace());
     command.arg("--endpoints").arg(mock.endpoints().join(",")).stdin(Stdio::null()).process_group(0);
     command
-}
-
-async fn wait_for(what: &str, condition: impl Fn() -> bool) {
-    until(what, async || condition().then_some(()).ok_or("not yet")).await;
 }
 
 async fn exit_code(worker: &mut Child) -> Option<i32> {
@@ -125,25 +122,25 @@ async fn every_process_of_a_job_has_exited_before_its_record_is_settled() {
         let mut process = child::start(command.current_dir(directory).stderr(stderr));
         let group = Pid::from_child(&process);
         for step in steps {
-            wait_for(&case, || directory.join("ready").exists()).await;
+            eventually(&case, || directory.join("ready").exists()).await;
             match step {
                 Deliver(signal) => kill_process_group(group, signal).expect("the worker exists"),
-                Expect(text) => wait_for(&case, || errors().contains(text)).await,
+                Expect(text) => eventually(&case, || errors().contains(text)).await,
                 Suspended => {
-                    wait_for(&case, || states(directory).ends_with(&['T'; 5]) && is_stopped(group)).await;
+                    eventually(&case, || states(directory).ends_with(&['T'; 5]) && is_stopped(group)).await;
                 }
                 RevokeLease => mock.with_queue(|q| q.take_back(0, 0)),
                 Finish => fs::write(directory.join("finish"), "").expect("a file"),
             }
         }
         if let Some(outcome) = outcome {
-            wait_for(&case, || mock.with_queue(|q| !q.settled.is_empty())).await;
+            eventually(&case, || mock.with_queue(|q| !q.settled.is_empty())).await;
             assert_eq!(states(directory).len(), 0, "{case}");
             assert_eq!(mock.with_queue(|q| q.settled[0]), (0, outcome), "{case}: {}", errors());
         }
         assert_eq!(exit_code(&mut process).await, code, "{case}: {}", errors());
         if code.is_none() {
-            wait_for(&case, || states(directory).is_empty()).await;
+            eventually(&case, || states(directory).is_empty()).await;
         }
         assert_eq!(states(directory).len(), 0, "{case}");
         assert!(errors().contains(report), "{case}: {}", errors());

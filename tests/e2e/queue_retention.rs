@@ -1,8 +1,8 @@
 //! Queues and retention on real nodes, from the command line.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, flotilla};
-use flotilla_tests::wait::until;
 
 const SETTINGS: &str = "[broker]\nretention_interval = \"100ms\"";
 

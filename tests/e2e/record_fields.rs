@@ -1,8 +1,8 @@
 //! The fields of a record on a real node: they survive a copy, and those without an effect cause a warning.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::until;
 
 /// Every field that a producer sets.
 const FIELDS: &str = r"%k{json}\t%v{json}\t%h{json}\t%i{json}\t%d\t%D\t%E\n";

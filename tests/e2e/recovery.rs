@@ -2,9 +2,9 @@
 
 use crate::healing::healed;
 use crate::identity::{assert_recovers, cluster_with_record, not_ready, produce};
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::{PROGRESS, until};
 use serde_json::{Value, json};
 
 fn output(cluster: &Cluster, line: &str) -> String {

@@ -1,9 +1,9 @@
 //! Bits that flip in segment files are repaired from the other nodes.
 
 use crate::identity::{assert_recovers, produce};
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::wait::until;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! What is shipped starts in the environment that it is given, and leaves no unexpected files behind.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::until;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};

@@ -1,8 +1,8 @@
 //! A node that is told twice to stop does not wait for anything.
 
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::Wire;
 use flotilla_types::time::{Clock, SystemClock};
 

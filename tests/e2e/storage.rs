@@ -2,8 +2,8 @@
 
 use crate::connections::PREFACE;
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::{Wire, batch, request};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

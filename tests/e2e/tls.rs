@@ -2,10 +2,10 @@
 
 use flotilla_client::{Client, Options, ProducerOptions, Record, Tls, Token};
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::{Cluster, Identity, Place};
 use flotilla_tests::command::{Ended, ended, run, run_at};
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use std::path::Path;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 
 use flotilla_machine::{Command, controller};
 use flotilla_proto::convert::admin::{config_from_wire, config_to_wire};
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{flotilla, run_at};
-use flotilla_tests::wait::until;
 use flotilla_types::TopicId;
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings, Value};
 use std::collections::BTreeMap;

@@ -4,7 +4,6 @@ use flotilla_proto::v1::TopicConfig;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{self, Ended, run};
-use flotilla_tests::wait;
 use flotilla_tests::wire::Wire;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -23,7 +22,7 @@ fn services(spans: &[&Value]) -> BTreeSet<String> {
 
 /// Spans come a moment after the answer: those of a follower that is later than the quorum, and the delivery's.
 async fn until(cluster: &Cluster, arguments: &[&str], holds: impl Fn(&Ended) -> bool) -> Ended {
-    wait::until("the expected trace", async || {
+    flotilla_test_util::until("the expected trace", async || {
         let ended = run(cluster, arguments, "");
         if holds(&ended) { Ok(ended) } else { Err(format!("{ended:?}")) }
     })

@@ -7,6 +7,7 @@ use flotilla_client::{
     types,
 };
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::eventually;
 use flotilla_tests::bank::{Books, Change};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::dice::Dice;
@@ -25,8 +26,6 @@ const TOPIC: &str = "accounts";
 const BRANCHES: usize = 4;
 const TELLERS: u32 = 3;
 const START: i64 = 1000;
-const LIMIT: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(10);
 
 async fn begin(client: &Client, teller: u32) -> TransactionalProducer {
     let options =
@@ -144,16 +143,6 @@ async fn audit(client: Client, whole: Arc<Vec<AtomicU64>>, stopped: watch::Recei
     (books, looks)
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..LIMIT.as_millis() / LOOK.as_millis() {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("{what}: not within {LIMIT:?}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: scripts/soak"]
 async fn the_sum_is_the_same_at_every_moment() {
@@ -177,7 +166,7 @@ async fn the_sum_is_the_same_at_every_moment() {
     auditor.spawn(audit(own.clone(), Arc::clone(&whole), audited));
     let of = |teller: u32| whole[teller as usize].load(Ordering::Relaxed);
 
-    until("before any blow", || (0..TELLERS).all(|teller| of(teller) > 5)).await;
+    eventually("before any blow", || (0..TELLERS).all(|teller| of(teller) > 5)).await;
     for blow in 0..6 {
         let nodes = match blow % 3 {
             0 => vec![cluster.leader(TOPIC, dice.below(BRANCHES as u64) as i32).await],
@@ -191,7 +180,7 @@ async fn the_sum_is_the_same_at_every_moment() {
         tokio::time::sleep(Duration::from_millis(dice.below(400))).await;
         strikes::restart(&mut cluster, &nodes).await;
         let before: Vec<u64> = (0..TELLERS).map(of).collect();
-        until(&format!("every teller after blow {blow} to {nodes:?}"), || {
+        eventually(&format!("every teller after blow {blow} to {nodes:?}"), || {
             (0..TELLERS).zip(&before).all(|(teller, before)| of(teller) > *before)
         })
         .await;
@@ -201,7 +190,8 @@ async fn the_sum_is_the_same_at_every_moment() {
     while let Some(ended) = tellers.join_next().await {
         let (teller, (counted, gave_up)) = ended.expect("tellers do not panic");
         (transfers, given_up) = (transfers + counted, given_up + gave_up);
-        until(&format!("all that teller {teller} was told is committed"), || of(teller) == counted).await;
+        eventually(&format!("all that teller {teller} was told is committed"), || of(teller) == counted)
+            .await;
     }
     strikes::stable(&mut cluster, TOPIC, BRANCHES as u32, Duration::from_secs(10)).await;
     stop_audit.send_replace(true);

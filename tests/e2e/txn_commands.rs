@@ -7,12 +7,10 @@ use flotilla_tests::command::run;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::client;
 use serde_json::Value;
-use std::time::Duration;
 
 const TOPIC: &str = "orders";
 const ID: &str = "billing-0";
 const HERE: types::PartitionId = types::PartitionId(0);
-const LIMIT: Duration = Duration::from_secs(20);
 
 /// A sum over the nodes of every line of a metric that has this text in it.
 fn shown(cluster: &Cluster, metric: &str, with: &str) -> f64 {
@@ -20,14 +18,10 @@ fn shown(cluster: &Cluster, metric: &str, with: &str) -> f64 {
 }
 
 async fn until_shown(cluster: &Cluster, metric: &str, with: &str, value: f64) {
-    const LOOK: Duration = Duration::from_millis(100);
-    for _ in 0..LIMIT.as_millis() / LOOK.as_millis() {
-        if shown(cluster, metric, with) >= value {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("{metric} with {with:?} is {} after {LIMIT:?}, not {value}", shown(cluster, metric, with));
+    flotilla_test_util::until(&format!("{metric} with {with:?} to reach {value}"), async || {
+        shown(cluster, metric, with) >= value
+    })
+    .await;
 }
 
 fn list(cluster: &Cluster, more: &[&str]) -> Vec<Value> {

@@ -37,9 +37,6 @@ const WORKERS: usize = 2;
 pub(crate) const WORKER: &str = env!("CARGO_BIN_EXE_flotilla-test-worker");
 /// Members that died are out soon, so that the others need not wait for long.
 const SETTINGS: &str = "[broker.groups]\nsession_timeout = \"1500ms\"\nheartbeat_interval = \"300ms\"\n";
-/// After each blow something has to be committed again within this.
-const LIMIT: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(10);
 
 /// What who reads along has got.
 #[derive(Debug, Default)]
@@ -196,13 +193,7 @@ impl Run {
 
 /// Waits until who reads along has got so many results.
 async fn until(along: &Along, results: u64, what: &str) {
-    for _ in 0..LIMIT.as_millis() / LOOK.as_millis() {
-        if along.results.load(Ordering::Relaxed) >= results {
-            return;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("{what}: {} of {results} results within {LIMIT:?}", along.results.load(Ordering::Relaxed));
+    flotilla_test_util::eventually(what, || along.results.load(Ordering::Relaxed) >= results).await;
 }
 
 /// Checks everything; how many aborted records there are.

@@ -3,10 +3,10 @@
 
 use flotilla_client::types::{BatchHeader, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use flotilla_proto::v1::{self, TopicConfig};
+use flotilla_test_util::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::machine_time;
 use flotilla_tests::strikes;
-use flotilla_tests::wait::PROGRESS;
 use flotilla_tests::wire::{Wire, batch_with, request};
 use futures::StreamExt;
 use prost::Message;

@@ -6,10 +6,10 @@ mod invoice_once;
 
 use flotilla_client::Record;
 use flotilla_proto::v1;
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
 use flotilla_tests::strikes;
-use flotilla_tests::wait::until;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::client;
 use std::time::Duration;

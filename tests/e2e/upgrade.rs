@@ -1,11 +1,11 @@
 //! A rolling upgrade from the previous release, under load.
 
 use flotilla_proto::v1::TopicConfig;
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_tests::binaries::{self, Binaries};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{ended, flotilla};
 use flotilla_tests::provided;
-use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
 use flotilla_types::{FeatureLevel, LevelRange};

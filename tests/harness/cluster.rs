@@ -1,8 +1,8 @@
 //! A few nodes that know each other, on loopback addresses of their own.
 
 use crate::node::{CLIENT_PORT, Node};
-use crate::wait::{PROGRESS, until};
 use crate::wire::Wire;
+use flotilla_test_util::{PROGRESS, until};
 use parking_lot::{Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -5,17 +5,13 @@ use crate::cluster::own_network;
 use crate::collector::{Seen, Trace};
 use crate::node::{LOOK, http_get};
 use crate::provided;
-use crate::wait::PROGRESS;
+use flotilla_test_util::PROGRESS;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value as Plain};
 use opentelemetry_proto::tonic::trace::v1::{Span, Status, span::Event, span::Link};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 use tempfile::TempDir;
-
-/// Longest wait for a trace to be whole.
-const TRACE_LIMIT: Duration = Duration::from_secs(30);
 
 /// One that keeps traces in memory. Dropped, it is gone.
 #[derive(Debug)]
@@ -142,14 +138,11 @@ impl Drop for Jaeger {
 
 /// Asks again until something is found in the answer.
 async fn until<T>(ask: impl Fn() -> Trace, find: impl Fn(&Trace) -> Option<T>) -> T {
-    const PAUSE: Duration = Duration::from_millis(50);
-    for _ in 0..TRACE_LIMIT.as_millis() / PAUSE.as_millis() {
-        if let Some(found) = find(&ask()) {
-            return found;
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    panic!("after {TRACE_LIMIT:?} Jaeger has nothing that fits; it has:\n{}", ask().drawn());
+    let check = async || {
+        let trace = ask();
+        find(&trace).ok_or_else(|| format!("it has:\n{}", trace.drawn()))
+    };
+    flotilla_test_util::until("a matching trace in Jaeger", check).await
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -51,7 +51,6 @@ pub mod raw_member;
 pub mod samples;
 pub mod settings;
 pub mod strikes;
-pub mod wait;
 pub mod wire;
 pub mod worker;
 pub mod workload;

@@ -4,11 +4,11 @@
 
 use crate::child;
 use crate::cluster::Cluster;
-use crate::wait::{PROGRESS, until};
 use crate::workload::{decode, encode};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Client, Error, Options, ProducerOptions, QueueOptions, Record};
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_types::PartitionId;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};

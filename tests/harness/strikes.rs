@@ -2,9 +2,9 @@
 
 use crate::cluster::Cluster;
 use crate::dice::Dice;
-use crate::wait::PROGRESS;
 use crate::wire::Wire;
 use flotilla_proto::v1;
+use flotilla_test_util::PROGRESS;
 use std::time::Duration;
 
 /// Whom a blow is for.

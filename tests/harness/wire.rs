@@ -1,7 +1,6 @@
 //! Calls as any program could make them, straight from the contract: for what the client library would
 //! never send, and for asking one node in particular.
 
-use crate::wait::until;
 use bytes::Bytes;
 use flotilla_proto::convert::errors;
 use flotilla_proto::v1::admin_client::AdminClient;
@@ -10,6 +9,7 @@ use flotilla_proto::v1::groups_client::GroupsClient;
 use flotilla_proto::v1::log_client::LogClient;
 use flotilla_proto::v1::transactions_client::TransactionsClient;
 use flotilla_proto::v1::{self, record_batch::Body};
+use flotilla_test_util::until;
 use flotilla_types::{Batch, BatchHeader, Compression, compression};
 use prost::Message;
 use std::time::Duration;

@@ -2,12 +2,12 @@
 
 use crate::cluster::Cluster;
 use crate::history::{Event, History, Operation, Stage};
-use crate::wait::until;
 use crate::wire::Wire;
 use bytes::Bytes;
 use flotilla_client::{
     Client, ConsumerOptions, Delivery, Options, Position, Producer, ProducerOptions, Record,
 };
+use flotilla_test_util::until;
 use flotilla_types::PartitionId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

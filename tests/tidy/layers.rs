@@ -13,7 +13,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("otlp", &["tls", "types"]),
     ("tls", &["types"]),
     ("http-client", &["tls", "types"]),
-    ("schema", &[]),
+    ("schema", &["types"]),
     ("store", &["types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),

@@ -27,6 +27,7 @@ mod summary;
 mod tokens;
 mod toolchain;
 mod topic_settings;
+mod waits;
 mod words;
 
 use repository::Repository;
@@ -55,6 +56,11 @@ fn the_listener_and_authentication_depend_on_no_protocol() {
 #[test]
 fn no_test_asserts_an_upper_bound_on_real_time() {
     holds(elapsed::check);
+}
+
+#[test]
+fn tests_share_one_wait_helper() {
+    holds(waits::check);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod relay;
 
 pub use api::{
     AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, TopicEdit,
+    TopicUsage,
 };
 
 use crate::access::quotas::Quotas;

@@ -14,6 +14,7 @@ pub(crate) mod damage;
 pub(crate) mod disk;
 mod disk_watch;
 pub(crate) mod followers;
+pub(crate) mod gather;
 mod leaders;
 mod level;
 mod locate;

@@ -51,13 +51,11 @@ use std::time::Duration;
 use tail::Tail;
 use tokio::sync::watch;
 
-impl Isolation {
-    /// First offset that may not be seen.
-    pub(crate) fn bound(self, progress: &Progress) -> Offset {
-        match self {
-            Self::ReadCommitted => progress.last_stable.min(progress.high_watermark),
-            Self::ReadUncommitted => progress.high_watermark,
-        }
+/// The first offset that a reader may not see.
+pub(crate) fn bound(isolation: Isolation, progress: &Progress) -> Offset {
+    match isolation {
+        Isolation::ReadCommitted => progress.last_stable.min(progress.high_watermark),
+        Isolation::ReadUncommitted => progress.high_watermark,
     }
 }
 
@@ -370,7 +368,7 @@ impl Reader {
     ) -> Result<usize, Error> {
         let now = *reading.progress.borrow_and_update();
         answer.see(&now);
-        let bound = request.isolation.bound(&now);
+        let bound = bound(request.isolation, &now);
         reading.bound = bound;
         if answer.next_offset < now.log_start {
             if !answer.batches.is_empty() {

@@ -26,7 +26,6 @@ pub(crate) mod names;
 mod offsets;
 pub(crate) mod offsets_budget;
 mod pattern;
-mod peers;
 mod report;
 mod request;
 mod routing;

@@ -15,6 +15,7 @@ mod queues;
 mod redundancy;
 mod retention;
 
+pub use flotilla_types::api::HealthStatus as Status;
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
 
@@ -35,17 +36,6 @@ use std::sync::Arc;
 /// Most shards that the detail of a check names.
 const LISTED_MAX: usize = 20;
 const NO_PARTITIONS: &str = "there are no partitions";
-
-/// How well.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub enum Status {
-    /// All is as it should be.
-    Healthy,
-    /// Serves, with less redundancy or more slowly.
-    Degraded,
-    /// Something cannot be written or read.
-    Unhealthy,
-}
 
 /// The constant parts of a [`Check`], declared next to the function that runs it.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +59,8 @@ pub struct Check {
     pub detail: String,
     /// Which partitions, at most [`Check::PARTITIONS_MAX`].
     pub partitions: Vec<(TopicName, PartitionId)>,
+    /// For `access`, the nodes that accept anonymous clients. For `quarantine`, the quarantined nodes.
+    pub nodes: Vec<NodeId>,
 }
 
 impl Check {
@@ -118,7 +110,7 @@ pub(crate) async fn health(admin: &Admin, viewer: &Context) -> Health {
     let online: Vec<NodeId> = routes.nodes.iter().filter(|(_, n)| n.online).map(|(id, _)| *id).collect();
     let offline: Vec<NodeId> = routes.nodes.keys().copied().filter(|id| !online.contains(id)).collect();
     let (reports, out_of_service) =
-        tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
+        tokio::join!(admin.reports(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
     evaluate(admin, viewer, &Inputs { routes, reports, out_of_service, states })
 }
@@ -304,7 +296,7 @@ fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> O
 }
 
 fn check(Kind { name, remedy }: Kind, status: Status, detail: String) -> Check {
-    Check { name, remedy, status, detail, partitions: Vec::new() }
+    Check { name, remedy, status, detail, partitions: Vec::new(), nodes: Vec::new() }
 }
 
 fn check_partitions<'a>(
@@ -480,10 +472,11 @@ fn check_quarantine(
 ) -> Check {
     let with = reports.values().filter_map(|report| Some((report.node, report.quarantine.as_ref()?)));
     let with = with.chain(out_of_service.iter().map(|(node, why)| (*node, why)));
-    let lines: Vec<String> = with.map(|(node, why)| format!("node {node}: {why}")).collect();
+    let (nodes, lines): (_, Vec<String>) =
+        with.map(|(node, why)| (node, format!("node {node}: {why}"))).unzip();
     match lines.is_empty() {
         true => check(QUARANTINE, Status::Healthy, "no node is quarantined".to_owned()),
-        false => check(QUARANTINE, Status::Degraded, lines.join("; ")),
+        false => Check { nodes, ..check(QUARANTINE, Status::Degraded, lines.join("; ")) },
     }
 }
 

@@ -52,7 +52,7 @@ pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
     AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, Parts,
-    TopicEdit,
+    TopicEdit, TopicUsage,
 };
 pub use config::Config;
 pub use context::{

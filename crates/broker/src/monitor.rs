@@ -6,7 +6,6 @@
 mod access;
 mod cache;
 pub(crate) mod lag;
-mod query;
 pub(crate) mod queues;
 pub(crate) mod rates;
 pub(crate) mod readers;
@@ -15,12 +14,12 @@ mod topics;
 pub(crate) mod traces;
 pub(crate) mod transactions;
 
+pub use crate::core::gather::{MissingNodes, NodeFailure};
 pub use crate::groups::status::{Activity, GroupStatus};
 pub use crate::telemetry::traffic::STEP;
 pub use access::AccessState;
 pub use cache::MAX_AGE;
 pub use lag::{GroupLag, GroupLags};
-pub use query::{MissingNodes, NODE_TIMEOUT, NodeFailure};
 pub use queues::{LetterCount, LetterCounts};
 pub use rates::{Throughput, Traffic, TrafficPoint};
 pub use readers::{ReaderType, TopicReaders};
@@ -41,6 +40,9 @@ use parking_lot::Mutex;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+
+/// The maximum wait for a node that is connected but does not respond.
+pub const NODE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Monitor>] = &[

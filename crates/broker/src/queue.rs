@@ -55,7 +55,7 @@ mod table;
 pub(crate) mod throttle;
 mod timeline;
 mod transactional;
-mod warnings;
+pub(crate) mod warnings;
 mod watch;
 
 pub use dead_letters::format::DeadLetter;

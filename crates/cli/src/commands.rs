@@ -146,9 +146,7 @@ pub(crate) async fn run(cli: Cli, output: Output) -> Result<(), Failed> {
     // `trace` has its own `--verbose`.
     let uses_verbose = cli.global.verbose && !matches!(cli.command, Command::Trace(_));
     let session = Session::new(cli.global, Environment::of_process()).terse(is_terse);
-    if session.shows_progress() && !is_terse {
-        retries::show(std::sync::Arc::clone(&session.clock));
-    }
+    retries::show(std::sync::Arc::clone(&session.clock), session.shows_progress() && !is_terse);
     let ended = dispatch(&session, cli.command).await;
     session.flush().await;
     // After a failure, stderr may have to contain only the JSON error.

@@ -107,7 +107,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let admin = session.client().await?.admin();
             let before = checks::before_change("overlapping quotas", admin.quotas()).await;
             admin.set_quota(&principal, limits.quota()).await?;
-            checks::warn_all(remaining::after_quota_change(&before, &principal, Some(limits.quota())));
+            crate::warnings::warn_all(remaining::after_quota_change(
+                &before,
+                &principal,
+                Some(limits.quota()),
+            ));
             checks::principal(&admin, &principal).await;
             checks::anonymous_access(&admin).await;
             printer.one(row(&principal, limits.quota()))
@@ -127,7 +131,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             } else {
                 checks::reject_token(&principal)?;
             }
-            checks::warn_all(remaining::after_quota_change(&before, &principal, None));
+            crate::warnings::warn_all(remaining::after_quota_change(&before, &principal, None));
             if !exists {
                 checks::principal(&admin, &principal).await;
                 return Err(Failed::NotFound(format!("no quota is set for principal {principal}")));

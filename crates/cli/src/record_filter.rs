@@ -25,7 +25,8 @@ impl FilterArgs {
             ));
         }
         let filter = self.without_warnings()?;
-        for warning in filter.iter().flat_map(Filter::warnings) {
+        let expression = self.expression.as_deref().and_then(|text| Filter::parse(text).ok());
+        for warning in expression.iter().flat_map(Filter::warnings) {
             warn(&format!("--where: {warning}"));
         }
         Ok(filter)

@@ -4,7 +4,7 @@
 //! worth a line.
 
 use crate::warnings::warn;
-use flotilla_client::{ADDRESS_WARNINGS, RETRIES};
+use flotilla_client::{ADDRESS_WARNINGS, PARTIAL_RESULTS, RETRIES};
 use flotilla_types::{Clock, Monotonic};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,11 +21,18 @@ const SHOWN_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// A reason that was not heard of for this long has ended. Longer than one attempt and the pause after it.
 const ENDED_AFTER: Duration = Duration::from_secs(8);
 
-/// From now on the reasons are shown.
-pub(crate) fn show(clock: Arc<dyn Clock>) {
-    let ours =
-        tracing_subscriber::filter::filter_fn(|about| [RETRIES, ADDRESS_WARNINGS].contains(&about.target()));
-    let retries = Retries { clock, reasons: Mutex::default(), address_warning: Once::new() };
+/// Prints the client library's warnings about partial results and, with `shows_progress`, about retries and addresses.
+pub(crate) fn show(clock: Arc<dyn Clock>, shows_progress: bool) {
+    let ours = tracing_subscriber::filter::filter_fn(move |about| {
+        about.target() == PARTIAL_RESULTS
+            || shows_progress && [RETRIES, ADDRESS_WARNINGS].contains(&about.target())
+    });
+    let retries = Retries {
+        clock,
+        reasons: Mutex::default(),
+        address_warning: Once::new(),
+        partial_warning: Once::new(),
+    };
     // A program that embeds this crate may have a subscriber of its own.
     let _ = tracing::subscriber::set_global_default(
         tracing_subscriber::registry().with(retries.with_filter(ours)),
@@ -38,6 +45,7 @@ struct Retries {
     reasons: Mutex<BTreeMap<String, FailureStreak>>,
     /// A command may create several clients.
     address_warning: Once,
+    partial_warning: Once,
 }
 
 /// Tries in a row that failed for one reason.
@@ -68,9 +76,10 @@ impl<S: Subscriber> Layer<S> for Retries {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut retry = RetryEvent::default();
         event.record(&mut retry);
-        if event.metadata().target() == ADDRESS_WARNINGS {
-            self.address_warning.call_once(|| warn(&retry.message));
-            return;
+        match event.metadata().target() {
+            ADDRESS_WARNINGS => return self.address_warning.call_once(|| warn(&retry.message)),
+            PARTIAL_RESULTS => return self.partial_warning.call_once(|| warn(&retry.message)),
+            _ => {}
         }
         let now = self.clock.monotonic();
         let reason = retry.error.split(':').next().unwrap_or_default().to_owned();

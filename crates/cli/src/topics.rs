@@ -292,7 +292,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         made => made?,
     };
     warnings::of_topic_counts(&made.topic, arguments.partitions, arguments.replication_factor);
-    warnings::of_topic(&admin, &made, arguments.dry_run).await;
+    warnings::of_topic(&admin, &made, false, arguments.dry_run).await;
     default_message::check_topic(&admin, &made.settings).await;
     printer.one(topic_row(&made))
 }
@@ -334,10 +334,9 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     for flag in &overridden {
         warnings::of_ignored_unset(flag);
     }
-    if update.mask.iter().any(|path| path == "config.cleanup") && settings.retention.is_none() {
-        warnings::of_implied_retention(&updated.settings);
-    }
-    warnings::of_topic(&admin, &updated, dry_run).await;
+    let sets_only_cleanup =
+        update.mask.iter().any(|path| path == "config.cleanup") && settings.retention.is_none();
+    warnings::of_topic(&admin, &updated, sets_only_cleanup, dry_run).await;
     if settings.schema_subject.is_some() {
         default_message::check_topic(&admin, &updated.settings).await;
     }

@@ -1,23 +1,23 @@
 //! Warnings on stderr about settings that lose data or have no effect. They never fail a command: a caller who may not
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
-use crate::escape::shell;
 use flotilla_client::admin::{Topic, TopicDescription};
 use flotilla_client::{Admin, Class, Error, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::plural::{counted, counted_as};
-use flotilla_types::topic::TopicSettings;
+use flotilla_types::plural::counted_as;
+use flotilla_types::topic::warnings as text;
 use flotilla_types::{NodeId, Reason, duration, limits};
-use futures::StreamExt;
 use std::time::Duration;
 
 /// Longest time that the requests for warnings may delay a command.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of requests that one check has in flight.
-const REQUESTS_MAX: usize = 32;
 
 pub(crate) fn warn(message: &str) {
     eprintln!("warning: {message}");
+}
+
+pub(crate) fn warn_all(messages: impl IntoIterator<Item = String>) {
+    messages.into_iter().for_each(|message| warn(&message));
 }
 
 /// Whether the cluster could not respond, as opposed to a resource that is missing or hidden from the caller.
@@ -28,7 +28,7 @@ fn is_transient(error: &Error) -> bool {
 /// Runs a check for `subject`, and warns if it does not complete.
 pub(crate) async fn briefly(subject: &str, check: impl Future<Output = flotilla_client::Result<()>>) {
     if let Some(cause) = why_incomplete(check).await {
-        warn(&format!("the check for {subject} did not complete: {cause}"));
+        warn(&text::incomplete(subject, &cause));
     }
 }
 
@@ -83,94 +83,72 @@ pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     .await;
 }
 
-/// After the cleanup policy was changed without a retention.
-pub(crate) fn of_implied_retention(settings: &TopicSettings) {
-    if let Some(retention) = settings.resolved().retention {
-        warn(&format!(
-            "with this cleanup policy, records older than {} are deleted, including the latest record of a key",
-            duration::format(retention)
-        ));
+/// After a topic was created or changed. Without the node's warnings, queue groups are checked against the stored topic,
+/// so not in a dry run.
+pub(crate) async fn of_topic(
+    admin: &Admin,
+    described: &TopicDescription,
+    sets_only_cleanup: bool,
+    dry_run: bool,
+) {
+    warn_all(
+        described
+            .warnings
+            .clone()
+            .unwrap_or_else(|| text::of_settings(&described.settings, sets_only_cleanup)),
+    );
+    if described.warnings.is_none() && !dry_run {
+        briefly("conflicts with queue groups", async {
+            warn_all(
+                admin
+                    .topic_queue_warnings(&described.topic.topic)
+                    .await?
+                    .into_iter()
+                    .map(|found| found.message),
+            );
+            Ok(())
+        })
+        .await;
     }
 }
 
-/// After a topic was created or changed. Queue groups are checked against the stored topic, so not in a dry run.
-pub(crate) async fn of_topic(admin: &Admin, described: &TopicDescription, dry_run: bool) {
-    let TopicDescription { topic, settings, .. } = described;
-    for (setting, value) in settings.inactive_limits() {
-        warn(&format!(
-            "{} {value} has no effect with cleanup compact; use --cleanup compact+delete to apply it",
-            setting.name
-        ));
+/// Prints a node's warnings. Returns false if the node is too old to derive them.
+fn print_from_node(result: flotilla_client::Result<Vec<String>>) -> flotilla_client::Result<bool> {
+    match result {
+        Err(error) if error.reason() == Some(Reason::UnsupportedVersion) => Ok(false),
+        result => result.map(warn_all).map(|()| true),
     }
-    if !settings.is_compacted() && settings.tombstone_retention.or(settings.min_compaction_lag).is_some() {
-        warn("tombstone_retention and min_compaction_lag have no effect without --cleanup compact");
-    }
-    let config = settings.resolved();
-    if let Some((window, retention)) = config.dedup_window.zip(config.retention).filter(|(w, r)| w > r) {
-        let (window, retention) = (duration::format(window), duration::format(retention));
-        warn(&format!(
-            "dedup_window {window} is longer than retention {retention}: a message id is no longer deduplicated after its record is deleted"
-        ));
-    }
-    if dry_run {
-        return;
-    }
-    briefly("conflicts with queue groups", async {
-        for warning in admin.topic_queue_warnings(&topic.topic).await? {
-            warn(&warning.message);
-        }
-        Ok(())
-    })
-    .await;
 }
 
 /// Before records are produced with a delivery time or an expiry time. `delay` is the value of `--deliver-after`.
 pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Duration>) {
+    let delay = delay.unwrap_or_default();
     briefly("a queue group that applies delivery and expiry times", async {
+        if print_from_node(admin.record_time_warnings(topic, delay).await)? {
+            return Ok(());
+        }
         let retention = admin.describe_topic(topic).await?.settings.resolved().retention;
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
-            warn(&without_queue_group(topic, delay, retention));
+            warn(&text::without_queue_group(topic, delay, retention));
         }
         Ok(())
     })
     .await;
-}
-
-fn without_queue_group(topic: &str, delay: Option<Duration>, retention: Option<Duration>) -> String {
-    let create = format!("`{}`", shell::command("queue create", &[topic], &[("-g", Some("GROUP"))]));
-    match delay.zip(retention).filter(|(delay, retention)| retention <= delay) {
-        Some((delay, retention)) => format!(
-            "--deliver-after {} is not within the retention of {}, and only a queue group keeps records longer: run \
-             {create} before the records expire",
-            duration::format(delay),
-            duration::format(retention)
-        ),
-        None => format!(
-            "delivery and expiry times apply only to queue groups, and none was found for topic {topic}: consumers \
-             read the records immediately; {create} creates a queue group"
-        ),
-    }
 }
 
 /// Before an operator trims a topic.
 pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
     briefly("unsettled records", async {
+        if print_from_node(admin.trim_warnings(topic).await)? {
+            return Ok(());
+        }
         let mut failed = None;
         let mut groups = admin.queue_groups().await?;
         groups.retain(|group| group.topics.iter().any(|name| name == topic));
-        let requests = groups
-            .into_iter()
-            .map(|group| async move { (admin.queue_stats(&group.group_id, Some(topic)).await, group) });
-        let mut responses = futures::stream::iter(requests).buffered(REQUESTS_MAX);
-        while let Some((stats, group)) = responses.next().await {
-            let stats = stats?;
+        for group in groups {
+            let stats = admin.queue_stats(&group.group_id, Some(topic)).await?;
             let unsettled: u64 = stats.iter().filter_map(|one| Some(one.depth.as_ref().ok()?.total())).sum();
-            if unsettled > 0 {
-                let (group, unsettled) = (&group.group_id, counted(unsettled, "unsettled record"));
-                warn(&format!(
-                    "queue group {group} has {unsettled} in {topic}; trimmed records will not be delivered"
-                ));
-            }
+            warn_all(text::of_trim(&group.group_id, topic, unsettled));
             failed = failed.or(stats.into_iter().find_map(|one| one.depth.err()));
         }
         failed.map_or(Ok(()), Err)
@@ -223,7 +201,7 @@ mod tests {
             (day, None, "apply only to queue groups"),
             (day, day, "only a queue group keeps records longer"),
         ] {
-            let warning = without_queue_group("t", delay, retention);
+            let warning = text::without_queue_group("t", delay.unwrap_or_default(), retention);
             assert!(warning.contains(expected), "{warning}");
         }
     }

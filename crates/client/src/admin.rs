@@ -32,6 +32,7 @@ mod schemas;
 mod scrub;
 mod traces;
 mod view;
+pub(crate) mod warnings;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
@@ -138,6 +139,10 @@ async fn describe(client: &Inner, topic: &str) -> Result<TopicDescription> {
     Ok(TopicDescription::from_wire(answer.await?))
 }
 
+fn log_warnings(topic: &TopicDescription) {
+    warnings::log(topic.warnings.as_deref().unwrap_or_default());
+}
+
 fn merge(config: &TopicConfig, settings: &TopicSettings) -> TopicSettings {
     config.entries().into_iter().map(|(setting, value)| (setting, settings.get(setting).or(value))).collect()
 }
@@ -214,7 +219,7 @@ impl Admin {
         if required_level(&settings.entries()) > FeatureLevel::BASE {
             check_known(&settings, &self.send_create(new, &settings, true).await?)?;
         }
-        self.send_create(new, &settings, validate_only).await
+        self.send_create(new, &settings, validate_only).await.inspect(log_warnings)
     }
 
     async fn send_create(
@@ -277,7 +282,7 @@ impl Admin {
         {
             check_known(&settings, &self.send_update(topic.clone(), update.mask.clone(), true).await?)?;
         }
-        self.send_update(topic, update.mask.clone(), validate_only).await
+        self.send_update(topic, update.mask.clone(), validate_only).await.inspect(log_warnings)
     }
 
     /// Changes the number of replicas of each partition. The cluster adds or removes them in the background; use
@@ -345,6 +350,7 @@ impl Admin {
             async move { admin(channel).trim_topic(request).await }
         });
         let (response, may_be_applied) = call.await?;
+        warnings::log(&response.warnings.unwrap_or_default().messages);
         let failed = response.errors.into_iter().filter_map(|failed| {
             let error = final_error(Error::from_wire(failed.error?), may_be_applied);
             Some((PartitionId(u32::try_from(failed.partition).ok()?), error))

@@ -164,15 +164,16 @@ impl Pool {
 
     /// The error for a connection that was not established within `limit`.
     pub(crate) fn timed_out(&self, endpoint: &str, limit: Duration) -> Error {
-        let error = Error::unreachable(endpoint, &format!("no response within {limit:.1?}"));
+        let error = Error::unreachable(
+            endpoint,
+            &probe::Cause::Other(format!("no response within {limit:.1?}").into()),
+        );
         self.addresses.explain_failure(endpoint, error)
     }
 
     /// A more specific error if `endpoint` is not a client port. An address that has worked before is not probed.
     async fn diagnose(&self, endpoint: &str, error: &Error) -> Option<Error> {
-        let was_accepted =
-            [probe::CLOSED, probe::NOT_GRPC].iter().any(|cause| error.message().contains(cause));
-        let is_suspect = error.is_wrong_port() || error.is_about_tls() || was_accepted;
+        let is_suspect = error.is_wrong_port() || error.is_about_tls() || error.was_accepted();
         if !is_suspect || self.addresses.was_reached(endpoint) {
             return None;
         }
@@ -201,7 +202,7 @@ impl Pool {
         let what = format!("cannot connect to node at {endpoint}");
         let channel = connected.map_err(|error| match ConnectError::tls_error(&error) {
             Some(trouble) => Error::of_tls(trouble, &what),
-            None => Error::unreachable(endpoint, &probe::describe(&error)),
+            None => Error::unreachable(endpoint, &probe::Cause::of(&error)),
         })?;
         if let Some(authorization) = self.authorization.as_ref().filter(|_| tls.is_none()) {
             authorization.goes_in_plain_text(endpoint);

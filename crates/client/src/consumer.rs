@@ -278,6 +278,7 @@ impl Consumer {
     /// Sets the filter that the leaders apply to all partitions, or removes it. It takes effect at the current positions,
     /// and prefetched records are discarded. Seek back to read records that an earlier filter has skipped.
     pub fn set_filter(&mut self, filter: Option<Filter>) {
+        crate::admin::warnings::log(&filter.as_ref().map(Filter::warnings).unwrap_or_default());
         if *self.filter.lock() == filter {
             return;
         }

@@ -13,6 +13,7 @@ use tonic_types::StatusExt;
 
 const WRONG_PORT: &str = "wrong_port";
 const UNREACHABLE: &str = "unreachable";
+const ACCEPTED: &str = "connection_accepted";
 
 /// Whether a failed call can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -254,16 +255,22 @@ impl Error {
     }
 
     /// No node has responded at `address`, and nothing was sent.
-    pub(crate) fn unreachable(address: &str, why: &str) -> Self {
-        let causes = match why {
-            probe::CLOSED => {
+    pub(crate) fn unreachable(address: &str, cause: &probe::Cause) -> Self {
+        let hint = match cause {
+            probe::Cause::Closed => {
                 " without a response (the node is starting or at its limits.connections or \
                  limits.connections_per_address, or this is not its client port)"
             }
             _ => "",
         };
-        let message = format!("cannot connect to node at {address}: {why}{causes}");
-        Self::retriable(Reason::LeaderNotAvailable, message).with(UNREACHABLE, true)
+        let message = format!("cannot connect to node at {address}: {cause}{hint}");
+        let error = Self::retriable(Reason::LeaderNotAvailable, message).with(UNREACHABLE, true);
+        if matches!(cause, probe::Cause::Other(_)) { error } else { error.with(ACCEPTED, true) }
+    }
+
+    /// Whether a server accepted the connection, but did not respond as a node does.
+    pub(crate) fn was_accepted(&self) -> bool {
+        self.remote.metadata.contains_key(ACCEPTED)
     }
 
     /// The error for `server` at `address`, unless it is a client port. Retriable, because other addresses may work.

@@ -83,6 +83,7 @@ pub use client::Client;
 pub use config::{ConsumerOptions, Isolation, Options, OutOfRange, ProducerOptions, Tls};
 pub use consumer::{Consumer, Position, Truncation};
 pub use error::{Class, Error, Result};
+pub use groups::admin::PARTIAL_RESULTS;
 pub use groups::{GroupConsumer, GroupHandle, GroupOptions};
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use producer::{Delivered, Delivery, Producer};

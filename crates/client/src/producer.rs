@@ -444,6 +444,9 @@ impl Producer {
         for kind in warning::kinds(record, destination, &*self.shared.client.options.clock) {
             self.warnings.raise(&topic.name, &topic.warned, kind);
         }
+        if let Some(check) = warning::check_times(&self.shared.client, &topic.name, &topic.warned, record) {
+            self.pipelines.spawn(check);
+        }
     }
 
     fn each_queue(&self, act: impl Fn(&PartitionQueue)) {

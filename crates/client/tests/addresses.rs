@@ -1,9 +1,9 @@
 //! Wrong ports are not retried, and errors distinguish advertised addresses from bootstrap endpoints.
 
 use crate::mock::{Mock, PROGRESS, TOPIC};
-use crate::queue::until;
 use flotilla_client::types::PartitionId;
 use flotilla_client::{Class, Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
+use flotilla_test_util::eventually;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -100,10 +100,10 @@ async fn an_error_at_an_advertised_address_names_the_node_and_the_setting() {
 
         let mut consumer = client.consumer(ConsumerOptions::default());
         consumer.assign(TOPIC, PartitionId(0), Position::Start).unwrap();
-        until(expected, || consumer.trouble().iter().any(|(.., error)| explains(error))).await;
+        eventually(expected, || consumer.trouble().iter().any(|(.., error)| explains(error))).await;
 
         let worker = client.queue("billing").topics([TOPIC]).start().unwrap();
-        until(expected, || worker.trouble().iter().any(|(.., error)| explains(error))).await;
+        eventually(expected, || worker.trouble().iter().any(|(.., error)| explains(error))).await;
 
         let delivery_timeout = Duration::from_millis(200);
         let producer = client.producer(ProducerOptions { delivery_timeout, ..ProducerOptions::default() });

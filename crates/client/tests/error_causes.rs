@@ -1,8 +1,9 @@
 //! One cause has one reason, whichever call encounters it, and retention does not strand a consumer.
 
-use crate::mock::{Fault, Mock, PROGRESS, Partition, TOPIC};
+use crate::mock::{Fault, Mock, Partition, TOPIC};
 use flotilla_client::types::{Failure, Offset, PartitionId, Reason, limits};
 use flotilla_client::{Client, ConsumerOptions, Options, OutOfRange, Position, ProducerOptions, Record};
+use flotilla_test_util::until;
 use std::time::Duration;
 
 const P0: PartitionId = PartitionId(0);
@@ -10,15 +11,6 @@ const ID: &str = "transfers-1";
 
 async fn connect(mock: &Mock) -> Client {
     Client::connect(mock.endpoints(), Options::default()).await.unwrap()
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PROGRESS, wait).await.expect(what);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use flotilla_client::groups::{
 };
 use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
 use flotilla_client::{Class, Client, Options, Position, ProducerOptions, Record};
+use flotilla_test_util::eventually;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, TOPIC_PATTERN_MAX_LEN};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -40,17 +41,6 @@ async fn fill(mock: &Mock, client: &Client, records: u32) {
 
 fn member(client: &Client) -> GroupBuilder {
     client.group("billing").topics([TOPIC])
-}
-
-/// Waits for a condition.
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..2_000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("never: {what}");
 }
 
 type Seen = Arc<Mutex<Vec<(u32, u64)>>>;
@@ -133,7 +123,7 @@ async fn what_was_processed_is_committed_and_the_next_member_goes_on_there() {
     let seen = read(&mut first, 100).await;
     assert_once_in_order(&seen, 2, 50);
     first.poll(SOON).await.unwrap();
-    until("auto-commit", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 100).await;
+    eventually("auto-commit", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 100).await;
     first.close().await.unwrap();
     fill(&mock, &client, 10).await;
     let mut second = member(&client).start().unwrap();
@@ -176,16 +166,16 @@ async fn a_rebalance_moves_partitions_after_their_records_are_processed() {
         options
     };
     let first = Worker::start(member(&client).options(options()), work);
-    until("first has all", || first.owns() == 6).await;
-    until("first reads", || first.seen.lock().len() > 50).await;
+    eventually("first has all", || first.owns() == 6).await;
+    eventually("first reads", || first.seen.lock().len() > 50).await;
     let second = Worker::start(member(&client).options(options()), work);
-    until("halves", || first.owns() == 3 && second.owns() == 3).await;
+    eventually("halves", || first.owns() == 3 && second.owns() == 3).await;
     let third = Worker::start(member(&client).options(options()), work);
-    until("thirds", || [&first, &second, &third].iter().all(|w| w.owns() == 2)).await;
+    eventually("thirds", || [&first, &second, &third].iter().all(|w| w.owns() == 2)).await;
     let total = || first.seen.lock().len() + second.seen.lock().len() + third.seen.lock().len();
-    until("all is read", || total() >= 1_200).await;
+    eventually("all is read", || total() >= 1_200).await;
     let second_has = second.end().await;
-    until("second's are taken over", || first.owns() == 3 && third.owns() == 3).await;
+    eventually("second's are taken over", || first.owns() == 3 && third.owns() == 3).await;
     let mut seen = first.end().await;
     let shared: Vec<_> = [second_has, third.end().await].concat();
     seen.extend(shared);
@@ -208,7 +198,7 @@ async fn partitions_that_stay_are_read_without_a_pause() {
     // The commit of what is revoked hangs: it is bounded, and partition 0 does not wait for it.
     mock.with_group(|g| g.commits_always = Some(GroupFault::Hang));
     let second = member(&client).start().unwrap();
-    until("revocation is under way", || {
+    eventually("revocation is under way", || {
         mock.with_group(|g| g.members.values().any(|m| !m.revoking.is_empty()))
     })
     .await;
@@ -232,20 +222,20 @@ async fn a_rebalance_ends_although_every_commit_in_it_is_refused() {
         member(&client).auto_commit(Some(Duration::from_millis(10))).rebalance_timeout(Duration::from_secs(2))
     };
     let first = Worker::start(quick(), Duration::ZERO);
-    until("first reads all", || first.seen.lock().len() == 80).await;
+    eventually("first reads all", || first.seen.lock().len() == 80).await;
     for refusal in [Reason::StaleMemberEpoch, Reason::CoordinatorLoading] {
         let refusal = GroupFault::Refuse(Failure::new(refusal, "by script"));
         mock.with_group(|g| g.commits_always = Some(refusal));
         fill(&mock, &client, 5).await;
         let second = Worker::start(quick(), Duration::ZERO);
-        until("halves", || first.owns() == 2 && second.owns() == 2).await;
+        eventually("halves", || first.owns() == 2 && second.owns() == 2).await;
         mock.with_group(|g| g.commits_always = None);
         second.end().await;
-        until("first has all again", || first.owns() == 4).await;
+        eventually("first has all again", || first.owns() == 4).await;
     }
     // What came while commits were refused is read again, by the partitions' new owners, and nothing is left
     // out.
-    until("all is committed", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 4 * 30).await;
+    eventually("all is committed", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 4 * 30).await;
     first.end().await;
     mock.with_group(|g| assert!(g.thrown_out.is_empty()));
 }
@@ -269,7 +259,7 @@ async fn commits_and_heartbeats_do_not_wait_for_each_other() {
     let handle = consumer.handle();
     let committing = tokio::spawn(async move { handle.commit().await });
     let before = mock.with_group(|g| g.heartbeats.len());
-    until("heartbeats go on", || mock.with_group(|g| g.heartbeats.len()) > before + 5).await;
+    eventually("heartbeats go on", || mock.with_group(|g| g.heartbeats.len()) > before + 5).await;
     assert!(!committing.is_finished());
 }
 
@@ -361,18 +351,18 @@ async fn a_coordinator_that_moves_costs_no_rebalance() {
     let client = connect(&mock).await;
     fill(&mock, &client, 30).await;
     let worker = Worker::start(member(&client).auto_commit(Some(Duration::from_millis(20))), Duration::ZERO);
-    until("it reads", || worker.seen.lock().len() == 90).await;
+    eventually("it reads", || worker.seen.lock().len() == 90).await;
     let epoch = mock.with_group(|g| g.epoch);
     mock.with_group(|g| g.down = true);
     fill(&mock, &client, 5).await;
-    until("it reads on", || worker.seen.lock().len() == 105).await;
+    eventually("it reads on", || worker.seen.lock().len() == 105).await;
     (0..3).for_each(|p| mock.lead(p, Some(1)));
     mock.kill(0);
     mock.kill(2);
     tokio::time::sleep(SOON).await;
     mock.with_group(|g| g.down = false);
     fill(&mock, &client, 5).await;
-    until("all is committed", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 120).await;
+    eventually("all is committed", || mock.with_group(|g| g.offsets.values().sum::<i64>()) == 120).await;
     assert_eq!(mock.with_group(|g| (g.epoch, g.thrown_out.len())), (epoch, 0));
     assert_once_in_order(&worker.end().await, 3, 40);
 }
@@ -451,18 +441,18 @@ async fn a_partition_that_is_revoked_before_it_is_read_is_given_up_unread() {
     waits.0.store(true, Ordering::Relaxed);
     let mut first = member(&client).listener(Arc::new(waits.clone())).start().unwrap();
     let mut events = Box::pin(first.events());
-    until("it is to have both", || first.assignment().len() == 2).await;
+    eventually("it is to have both", || first.assignment().len() == 2).await;
     let mut second = member(&client).start().unwrap();
     let id = first.member_id().to_owned();
     let is_told = |g: &mut crate::mock::groups::Group| {
         let member = &g.members[&id];
         !member.revoking.is_empty() && member.told == member.version
     };
-    until("it is told to give one up", || mock.with_group(is_told)).await;
+    eventually("it is told to give one up", || mock.with_group(is_told)).await;
     // The next heartbeat comes after that answer was heard.
     let beats = || mock.with_group(|g| g.heartbeats.iter().filter(|(member, ..)| *member == id).count());
     let before = beats();
-    until("it has heard", || beats() > before).await;
+    eventually("it has heard", || beats() > before).await;
     waits.0.store(false, Ordering::Relaxed);
     let Some(Event::Assigned(partitions)) = events.next().await else { panic!("nothing was assigned") };
     assert_eq!(partitions.iter().map(|p| p.partition).collect::<Vec<_>>(), [P0]);
@@ -499,12 +489,12 @@ async fn a_late_commit_does_not_undo_a_seek() {
     mock.with_group(|g| g.seek(1, 30));
     let group = consumer.handle();
     let first = mock.with_group(|g| g.epoch);
-    until("it follows the first seek", || mock.with_group(|g| g.held_epoch) == first).await;
+    eventually("it follows the first seek", || mock.with_group(|g| g.held_epoch) == first).await;
     let epoch = mock.with_group(|g| {
         g.seek(0, 5);
         g.epoch
     });
-    until("it has heard of the second", || group.member_epoch() == epoch).await;
+    eventually("it has heard of the second", || group.member_epoch() == epoch).await;
     let late = CommitOffset::new(TOPIC, P0, Offset(29));
     group.commit_offsets(&[late]).await.unwrap();
     consumer.commit().await.unwrap();
@@ -573,7 +563,7 @@ async fn a_member_keeps_to_the_rebalance_timeout_that_it_is_told() {
         }
     };
     assert_eq!(tokio::time::timeout(PROGRESS, lost).await.unwrap(), 1);
-    until("the other has its share", || other.assignment().len() == 1).await;
+    eventually("the other has its share", || other.assignment().len() == 1).await;
     assert!(mock.with_group(|g| g.thrown_out.is_empty()), "it acknowledged in time");
 }
 
@@ -586,7 +576,7 @@ async fn a_member_that_stops_polling_leaves_and_joins_again() {
     let mut events = Box::pin(consumer.events());
     read(&mut consumer, 10).await;
     let handle = consumer.handle();
-    until("it is stale", || handle.state() == State::Stale).await;
+    eventually("it is stale", || handle.state() == State::Stale).await;
     assert!(mock.with_group(|g| g.members.is_empty()), "others may have its work");
     assert!(mock.with_group(|g| g.offsets.is_empty()), "it never said that it was done");
     let again = read(&mut consumer, 10).await;
@@ -617,7 +607,7 @@ async fn a_poll_sleeps_while_the_listener_is_slow() {
     read(&mut consumer, 10).await;
     waits.0.store(true, Ordering::Relaxed);
     let handle = consumer.handle();
-    until("it is stale", || handle.state() == State::Stale).await;
+    eventually("it is stale", || handle.state() == State::Stale).await;
     let mut woken = 0;
     let mut poll = Box::pin(consumer.poll(SOON));
     let records = std::future::poll_fn(|context| {
@@ -693,15 +683,15 @@ async fn a_static_member_comes_back_to_its_partitions_and_nobody_else_notices() 
     fill(&mock, &client, 10).await;
     let fixed = |name: &str| Worker::start(member(&client).instance_id(name), Duration::ZERO);
     let (first, second) = (fixed("a"), fixed("b"));
-    until("halves", || first.owns() == 2 && second.owns() == 2).await;
-    until("all is read", || first.seen.lock().len() + second.seen.lock().len() >= 40).await;
+    eventually("halves", || first.owns() == 2 && second.owns() == 2).await;
+    eventually("all is read", || first.seen.lock().len() + second.seen.lock().len() >= 40).await;
     let (epoch, had) = (mock.with_group(|g| g.epoch), first.handle.assignment());
     first.end().await;
     assert_eq!(second.owns(), 2, "they wait for it");
     let again = fixed("a");
-    until("it has them again", || again.handle.assignment() == had).await;
+    eventually("it has them again", || again.handle.assignment() == had).await;
     fill(&mock, &client, 1).await;
-    until("it reads", || again.seen.lock().len() >= 2).await;
+    eventually("it reads", || again.seen.lock().len() >= 2).await;
     assert_eq!(mock.with_group(|g| g.epoch), epoch, "no rebalance");
     // The same name at the same time is refused for as long as it is used.
     let mut twin = member(&client).instance_id("b").start().unwrap();
@@ -749,7 +739,7 @@ async fn without_an_offset_a_partition_begins_where_it_was_told_to() {
     let mut latest = member(&client).offset_reset(OffsetReset::Latest).start().unwrap();
     assert!(latest.poll(SOON).await.unwrap().is_empty());
     let end = || mock.with_group(|g| g.offsets.get(&0).copied());
-    until("it knows the end", || latest.position(TOPIC, P0).is_some()).await;
+    eventually("it knows the end", || latest.position(TOPIC, P0).is_some()).await;
     latest.close().await.unwrap();
     assert_eq!(end(), Some(30), "so that the next one leaves nothing out");
     mock.with_group(|g| g.offsets.clear());
@@ -772,7 +762,7 @@ async fn pause_resume_and_seek_do_what_they_say() {
     let client = connect(&mock).await;
     fill(&mock, &client, 30).await;
     let mut consumer = member(&client).auto_commit(Some(Duration::from_millis(20))).start().unwrap();
-    until("assigned", || consumer.assignment().len() == 2).await;
+    eventually("assigned", || consumer.assignment().len() == 2).await;
     consumer.pause(TOPIC, P0).unwrap();
     let seen = read(&mut consumer, 30).await;
     assert!(seen.iter().all(|(p, _)| *p == 1));
@@ -780,9 +770,9 @@ async fn pause_resume_and_seek_do_what_they_say() {
     consumer.resume(TOPIC, P0).unwrap();
     assert_eq!(read(&mut consumer, 30).await.len(), 30);
     consumer.poll(Duration::ZERO).await.unwrap();
-    until("committed", || mock.with_group(|g| g.offsets.get(&0) == Some(&30))).await;
+    eventually("committed", || mock.with_group(|g| g.offsets.get(&0) == Some(&30))).await;
     consumer.seek(TOPIC, P0, Position::Offset(Offset(4))).unwrap();
-    until("the place it went back to is committed", || mock.with_group(|g| g.offsets[&0]) == 4).await;
+    eventually("the place it went back to is committed", || mock.with_group(|g| g.offsets[&0]) == 4).await;
     assert_eq!(read(&mut consumer, 26).await[0], (0, 4));
     assert!(consumer.seek(TOPIC, PartitionId(9), Position::Start).is_err());
     consumer.mark_processed();

@@ -3,7 +3,6 @@
 use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::types::{Offset, PartitionId, Reason};
 use flotilla_client::{Class, Client, ConsumerOptions, Options, Position, Producer, ProducerOptions, Record};
-use std::time::Duration;
 
 async fn connect(mock: &Mock, seed: usize) -> Client {
     Client::connect([mock.endpoints().remove(seed)], Options::default()).await.unwrap()
@@ -20,12 +19,7 @@ async fn send(producer: &Producer, value: &str) {
 /// Waits until one of the nodes has served a metadata watch.
 async fn wait_for_watch(mock: &Mock, nodes: &[usize]) {
     let is_watched = || mock.cluster.metadata_watches.lock().iter().any(|node| nodes.contains(node));
-    let started = async {
-        while !is_watched() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PROGRESS, started).await.expect("a metadata watch starts");
+    flotilla_test_util::eventually("a metadata watch", is_watched).await;
 }
 
 /// Starts two nodes, of which only the first is a member.

@@ -6,6 +6,7 @@ use crate::mock::{Fault, Mock, PROGRESS, TOPIC};
 use flotilla_client::groups::{Event, GroupHandle, Listener, TopicPartition};
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
+use flotilla_test_util::eventually;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -30,16 +31,6 @@ async fn fill(mock: &Mock, client: &Client, records: u32) {
     producer.close().await;
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..4_000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("never: {what}");
-}
-
 /// A leader dies with a batch on its way, and says before that it should be asked much later. The watch tells
 /// of the new leader, and the batch is there at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,7 +41,7 @@ async fn a_batch_for_a_dead_leader_goes_to_the_new_one_as_soon_as_it_is_heard_of
     let later = Failure::new(Reason::LeaderNotAvailable, "by script").retry_after(LONG);
     mock.script([Fault::Refuse(later)]);
     let delivery = producer.send_to(TOPIC, P0, Record::new("one")).await.unwrap();
-    until("it was refused", || mock.cluster.faults.lock().is_empty()).await;
+    eventually("it was refused", || mock.cluster.faults.lock().is_empty()).await;
     tokio::time::sleep(SOON).await;
     mock.kill(0);
     let begun = Instant::now();
@@ -63,7 +54,7 @@ async fn a_batch_for_a_dead_leader_goes_to_the_new_one_as_soon_as_it_is_heard_of
     let producer = client.producer(ProducerOptions { request_timeout: LONG, ..ProducerOptions::default() });
     mock.script([Fault::StoreAndSwallow]);
     let delivery = producer.send_to(TOPIC, P0, Record::new("two")).await.unwrap();
-    until("it was taken", || !mock.values(0).is_empty()).await;
+    eventually("it was taken", || !mock.values(0).is_empty()).await;
     let begun = Instant::now();
     mock.lead(0, Some(1));
     assert!(delivery.await.unwrap().duplicate);
@@ -147,7 +138,7 @@ async fn a_member_that_is_fenced_again_and_again_makes_no_storm() {
         g.throw_out(&id, 2);
         g.heartbeats.clear();
     });
-    until("it heard", || group.state() == flotilla_client::groups::State::Fenced).await;
+    eventually("it heard", || group.state() == flotilla_client::groups::State::Fenced).await;
     // Fencing resets the epoch to 0. A heartbeat with another epoch was sent before, and may still be in transit.
     let sent_since_fenced =
         || mock.with_group(|g| g.heartbeats.iter().filter(|(_, epoch, ..)| *epoch == 0).count());
@@ -156,14 +147,14 @@ async fn a_member_that_is_fenced_again_and_again_makes_no_storm() {
     let refusal = GroupFault::Refuse(Failure::new(Reason::FencedMemberEpoch, "by script"));
     mock.with_group(|g| g.heartbeat_faults.extend(std::iter::repeat_n(refusal, 10_000)));
     slow.finish.notify_one();
-    until("it joins again", || sent_since_fenced() > 0).await;
+    eventually("it joins again", || sent_since_fenced() > 0).await;
     let before = mock.with_group(|g| g.heartbeats.len());
     tokio::time::sleep(Duration::from_secs(2)).await;
     let asked = mock.with_group(|g| g.heartbeats.len()) - before;
     println!("{asked} heartbeats in two seconds of refusals");
     assert!(asked < 60, "{asked} heartbeats");
     mock.with_group(|g| g.heartbeat_faults.clear());
-    until("it is a member again", || group.assignment().len() == 2).await;
+    eventually("it is a member again", || group.assignment().len() == 2).await;
 }
 
 /// A listener whose `lost` returns when the test lets it.
@@ -222,7 +213,7 @@ async fn a_pause_outlives_a_rebalance_but_not_a_revocation() {
     fill(&mock, &client, 10).await;
     let member = || client.group("billing").topics([TOPIC]).auto_commit(None);
     let mut first = member().start().unwrap();
-    until("it has both", || first.assignment().len() == 2).await;
+    eventually("it has both", || first.assignment().len() == 2).await;
     (0..2).for_each(|p| first.pause(TOPIC, PartitionId(p)).unwrap());
     assert!(first.poll(SOON).await.unwrap().is_empty());
     let second = member().start().unwrap();

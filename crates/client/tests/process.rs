@@ -8,6 +8,7 @@ use flotilla_client::transactions::{ProcessError, Processor, Step, Transaction, 
 use flotilla_client::types::random::Seeded;
 use flotilla_client::types::{Failure, PartitionId, Random, Reason};
 use flotilla_client::{Client, ConsumedRecord, Options, ProducerOptions, Record};
+use flotilla_test_util::eventually;
 use std::time::{Duration, Instant};
 
 const OUT: PartitionId = PartitionId(2);
@@ -86,16 +87,6 @@ async fn until_out(mock: &Mock, processor: &mut Processor, count: usize) -> usiz
     aborted
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..4_000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("never: {what}");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_loop_runs_in_a_task_until_it_is_stopped() {
     let mock = cluster(2);
@@ -112,7 +103,7 @@ async fn a_loop_runs_in_a_task_until_it_is_stopped() {
         ended.await?;
         processor.close().await.map_err(ProcessError::Group)
     });
-    until("all is out", || out(&mock).len() == 100).await;
+    eventually("all is out", || out(&mock).len() == 100).await;
     stop.send(()).unwrap();
     running.await.unwrap().unwrap();
     assert_eq!(out(&mock), (0..100).collect::<Vec<_>>());
@@ -253,17 +244,17 @@ async fn a_rebalance_ends_the_transaction_early_and_nothing_is_done_twice() {
         steps
     };
     let joining = async {
-        until("all is read", || mock.values(2).len() == 40).await;
+        eventually("all is read", || mock.values(2).len() == 40).await;
         processor(&client, "copying-2").await
     };
     let (steps, mut second) = tokio::join!(step, joining);
     assert!(matches!(steps.last(), Some(Step::Committed(40))), "{steps:?}");
-    until("it has the other half", || second.group().assignment().len() == 1).await;
+    eventually("it has the other half", || second.group().assignment().len() == 1).await;
     fill(&client, 40..60).await;
     until_out(&mock, &mut second, 50).await;
     assert_eq!(handle.assignment().len(), 1, "the first has kept its half");
     first.close().await.unwrap();
-    until("the second has both", || second.group().assignment().len() == 2).await;
+    eventually("the second has both", || second.group().assignment().len() == 2).await;
     until_out(&mock, &mut second, 60).await;
     assert_eq!(out(&mock), (0..60).collect::<Vec<_>>());
 }
@@ -328,7 +319,7 @@ async fn a_group_goes_on_behind_what_was_aborted() {
         let record = Record::new(value.to_string());
         drop(transaction.send_to(TOPIC, PartitionId(value % 2), record).await.unwrap());
     }
-    until("all is stored", || mock.values(0).len() + mock.values(1).len() == 20).await;
+    eventually("all is stored", || mock.values(0).len() + mock.values(1).len() == 20).await;
     transaction.abort().await.unwrap();
     let committed = |group: &crate::mock::groups::Group| [0, 1].map(|p| group.offsets.get(&p).copied());
 
@@ -344,7 +335,7 @@ async fn a_group_goes_on_behind_what_was_aborted() {
     // A member that commits by itself does the same.
     let transaction = other.begin().await.unwrap();
     drop(transaction.send_to(TOPIC, PartitionId(0), Record::new("200")).await.unwrap());
-    until("it is stored", || mock.values(0).len() == 11).await;
+    eventually("it is stored", || mock.values(0).len() == 11).await;
     transaction.abort().await.unwrap();
     let options = flotilla_client::GroupOptions {
         auto_commit: Some(Duration::from_millis(50)),

@@ -8,10 +8,11 @@ use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_client::types::{Offset, PartitionId, Reason};
 use flotilla_client::{Class, Client, Options, ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_test_util::eventually;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{Barrier, Notify};
 
 const SOON: Duration = Duration::from_millis(200);
@@ -32,14 +33,6 @@ pub async fn fill(mock: &Mock, client: &Client, numbers: std::ops::Range<u32>) {
 
 pub fn number(record: &LeasedRecord) -> u32 {
     std::str::from_utf8(record.value.as_deref().unwrap()).unwrap().parse().unwrap()
-}
-
-pub async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < PROGRESS, "{what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// The next record, which has to come.
@@ -66,7 +59,7 @@ async fn every_record_is_handled_by_one_worker() {
             worker.close().await.unwrap();
         })
     });
-    until("300 records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 300).await;
+    eventually("300 records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 300).await;
     stop.notify_waiters();
     for worker in workers {
         worker.await.unwrap();
@@ -101,8 +94,8 @@ async fn what_fails_comes_again_and_poison_becomes_a_dead_letter_with_its_reason
         };
         worker.run(handler).await
     });
-    until("three dead letters", || mock.with_queue(|q| q.dead.len()) == 3).await;
-    until("five records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 5).await;
+    eventually("three dead letters", || mock.with_queue(|q| q.dead.len()) == 3).await;
+    eventually("five records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 5).await;
     running.abort();
     let tries = tries.lock().clone();
     let of =
@@ -147,7 +140,7 @@ async fn as_many_handlers_run_as_there_are_places() {
         };
         worker.run(handler).await
     });
-    until("30 records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 30).await;
+    eventually("30 records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 30).await;
     running.abort();
     assert_eq!(most.load(Ordering::SeqCst), 3);
 }
@@ -190,7 +183,7 @@ async fn a_worker_that_closes_gives_back_what_it_has_not_begun() {
     fill(&mock, &client, 0..3).await;
     let mut worker = client.queue("billing").topics([TOPIC]).start().unwrap();
     let record = next(&mut worker).await;
-    until("a record from each partition", || mock.with_queue(|q| q.entries.len()) == 3).await;
+    eventually("a record from each partition", || mock.with_queue(|q| q.entries.len()) == 3).await;
     let begun = record.offset;
     let closing = tokio::spawn(worker.close());
     record.ack().await.unwrap();
@@ -215,7 +208,8 @@ async fn a_handler_that_does_not_end_is_dropped_and_its_record_was_not_tried() {
         std::future::pending()
     };
     worker.run_until(begun.notified(), hangs).await.unwrap();
-    until("the record is given back", || mock.with_queue(|q| q.with(Outcome::Release).contains(&0))).await;
+    eventually("the record is given back", || mock.with_queue(|q| q.with(Outcome::Release).contains(&0)))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

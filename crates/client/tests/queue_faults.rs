@@ -2,12 +2,13 @@
 
 use crate::mock::queue::QueueFault;
 use crate::mock::{Mock, TOPIC};
-use crate::queue::{connect, fill, next, number, until};
+use crate::queue::{connect, fill, next, number};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedRecord, Notice};
 use flotilla_client::types::{Offset, TopicName};
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
+use flotilla_test_util::eventually;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -53,7 +54,7 @@ async fn an_ack_survives_a_leader_that_moves_and_one_that_dies() {
             mock.kill(0);
         }
         mock.lead(0, Some(1));
-        until("a stream to the next leader", || mock.with_queue(|q| q.opened.len()) >= 2).await;
+        eventually("a stream to the next leader", || mock.with_queue(|q| q.opened.len()) >= 2).await;
         let held = mock.with_queue(|q| q.opened.last().unwrap().held.clone());
         assert!(held.contains(record.delivery_id()), "the next leader hears what is in work: {held:?}");
         record.ack().await.unwrap();
@@ -148,7 +149,7 @@ async fn while_handlers_rest_no_record_comes_again_and_again() {
     let running = tokio::spawn(async move {
         worker.run(|_| async { Err(HandlerError::retry("the bank does not answer")) }).await
     });
-    until("the breaker opens", || handle.breaker() == BreakerState::Open).await;
+    eventually("the breaker opens", || handle.breaker() == BreakerState::Open).await;
     tokio::time::sleep(TIME_TO_COME).await;
     let mut released = mock.with_queue(|q| q.with(Outcome::Release));
     let count = released.len();
@@ -178,13 +179,13 @@ async fn handlers_that_keep_failing_get_a_rest_and_go_on_once_they_work() {
         };
         async move { worker.run(handler).await }
     });
-    until("the breaker opens", || handle.breaker() == BreakerState::Open).await;
+    eventually("the breaker opens", || handle.breaker() == BreakerState::Open).await;
     let before = calls.load(Ordering::SeqCst);
     assert!(before >= 3, "{before}");
-    until("one more is tried", || calls.load(Ordering::SeqCst) > before).await;
+    eventually("one more is tried", || calls.load(Ordering::SeqCst) > before).await;
     is_down.store(false, Ordering::SeqCst);
-    until("all records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 20).await;
-    until("the breaker is closed", || handle.breaker() == BreakerState::Closed).await;
+    eventually("all records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 20).await;
+    eventually("the breaker is closed", || handle.breaker() == BreakerState::Closed).await;
     running.abort();
 }
 
@@ -241,10 +242,10 @@ async fn bad_records_do_not_stop_good_ones_and_the_pause_is_reported() {
         };
         let running = tokio::spawn(async move { worker.run(handler).await });
         let is_pause = |notice: &Notice| matches!(notice, Notice::Paused { reason, .. } if reason == "bad");
-        until("the pause is reported", || handle.take_notices().iter().any(is_pause)).await;
+        eventually("the pause is reported", || handle.take_notices().iter().any(is_pause)).await;
         fill(&mock, &client, bad..bad + GOOD as u32).await;
-        until("good records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == GOOD).await;
-        until("the end is reported", || handle.take_notices().contains(&Notice::Resumed)).await;
+        eventually("good records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == GOOD).await;
+        eventually("the end is reported", || handle.take_notices().contains(&Notice::Resumed)).await;
         running.abort();
     }
 }

@@ -9,9 +9,10 @@ mod charge_once;
 
 use crate::mock::queue::State;
 use crate::mock::{Mock, TOPIC};
-use crate::queue::{connect, fill, until};
+use crate::queue::{connect, fill};
 use flotilla_client::{ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_test_util::eventually;
 use std::sync::Arc;
 
 fn done(mock: &Mock) -> usize {
@@ -29,11 +30,11 @@ async fn an_order_that_comes_again_is_charged_once() {
     let running = tokio::spawn(async move {
         worker.run(move |order| charge_once::charge(Arc::clone(&charges), order)).await
     });
-    until("all orders are charged", || done(&mock) == 11).await;
+    eventually("all orders are charged", || done(&mock) == 11).await;
     assert_eq!(ledger.total(), 55);
     // As if each worker had died before its ack.
     mock.with_queue(|q| q.entries.values_mut().for_each(|entry| entry.state = State::Available));
-    until("all orders have come again", || done(&mock) == 22).await;
+    eventually("all orders have come again", || done(&mock) == 22).await;
     assert_eq!(ledger.total(), 55);
     running.abort();
 }
@@ -54,7 +55,7 @@ async fn a_trip_is_booked_as_a_whole_or_not_at_all() {
             tokio::spawn(
                 async move { worker.run(move |trip| book_trip::book(Arc::clone(&trips), trip)).await },
             );
-        until("the trip is done", || done(&mock) == 1).await;
+        eventually("the trip is done", || done(&mock) == 1).await;
         let bookings = agency.bookings.lock().len();
         assert_eq!(bookings, if sold_out.is_none() { 3 } else { 0 });
         assert_eq!(mock.with_queue(|q| q.with(Outcome::Retry).len()), 2, "each outage cost an attempt");

@@ -2,8 +2,9 @@
 
 use crate::mock::queue::QueueFault;
 use crate::mock::{Mock, PROGRESS, TOPIC};
-use crate::queue::{connect, fill, next, until};
+use crate::queue::{connect, fill, next};
 use flotilla_client::queue::admin::QueuePolicy;
+use flotilla_test_util::eventually;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -20,7 +21,7 @@ async fn a_handler_that_times_out_fails_its_attempts_with_that_reason() {
     }
     let mut worker = start(Duration::from_millis(20)).unwrap();
     let handle = worker.handle();
-    let failed = until("five failed attempts", || handle.settlements().retried == 5);
+    let failed = eventually("five failed attempts", || handle.settlements().retried == 5);
     worker.run_until(failed, |_| std::future::pending()).await.unwrap();
     assert_eq!(mock.with_queue(|q| q.dead[0].reason.clone()), "timed out after 20ms");
     assert_eq!((handle.settlements().exhausted, handle.settlements().total()), (1, 5));
@@ -36,7 +37,7 @@ async fn a_disconnected_worker_loses_its_lease_after_the_duration_of_the_group()
     fill(&mock, &client, 0..1).await;
     let mut worker = client.queue("billing").topics([TOPIC]).start().unwrap();
     let record = next(&mut worker).await;
-    until("an extension", || mock.with_queue(|q| !q.extensions.is_empty())).await;
+    eventually("an extension", || mock.with_queue(|q| !q.extensions.is_empty())).await;
     assert_eq!(mock.with_queue(|q| q.extensions[0]), Some(lease));
     mock.kill(0);
     tokio::time::timeout(PROGRESS, record.lost()).await.unwrap();

@@ -3,12 +3,13 @@
 use crate::mock::groups::GroupFault;
 use crate::mock::queue::State;
 use crate::mock::{Mock, TOPIC};
-use crate::queue::{connect, fill, next, until};
+use crate::queue::{connect, fill, next};
 use flotilla_client::TransactionalProducer;
 use flotilla_client::queue::{HandlerError, LeasedRecord, QueueConsumer};
 use flotilla_client::transactions::Ended;
 use flotilla_client::types::{Failure, Reason};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_test_util::eventually;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,7 +115,7 @@ async fn one_expired_lease_fails_the_transaction() {
     let transaction = producer.begin().await.unwrap();
     transaction.ack_all(records).await.unwrap();
     transaction.commit().await.unwrap();
-    until("each delivery is counted once", || counts(&worker) == [2, 2, 0]).await;
+    eventually("each delivery is counted once", || counts(&worker) == [2, 2, 0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -127,7 +128,7 @@ async fn the_lease_is_extended_during_the_call_and_cancelling_it_prevents_the_co
         if is_polled {
             tokio::select! {
                 result = call => panic!("{result:?}"),
-                () = until("an extension", || mock.with_queue(|q| !q.extensions.is_empty())) => {}
+                () = eventually("an extension", || mock.with_queue(|q| !q.extensions.is_empty())) => {}
             }
         } else {
             drop(call);
@@ -146,7 +147,7 @@ async fn a_commit_without_a_response_leaves_the_record_to_the_transaction() {
         mock.with_transactions(|t| t.end_faults.push_back(GroupFault::Hang));
         tokio::select! {
             result = transaction.commit() => panic!("{result:?}"),
-            () = until("the request", || mock.with_transactions(|t| t.end_faults.is_empty())) => {}
+            () = eventually("the request", || mock.with_transactions(|t| t.end_faults.is_empty())) => {}
         }
         assert_eq!((counts(&worker), worker.in_work()), ([0, 0, 0], 0));
         if is_resolved {
@@ -155,7 +156,7 @@ async fn a_commit_without_a_response_leaves_the_record_to_the_transaction() {
         drop(producer);
         let (expected, state) =
             if is_resolved { ([1, 0, 0], State::Settled) } else { ([0, 0, 1], State::Pending) };
-        until("the count", || counts(&worker) == expected).await;
+        eventually("the count", || counts(&worker) == expected).await;
         worker.close().await.unwrap();
         mock.with_queue(|q| assert_eq!(q.entries[&(0, 0)].state, state));
     }
@@ -165,7 +166,7 @@ async fn a_commit_without_a_response_leaves_the_record_to_the_transaction() {
 async fn a_handler_that_succeeds_does_not_acknowledge_the_record_of_an_aborted_transaction() {
     let (mock, mut worker, producer) = start(1, 1).await;
     let (producer, handle) = (Arc::new(tokio::sync::Mutex::new(producer)), worker.handle());
-    let done = until("the commit", || handle.settlements().acknowledged == 1);
+    let done = eventually("the commit", || handle.settlements().acknowledged == 1);
     let handler = move |record: LeasedRecord| {
         let producer = Arc::clone(&producer);
         async move {

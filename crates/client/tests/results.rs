@@ -1,11 +1,12 @@
 //! Commits, acknowledgements and flushes depend on the records that the application has sent.
 
 use crate::mock::{Fault, Mock, PROGRESS, TOPIC};
-use crate::queue::{connect, fill, number, until};
+use crate::queue::{connect, fill, number};
 use flotilla_client::queue::LeasedRecord;
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, Delivery, GroupConsumer, Producer, ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_test_util::eventually;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +62,7 @@ async fn auto_commit_is_suspended_until_a_failure_is_seen() {
     assert_eq!(committed(&mock), None);
     delivery.await.unwrap_err();
     consumer.poll(Duration::ZERO).await.unwrap();
-    until("the commit", || committed(&mock) == Some(1)).await;
+    eventually("the commit", || committed(&mock) == Some(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,7 +116,10 @@ async fn a_job_fails_only_for_a_failure_that_its_handler_has_not_received() {
                 Ok(())
             }
         };
-        worker.run_until(until("a settlement", || handle.settlements().total() == 1), handler).await.unwrap();
+        worker
+            .run_until(eventually("a settlement", || handle.settlements().total() == 1), handler)
+            .await
+            .unwrap();
         assert_eq!(mock.with_queue(|queue| queue.with(outcome)), [0]);
         producer.try_flush().await.unwrap();
     }

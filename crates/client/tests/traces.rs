@@ -2,54 +2,21 @@
 //! nothing of it happens where it is off.
 
 use crate::mock::{Fault, Mock, TOPIC};
-use flotilla_client::traces::{Origin, Span, SpanSink, TraceContext, TraceId, Traces};
+use flotilla_client::traces::{Span, SpanSink, TraceContext, TraceId, Traces};
 use flotilla_client::types::trace::{SpanId, SpanKind, Value};
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
+use flotilla_test_util::RecordedSpans;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const P0: PartitionId = PartitionId(0);
 const SOON: Duration = Duration::from_millis(500);
 
-#[derive(Debug, Default)]
-struct Kept {
-    spans: Mutex<Vec<Span>>,
-    malformed: AtomicU64,
-}
-
-impl SpanSink for Kept {
-    fn admits(&self, _: Origin) -> bool {
-        true
-    }
-    fn record(&self, span: Span) {
-        self.spans.lock().push(span);
-    }
-    fn malformed(&self) {
-        self.malformed.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-impl Kept {
-    fn named(&self, name: &str) -> Vec<Span> {
-        self.spans.lock().iter().filter(|span| span.name == name).cloned().collect()
-    }
-
-    #[track_caller]
-    fn only(&self, name: &str) -> Span {
-        let named = self.named(name);
-        let names: Vec<_> = self.spans.lock().iter().map(|span| span.name.to_string()).collect();
-        let [span] = named.as_slice() else {
-            panic!("{} spans are named {name:?} of {names:?}", named.len())
-        };
-        span.clone()
-    }
-}
-
-async fn connect(mock: &Mock, traces: impl FnOnce(Traces) -> Traces) -> (Client, Arc<Kept>) {
-    let kept = Arc::new(Kept::default());
+async fn connect(mock: &Mock, traces: impl FnOnce(Traces) -> Traces) -> (Client, Arc<RecordedSpans>) {
+    let kept = Arc::new(RecordedSpans::default());
     let traces = traces(Traces::to(Arc::clone(&kept) as Arc<dyn SpanSink>));
     let client = Client::connect(mock.endpoints(), Options { traces, ..Options::default() }).await.unwrap();
     (client, kept)
@@ -461,7 +428,7 @@ async fn a_queues_record_has_its_handler_and_its_ack_in_its_own_trace() {
 async fn a_ratio_that_is_none_is_refused() {
     let mock = Mock::start(1, 1);
     for ratio in [-0.1, 1.5, f64::NAN] {
-        let traces = Traces::to(Arc::new(Kept::default())).ratio(ratio);
+        let traces = Traces::to(Arc::new(RecordedSpans::default())).ratio(ratio);
         let refused = Client::connect(mock.endpoints(), Options { traces, ..Options::default() }).await;
         assert!(refused.unwrap_err().message().contains("0 to 1"), "{ratio}");
     }

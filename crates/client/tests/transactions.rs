@@ -8,6 +8,7 @@ use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
 use flotilla_client::{
     Client, ConsumerOptions, Isolation, Options, Position, ProducerOptions, Record, TransactionalProducer,
 };
+use flotilla_test_util::eventually;
 use std::time::{Duration, Instant};
 
 const P0: PartitionId = PartitionId(0);
@@ -53,16 +54,6 @@ fn numbers(values: std::ops::Range<u32>) -> Vec<u32> {
     values.collect()
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..4_000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("never: {what}");
-}
-
 fn refuse(reason: Reason) -> GroupFault {
     GroupFault::Refuse(Failure::new(reason, "by script"))
 }
@@ -75,8 +66,10 @@ async fn what_is_committed_is_seen_at_once_and_what_is_aborted_never() {
     for round in 0..4u32 {
         let transaction = producer.begin().await.unwrap();
         send(&transaction, round * 20..round * 20 + 20).await;
-        until("all is stored", || mock.values(0).len() + mock.values(1).len() == 20 * (round as usize + 1))
-            .await;
+        eventually("all is stored", || {
+            mock.values(0).len() + mock.values(1).len() == 20 * (round as usize + 1)
+        })
+        .await;
         let before = seen(&mock);
         assert!(before.iter().all(|value| *value < round * 20 && value / 20 % 2 == 0), "{before:?}");
         if round % 2 == 0 {
@@ -126,7 +119,7 @@ async fn readers_go_past_what_is_aborted() {
         if round % 2 == 0 {
             transaction.commit().await.unwrap();
         } else {
-            until("all is stored", || {
+            eventually("all is stored", || {
                 mock.values(0).len() + mock.values(1).len() == 20 * (round as usize + 1)
             })
             .await;
@@ -253,7 +246,7 @@ async fn a_commit_that_was_cancelled_in_flight_has_an_unknown_outcome_after_a_ta
     send(&transaction, 0..2).await;
     tokio::select! {
         result = transaction.commit() => panic!("the commit has no response: {result:?}"),
-        () = until("the commit is in flight", || mock.with_transactions(|t| t.end_faults.len() < 100)) => {}
+        () = eventually("the commit is in flight", || mock.with_transactions(|t| t.end_faults.len() < 100)) => {}
     }
     mock.with_transactions(|t| t.end_faults.clear());
     let _successor = holder(&client).await;
@@ -271,7 +264,7 @@ async fn a_transaction_that_timed_out_is_abortable_and_the_producer_goes_on() {
     // Heard of with the commit.
     let transaction = producer.begin().await.unwrap();
     send(&transaction, 0..6).await;
-    until("all is stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
+    eventually("all is stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
     mock.time_out(ID);
     let error = transaction.commit().await.unwrap_err();
     assert!(error.is_abortable(), "{error}");
@@ -280,7 +273,7 @@ async fn a_transaction_that_timed_out_is_abortable_and_the_producer_goes_on() {
     // Heard of while sending.
     let transaction = producer.begin().await.unwrap();
     send(&transaction, 6..8).await;
-    until("all is stored", || mock.values(0).len() + mock.values(1).len() == 8).await;
+    eventually("all is stored", || mock.values(0).len() + mock.values(1).len() == 8).await;
     mock.time_out(ID);
     let delivery = transaction.send_to(TOPIC, P0, Record::new("8")).await.unwrap();
     assert_eq!(delivery.await.unwrap_err().reason(), Some(Reason::InvalidProducerEpoch));
@@ -380,7 +373,7 @@ async fn a_coordinator_that_moves_costs_time_and_nothing_else() {
     let mut producer = holder(&client).await;
     let transaction = producer.begin().await.unwrap();
     send(&transaction, 0..12).await;
-    until("all is stored", || mock.values(0).len() + mock.values(1).len() == 12).await;
+    eventually("all is stored", || mock.values(0).len() + mock.values(1).len() == 12).await;
     mock.with_transactions(|t| {
         t.end_faults.extend([
             refuse(Reason::NotCoordinator),
@@ -409,7 +402,7 @@ async fn a_transaction_dropped_while_sending_is_aborted() {
     let transaction = producer.begin().await.unwrap();
     let delivery = transaction.send_to(TOPIC, P0, Record::new("0")).await.unwrap();
     send(&transaction, 1..20).await;
-    until("something is stored", || !mock.values(0).is_empty()).await;
+    eventually("something is stored", || !mock.values(0).is_empty()).await;
     drop(transaction);
     let error = tokio::time::timeout(Duration::from_secs(5), delivery).await.unwrap().unwrap_err();
     assert_eq!(error.reason(), Some(Reason::TransactionAbortable));
@@ -428,13 +421,14 @@ async fn a_producer_dropped_with_its_transaction_leaves_nothing_open() {
         let mut producer = holder(&client).await;
         let transaction = producer.begin().await.unwrap();
         send(&transaction, 0..6).await;
-        until("stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
+        eventually("stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
         mock.with_transactions(|t| t.end_faults.extend([GroupFault::Lose, GroupFault::DoAndLose]));
     };
     fails.await;
-    until("aborted", || mock.with_transactions(|t| t.ids[ID].last_end.is_some())).await;
+    eventually("aborted", || mock.with_transactions(|t| t.ids[ID].last_end.is_some())).await;
     assert_eq!(seen(&mock), []);
-    until("nothing holds readers back", || mock.with_partition(0, |p| p.stable() == p.next_offset)).await;
+    eventually("nothing holds readers back", || mock.with_partition(0, |p| p.stable() == p.next_offset))
+        .await;
 }
 
 /// A record that failed for good is never left out of a commit, whatever the application awaited.
@@ -553,7 +547,7 @@ async fn transactions_are_seen_and_aborted_from_outside() {
     let _other = client.transactional_producer("another").start().await.unwrap();
     let transaction = producer.begin().await.unwrap();
     send(&transaction, 0..6).await;
-    until("stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
+    eventually("stored", || mock.values(0).len() + mock.values(1).len() == 6).await;
     let admin = client.admin();
     let all = admin.transactions("").await.unwrap();
     assert_eq!(all.iter().map(|t| t.transactional_id.as_str()).collect::<Vec<_>>(), ["another", ID]);

@@ -206,6 +206,8 @@ fn a_timestamp_in_another_unit_causes_a_warning() {
                    expected Unix milliseconds: 1769860800000";
     let microseconds = "the timestamp is compared with a time after the year 9999, because 1769860800000000 is in \
                         micro- or nanoseconds, expected Unix milliseconds: 1769860800000";
+    let list =
+        "route \"a,b\" is one pattern, including its commas, spaces and quotes; pass several separately";
     for (text, expected) in [
         ("timestamp > 1769860800", vec![seconds]),
         ("1769860800 <= timestamp", vec![seconds]),
@@ -214,6 +216,8 @@ fn a_timestamp_in_another_unit_causes_a_warning() {
         ("timestamp > 0 && timestamp < 1769860800000", vec![]),
         ("timestamp > timestamp('1970-01-21T11:37:40.8Z')", vec![]),
         ("int(headers.time) > 1769860800", vec![]),
+        ("route('a.*', 'b.#')", vec![]),
+        ("!route('a,b')", vec![list]),
     ] {
         assert_eq!(Filter::parse(text).unwrap().warnings(), expected, "{text}");
     }

@@ -9,6 +9,15 @@ pub(crate) fn of(expression: &Expression) -> Vec<String> {
         Expression::And(operands) | Expression::Or(operands) => operands.iter().flat_map(of).collect(),
         Expression::Compare(Operand::Timestamp, _, literal) => wrong_unit(literal).into_iter().collect(),
         Expression::In(Operand::Timestamp, literals) => literals.iter().filter_map(wrong_unit).collect(),
+        Expression::Route(patterns) => {
+            let lists = patterns.iter().filter(|pattern| pattern.text.contains([',', ' ', '\'', '"']));
+            let describe = |text| {
+                format!(
+                    "route {text:?} is one pattern, including its commas, spaces and quotes; pass several separately"
+                )
+            };
+            lists.map(|pattern| describe(&pattern.text)).collect()
+        }
         _ => Vec::new(),
     }
 }

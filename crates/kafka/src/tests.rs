@@ -20,6 +20,7 @@ use crate::{Authenticator, ConnectionError, Metrics, Options, Service};
 use bytes::{BufMut, Bytes};
 use flotilla_broker::testing::{self, Node, TestClock};
 use flotilla_broker::{Broker, Config, Context};
+use flotilla_test_util::eventually;
 use flotilla_types::Tracer;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -40,19 +41,12 @@ const TOPIC: &str = "orders";
 /// The capacity of a connection in each direction.
 const STREAM_BYTES: usize = 3000;
 
-async fn until(condition: impl Fn() -> bool) {
-    let reached = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), reached).await.unwrap();
-}
-
 async fn service(broker: &Arc<Broker>) -> Service {
     broker.advertise_kafka(Some(format!("[::1]:{}", 9000 + broker.node().get())));
-    until(|| broker.kafka_ready().is_ok() && broker.routes().kafka_addresses.contains_key(&broker.node()))
-        .await;
+    eventually("the expected state", || {
+        broker.kafka_ready().is_ok() && broker.routes().kafka_addresses.contains_key(&broker.node())
+    })
+    .await;
     broker.await_access().await;
     let options = Options {
         auto_create_topics: false,

@@ -1,9 +1,10 @@
 //! What an acknowledgement waits for: a majority that has synced.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, identity, offset, offset_of};
+use crate::harness::{Cluster, SHARD, command, config, identity, offset, offset_of};
 use bytes::Bytes;
 use flotilla_raft::store::{MemoryStore, Store};
 use flotilla_raft::{Config, Inbound, ProposeError};
+use flotilla_test_util::eventually;
 use flotilla_types::NodeId;
 use futures::FutureExt;
 use std::collections::BTreeMap;

@@ -1,10 +1,11 @@
 //! A replica keeps sealed entries until it holds their chunk, or no longer needs it.
 
-use crate::harness::{Cluster, SHARD, config, eventually, store_at};
+use crate::harness::{Cluster, SHARD, config, store_at};
 use crate::replicas::propose;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::store::Store;
+use flotilla_test_util::eventually;
 use flotilla_types::{Chunk, ChunkId, FeatureLevel, NodeId, Offset};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! Three nodes in one process keep what they acknowledge: appends, kills, partitions, restarts, transfers.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, offset, offset_of};
+use crate::harness::{Cluster, SHARD, command, config, offset, offset_of};
 use bytes::Bytes;
 use flotilla_raft::ProposeError;
+use flotilla_test_util::eventually;
 use flotilla_types::{NodeId, ShardId};
 use futures::future::join_all;
 use std::sync::atomic::Ordering;

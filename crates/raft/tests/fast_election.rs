@@ -1,11 +1,12 @@
 //! A leader whose process is gone, or is wrongly reported as gone, is replaced at once: one leader per term,
 //! and no acknowledged entry is lost.
 
-use crate::harness::{Cluster, SHARD, Witness, command, config, eventually, offset};
+use crate::harness::{Cluster, SHARD, Witness, command, config, offset};
 use bytes::Bytes;
 use flotilla_raft::metrics::{Cause, CauseLabel};
 use flotilla_raft::store::Store;
 use flotilla_raft::{Config, Inbound, PeerState, Shard};
+use flotilla_test_util::eventually;
 use flotilla_types::{NodeId, Offset, ShardId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;

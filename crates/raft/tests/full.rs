@@ -1,11 +1,12 @@
 //! A follower whose disk is full: it takes no records, and everything else goes on.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, offset, offset_of};
+use crate::harness::{Cluster, SHARD, command, config, offset, offset_of};
 use bytes::Bytes;
 use flotilla_machine::controller::{Command as Intent, NodeSpec};
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::Error;
 use flotilla_raft::store::Store;
+use flotilla_test_util::eventually;
 use flotilla_types::{ClusterId, NodeId, Offset, ShardId};
 use std::time::Duration;
 

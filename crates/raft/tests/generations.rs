@@ -1,10 +1,11 @@
 //! Replicas that are created again on the same node: each generation is a different member of the Raft group.
 
-use crate::harness::{Cluster, SHARD, change, config, eventually, first, offset, store_at};
+use crate::harness::{Cluster, SHARD, change, config, first, offset, store_at};
 use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, RemoveLearners, SetVoters};
 use flotilla_raft::store::{MemoryStore, ReplicaRecord, Store};
 use flotilla_raft::{Error, Shard};
+use flotilla_test_util::eventually;
 use flotilla_types::{FeatureLevel, Generation, NodeId, ReplicaId};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! A leader proves its leadership by a lease or a read barrier, and stops advertising itself without a majority.
 
-use crate::harness::{Cluster, SHARD, change, command, config, eventually, first, offset};
+use crate::harness::{Cluster, SHARD, change, command, config, first, offset};
 use bytes::Bytes;
 use flotilla_raft::{Config, MembershipChange};
+use flotilla_test_util::eventually;
 use flotilla_types::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

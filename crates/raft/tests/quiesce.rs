@@ -1,8 +1,9 @@
 //! Idle shards are quiesced, cost nothing, and resume after a write or when a peer dies or restarts.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, offset, offset_of};
+use crate::harness::{Cluster, SHARD, command, config, offset, offset_of};
 use bytes::Bytes;
 use flotilla_raft::Config;
+use flotilla_test_util::eventually;
 use flotilla_types::{NodeId, ShardId};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,9 +1,10 @@
 //! Forcing one replica to continue a shard that has no majority.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, first, offset};
+use crate::harness::{Cluster, SHARD, command, config, first, offset};
 use bytes::Bytes;
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Error, Override};
+use flotilla_test_util::eventually;
 use flotilla_types::{LogId, LogIndex, NodeId, Offset, ShardId, Term};
 use std::time::Duration;
 

@@ -1,11 +1,12 @@
 //! Replicas that join, leave, fall behind the purge point or lose their log: the state each must end with.
 
-use crate::harness::{Cluster, SHARD, change, command, config, eventually, first, identity, offset};
+use crate::harness::{Cluster, SHARD, change, command, config, first, identity, offset};
 use bytes::Bytes;
 use flotilla_machine::{Command, Kind, Outcome};
 use flotilla_raft::Config;
 use flotilla_raft::MembershipChange::{AddLearners, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
+use flotilla_test_util::eventually;
 use flotilla_types::{NodeId, Offset};
 use std::collections::BTreeSet;
 

@@ -1,13 +1,12 @@
 //! A leader that restarts without entries it had sent but not synced, and a change that a lost leader left
 //! unfinished.
 
-use crate::harness::{
-    Cluster, SHARD, change, command, config, eventually, first, identity, offset, offset_of,
-};
+use crate::harness::{Cluster, SHARD, change, command, config, first, identity, offset, offset_of};
 use bytes::Bytes;
 use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, LeaveJoint, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
+use flotilla_test_util::eventually;
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

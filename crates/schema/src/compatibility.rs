@@ -2,80 +2,17 @@
 
 use crate::error::truncate;
 use crate::limits::CHANGES_MAX;
+pub use flotilla_types::api::Compatibility;
 use std::fmt;
-use std::str::FromStr;
-
-/// What a new version must guarantee. A transitive level covers all earlier versions instead of only the latest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Compatibility {
-    /// Every change is allowed.
-    None,
-    /// The new schema can read values of the latest version.
-    #[default]
-    Backward,
-    /// The new schema can read values of every version.
-    BackwardTransitive,
-    /// The latest version can read values of the new schema.
-    Forward,
-    /// Every version can read values of the new schema.
-    ForwardTransitive,
-    /// Both `Backward` and `Forward`.
-    Full,
-    /// Both `BackwardTransitive` and `ForwardTransitive`.
-    FullTransitive,
-}
-
-impl Compatibility {
-    /// Every level.
-    pub const ALL: [Self; 7] = [
-        Self::None,
-        Self::Backward,
-        Self::BackwardTransitive,
-        Self::Forward,
-        Self::ForwardTransitive,
-        Self::Full,
-        Self::FullTransitive,
-    ];
-
-    /// The name on the command line, such as `full-transitive`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Backward => "backward",
-            Self::BackwardTransitive => "backward-transitive",
-            Self::Forward => "forward",
-            Self::ForwardTransitive => "forward-transitive",
-            Self::Full => "full",
-            Self::FullTransitive => "full-transitive",
-        }
-    }
-
-    /// Whether the level covers all earlier versions.
-    pub fn is_transitive(self) -> bool {
-        matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
-    }
-
-    pub(crate) fn directions(self) -> &'static [Direction] {
-        match self {
-            Self::None => &[],
-            Self::Backward | Self::BackwardTransitive => &[Direction::Backward],
-            Self::Forward | Self::ForwardTransitive => &[Direction::Forward],
-            Self::Full | Self::FullTransitive => &[Direction::Backward, Direction::Forward],
-        }
-    }
-}
 
 /// Also accepts Confluent's spelling, such as `FULL_TRANSITIVE`.
-impl FromStr for Compatibility {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let name = text.to_ascii_lowercase().replace('_', "-");
-        Self::ALL.into_iter().find(|level| level.name() == name).ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
-            truncate(format!("{text:?} is not a compatibility level; expected one of {names}"))
-        })
-    }
+/// The directions that `level` checks.
+pub(crate) fn directions(level: Compatibility) -> impl Iterator<Item = Direction> {
+    level
+        .is_backward()
+        .then_some(Direction::Backward)
+        .into_iter()
+        .chain(level.is_forward().then_some(Direction::Forward))
 }
 
 /// Which of the writer's values a reader must accept. A Protobuf writer is always assumed to write only declared fields.

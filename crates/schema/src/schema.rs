@@ -196,7 +196,7 @@ impl Schema {
         let versions =
             history.iter().enumerate().rev().take(if level.is_transitive() { usize::MAX } else { 1 });
         for (against, old) in versions.filter(|(_, old)| old.fingerprint() != self.fingerprint()) {
-            for &direction in level.directions() {
+            for direction in crate::compatibility::directions(level) {
                 let report =
                     &mut Report { changes: &mut changes, against, direction, strictness, is_successor };
                 let (reader, writer) = report.orient(self, old);

@@ -162,3 +162,25 @@ fn base_family(cache: &Cache) -> Options {
     options.set_compression_type(DBCompressionType::None);
     options
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_texts_of_rocksdb_are_classified() {
+        for (error, transient, media) in [
+            ("IO error: While pread offset 0 len 4096: /d/000012.sst: Input/output error", true, true),
+            ("IO error: While pread offset 0 len 4096: /d/000012.sst: Bad message", true, true),
+            ("IO error: While open a file for random read: /d/000012.sst: Too many open files", true, false),
+            (
+                "IO error: No such file or directory: While open a file for random read: /d/000012.sst",
+                false,
+                false,
+            ),
+            ("Corruption: block checksum mismatch", false, false),
+        ] {
+            assert_eq!((is_transient(error), is_media_error(error)), (transient, media), "{error}");
+        }
+    }
+}

@@ -159,7 +159,7 @@ impl Connector {
             let is_node = probe::node_port(&target).await.is_some();
             if is_node || matches!(Protocol::at(&target).await, None | Some(Protocol::Closed | Protocol::Tls))
             {
-                return Err(ConnectError::Tcp(io::Error::other(probe::CLOSED)));
+                return Err(ConnectError::Tcp(io::Error::other(probe::Cause::Closed)));
             }
             (connected, diagnosis) = self.attempt().await?;
         }

@@ -1,7 +1,7 @@
 //! Certificates and keys from PEM files, as editors and other programs save them.
 
 use crate::algorithm::SUPPORTED_KEYS;
-use crate::pem::{Block, DAMAGED, blocks};
+use crate::pem::{Block, Defect, blocks};
 use flotilla_types::file::FileKind;
 use flotilla_types::text;
 use rustls::RootCertStore;
@@ -174,6 +174,13 @@ impl<'f> Pem<'f> {
         })
     }
 
+    /// The first block that is damaged.
+    pub(crate) fn damaged(&self) -> Option<Unusable> {
+        let text = self.text().unwrap_or_default();
+        let line = blocks(&text).into_iter().find(|block| block.certificate() == Err(Defect::Damaged))?.line;
+        Some(self.unusable(format!("the PEM block at line {line} {}", Defect::Damaged)))
+    }
+
     /// A warning for each block that [`Self::certificates`] skips.
     pub(crate) fn skipped(&self) -> Vec<Unusable> {
         let (_, problems) = self.scan(&self.text().unwrap_or_default());
@@ -204,7 +211,7 @@ impl<'f> Pem<'f> {
             Some(block) if block.label.starts_with("DSA") => {
                 self.unusable(format!("the key type DSA is not supported; use {SUPPORTED_KEYS}"))
             }
-            Some(block) => self.unusable(format!("the PEM block at line {} {DAMAGED}", block.line)),
+            Some(block) => self.unusable(format!("the PEM block at line {} {}", block.line, Defect::Damaged)),
             None if text.contains("BEGIN CERTIFICATE-----") => {
                 self.unusable("contains a certificate but no private key: are the two files swapped?")
             }

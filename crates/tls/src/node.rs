@@ -8,7 +8,6 @@ use crate::diagnosis::{Diagnosis, name_mismatch};
 use crate::files::{Part, Pem, Unusable, fingerprint};
 use crate::info::CertificateInfo;
 use crate::inspection::Inspection;
-use crate::pem::DAMAGED;
 use crate::settings::{self, provider};
 use crate::trust::{self, Usage};
 use crate::verifier::Diagnosing;
@@ -42,6 +41,7 @@ struct Loaded {
     inspection: Inspection,
     /// Warnings about unusable PEM blocks.
     skipped: Vec<Unusable>,
+    damaged: Vec<Unusable>,
 }
 
 impl fmt::Debug for NodeTls {
@@ -97,10 +97,8 @@ impl NodeTls {
     /// Rejects files with a defect that the current files do not have, even if it would not prevent a start.
     fn check_replacement(&self, next: &Loaded, addresses: &[String]) -> Result<(), Unusable> {
         let current = self.current.load();
-        let is_damage = |block: &&Unusable| block.why.ends_with(DAMAGED);
-        let is_new =
-            |block: &&Unusable| current.skipped.iter().filter(is_damage).all(|old| old.part != block.part);
-        if let Some(block) = next.skipped.iter().filter(is_damage).find(is_new) {
+        let is_new = |block: &&Unusable| current.damaged.iter().all(|old| old.part != block.part);
+        if let Some(block) = next.damaged.iter().find(is_new) {
             return Err(block.clone());
         }
         let mut covered = addresses.iter().filter(|address| current.uncovered(address).is_none());
@@ -198,6 +196,7 @@ impl Loaded {
             http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
             inspection: Inspection::new(&own.cert, &authorities.authorities()?, Arc::clone(&cas)),
             skipped,
+            damaged: certificate.damaged().into_iter().chain(authorities.damaged()).collect(),
             outgoing: settings::client(roots, cas, Some(own)),
         })
     }

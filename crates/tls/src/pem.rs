@@ -12,7 +12,14 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-pub(crate) const DAMAGED: &str = "is damaged (truncated, or with an invalid character); copy the file again";
+/// Why a block is unusable, as the predicate of a sentence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Defect {
+    #[error("is damaged (truncated, or with an invalid character); copy the file again")]
+    Damaged,
+    #[error("{0}")]
+    Other(&'static str),
+}
 
 /// A PEM block, or a fragment of one.
 pub(crate) struct Block<'t> {
@@ -42,31 +49,37 @@ impl<'t> Block<'t> {
         T::from_pem_slice(text.as_bytes()).ok().filter(|_| self.is_complete)
     }
 
-    /// The certificate in the block, or `None` for a key or its parameters. An error is the predicate of a sentence.
-    pub fn certificate(&self) -> Result<Option<CertificateDer<'static>>, &'static str> {
+    /// The certificate in the block, or `None` for a key or its parameters.
+    pub fn certificate(&self) -> Result<Option<CertificateDer<'static>>, Defect> {
         match self.label {
             label if label.ends_with(" KEY") || label.ends_with(" PARAMETERS") => return Ok(None),
-            _ if !self.is_complete => return Err(DAMAGED),
+            _ if !self.is_complete => return Err(Defect::Damaged),
             "CERTIFICATE" | "X509 CERTIFICATE" | "X.509 CERTIFICATE" | "TRUSTED CERTIFICATE" => {}
             "PKCS7" | "CMS" => {
-                return Err("is a PKCS#7 bundle; convert it with `openssl pkcs7 -print_certs`");
+                return Err(Defect::Other(
+                    "is a PKCS#7 bundle; convert it with `openssl pkcs7 -print_certs`",
+                ));
             }
-            "X509 CRL" => return Err("is a certificate revocation list, which is not supported"),
+            "X509 CRL" => {
+                return Err(Defect::Other("is a certificate revocation list, which is not supported"));
+            }
             label if label.ends_with(" REQUEST") => {
-                return Err(
+                return Err(Defect::Other(
                     "is a certificate signing request; use the certificate that the CA issued for it",
-                );
+                ));
             }
-            _ => return Err("is not a certificate, expected -----BEGIN CERTIFICATE-----"),
+            _ => return Err(Defect::Other("is not a certificate, expected -----BEGIN CERTIFICATE-----")),
         }
-        let der: CertificateDer<'static> = self.decode("CERTIFICATE").ok_or(DAMAGED)?;
-        let (_, certificate) = elements(&der).next().ok_or(DAMAGED)?;
+        let der: CertificateDer<'static> = self.decode("CERTIFICATE").ok_or(Defect::Damaged)?;
+        let (_, certificate) = elements(&der).next().ok_or(Defect::Damaged)?;
         let rest = &der[certificate.len()..];
         if !rest.is_empty() && self.label != "TRUSTED CERTIFICATE" {
-            return Err(DAMAGED);
+            return Err(Defect::Damaged);
         }
         if !Usage::Server.is_allowed_by(rest) && !Usage::Client.is_allowed_by(rest) {
-            return Err("has trust settings that exclude TLS; to use it, remove them with `openssl x509`");
+            return Err(Defect::Other(
+                "has trust settings that exclude TLS; to use it, remove them with `openssl x509`",
+            ));
         }
         Ok(Some(certificate.to_vec().into()))
     }

@@ -8,7 +8,7 @@ mod node_port;
 #[cfg(test)]
 mod tests;
 
-pub use cause::{CLOSED, NOT_GRPC, describe};
+pub use cause::{Cause, describe};
 pub use node_port::NodePort;
 
 use crate::acceptor::Port;

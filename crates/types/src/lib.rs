@@ -20,6 +20,7 @@
 //! - The tree of a trace has every span once, even if parents are missing or form a cycle (`trace::tree::tests`).
 
 pub mod access;
+pub mod api;
 pub mod batch;
 pub mod bytesize;
 pub mod change;

@@ -4,6 +4,7 @@ mod base;
 mod cleanup;
 mod inline_name;
 mod setting;
+pub mod warnings;
 
 pub use base::{Resolved, TopicConfig};
 pub use cleanup::Cleanup;

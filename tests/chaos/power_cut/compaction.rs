@@ -3,11 +3,11 @@
 use super::Powered;
 use crate::capabilities;
 use flotilla_client::Isolation;
+use flotilla_test_util::until;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::compaction::workload::{TOPIC, Workload, read};
 use flotilla_tests::disk::Format;
 use flotilla_tests::history::History;
-use flotilla_tests::wait::until;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::client;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! A node with sample data, and shell command lines that run against it.
 
+use flotilla_test_util::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended};
-use flotilla_tests::wait::until;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::Cell;

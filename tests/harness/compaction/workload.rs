@@ -3,8 +3,8 @@
 use super::{Fate, History, ID_HEADER, Read, Update, Write};
 use crate::dice::Dice;
 use crate::history::machine_time;
-use crate::wait::{PROGRESS, until};
 use flotilla_client::{Client, ConsumerOptions, Delivery, Isolation, Position, ProducerOptions, Record};
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_types::PartitionId;
 use parking_lot::Mutex;
 use std::sync::Arc;

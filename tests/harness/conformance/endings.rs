@@ -8,12 +8,12 @@ mod rust;
 use super::driver::{Driver, Role};
 use crate::cluster::Cluster;
 use crate::queue::set_policy;
-use crate::wait::until;
 use crate::{binaries, command, workload};
 use Effect::{Committed, DeadLettered, Stored};
 use Exit::{Failure, Success};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::{Client, Isolation, NewTopic, OffsetQuery, ProducerOptions, Record};
+use flotilla_test_util::until;
 use flotilla_types::PartitionId;
 use std::path::Path;
 

@@ -4,9 +4,9 @@ use super::fleet::{Fleet, TOPIC};
 use super::progress::Kind;
 use crate::cluster::Cluster;
 use crate::node::Node;
-use crate::wait::PROGRESS;
 use crate::wire::Wire;
 use crate::{settings, strikes};
+use flotilla_test_util::PROGRESS;
 use serde::Deserialize;
 use std::time::Duration;
 

@@ -7,12 +7,12 @@ use crate::group::Watcher;
 use crate::history::{Event, History};
 use crate::member_process::MemberProcess;
 use crate::queue::{Part, set_policy, unsettled};
-use crate::wait::{PROGRESS, until};
 use crate::wire::Wire;
 use crate::workload::client;
 use flotilla_client::Client;
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_proto::v1;
+use flotilla_test_util::{PROGRESS, until};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,9 +3,9 @@
 use super::{Arena, Fault};
 use crate::dice::Dice;
 use crate::history::History;
-use crate::wait::PROGRESS;
 use crate::wire::Wire;
 use flotilla_proto::v1::TransferLeadershipRequest;
+use flotilla_test_util::PROGRESS;
 use std::time::Duration;
 
 /// An orderly stop takes no longer.

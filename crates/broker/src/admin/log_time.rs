@@ -4,7 +4,7 @@
 
 use super::{Admin, Error};
 use crate::context::Context;
-use crate::forward::{Component, RequestError, Wire, declare_request};
+use crate::forward::{RequestError, Wire, declare_request};
 use flotilla_machine::Command;
 use flotilla_types::{FeatureLevel, NodeId, ShardId, TimestampMs};
 use futures::future::join_all;
@@ -20,6 +20,8 @@ pub struct LogTimeReset {
     pub cluster_time: TimestampMs,
     /// The name of each log that was ahead, and by how much.
     pub logs: Vec<(String, Duration)>,
+    /// The nodes that are offline. The logs that they lead were not checked.
+    pub missing_nodes: Vec<NodeId>,
 }
 
 declare_request! {
@@ -44,19 +46,19 @@ impl Admin {
         self.freshen().await?;
         self.require_level(FeatureLevel::RETENTION).map_err(Error::remote)?;
         let routes = self.routes();
-        let nodes: Vec<NodeId> = routes.nodes.keys().copied().filter(|node| self.is_online(*node)).collect();
-        let mut requests = Vec::with_capacity(nodes.len());
-        for node in nodes {
-            requests.push(self.send(node, ResetLogTime { validate_only }));
-        }
-        let mut logs = Vec::new();
-        for response in join_all(requests).await {
-            logs.extend(response?);
-        }
+        let (online, missing_nodes): (Vec<NodeId>, _) =
+            routes.nodes.keys().partition(|node| self.is_online(**node));
+        let requests: Vec<_> =
+            online.into_iter().map(|node| (node, ResetLogTime { validate_only })).collect();
+        let mut logs = self.gather(self, self.config.forward_timeout, requests).await.complete()?.concat();
         logs.sort_unstable();
         let named =
             |(shard, ms): (ShardId, i64)| (routes.log_name(shard), Duration::from_millis(ms.unsigned_abs()));
-        Ok(LogTimeReset { cluster_time: self.clock.wall(), logs: logs.into_iter().map(named).collect() })
+        Ok(LogTimeReset {
+            cluster_time: self.clock.wall(),
+            logs: logs.into_iter().map(named).collect(),
+            missing_nodes,
+        })
     }
 
     /// Resets the shards that this node leads.

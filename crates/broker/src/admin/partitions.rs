@@ -248,7 +248,7 @@ impl Admin {
             .filter_map(|(_, _, placed)| placed.leader.map(|(node, _)| node))
             .filter(|node| self.is_online(*node))
             .collect();
-        let reports = self.gather(leaders, Some(&shards)).await;
+        let reports = self.reports(leaders, Some(&shards)).await;
         states_from_reports(routes, wanted, &reports)
     }
 

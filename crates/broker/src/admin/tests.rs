@@ -5,6 +5,7 @@ use crate::health::Status;
 use crate::partitions::{ListPartitions, Role};
 use crate::retention::retain_once;
 use crate::testing::{Cluster, Node, batch, config, context, create};
+use flotilla_test_util::eventually;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{NodeId, PartitionId, Reason};
 use std::collections::BTreeMap;
@@ -203,14 +204,14 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
     };
     wait_until_stored(&node).await;
     retain_once(&node.broker.queues).await;
-    wait_for(|| start(&by_size) == Offset(2)).await;
+    eventually("the expected state", || start(&by_size) == Offset(2)).await;
     assert_eq!(start(&by_time), Offset(0));
     node.skip(Duration::from_secs(1801));
     retain_once(&node.broker.queues).await;
-    wait_for(|| start(&by_time) == Offset(2)).await;
+    eventually("the expected state", || start(&by_time) == Offset(2)).await;
     node.skip(Duration::from_secs(3600));
     retain_once(&node.broker.queues).await;
-    wait_for(|| start(&by_time) == Offset(4)).await;
+    eventually("the expected state", || start(&by_time) == Offset(4)).await;
     assert_eq!(node.produce(batch(&by_time, &["x"], None)).await.unwrap().base_offset, Offset(4));
     assert_eq!(start(&by_size), Offset(2));
 }
@@ -218,17 +219,8 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
 async fn wait_until_stored(node: &Node) {
     for (_, _, placed) in node.broker.routes().partitions() {
         let shard = node.broker.core.shard(placed.shard).unwrap();
-        wait_for(|| shard.stored_to() >= shard.progress().high_watermark).await;
+        eventually("the expected state", || shard.stored_to() >= shard.progress().high_watermark).await;
     }
-}
-
-async fn wait_for(condition: impl Fn() -> bool) {
-    let reached = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), reached).await.expect("the condition is reached");
 }
 
 #[tokio::test(start_paused = true)]

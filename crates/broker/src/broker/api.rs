@@ -115,8 +115,10 @@ mod repair;
 mod schemas;
 mod traces;
 mod transactions;
+mod warnings;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
 pub use kafka::{CoordinatorKey, KafkaMetadata};
 pub use kafka_topics::TopicEdit;
 pub use records::Fetched;
+pub use warnings::TopicUsage;

@@ -100,7 +100,7 @@ async fn open_range(
     let (id, progress) = (shard.id(), shard.progress());
     let isolation =
         if query.read_uncommitted { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
-    let visible = progress.log_start..isolation.bound(&progress).max(progress.log_start);
+    let visible = progress.log_start..crate::fetch::bound(isolation, &progress).max(progress.log_start);
     let after = query.after.map_or(Point::Start, |cursor| cursor.point_in(partition));
     let before = query.before.map_or(Point::End, |cursor| cursor.point_in(partition));
     let selected = resolve_range(reader, id, &visible, (from, to)).await?;

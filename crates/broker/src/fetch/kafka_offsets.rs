@@ -76,7 +76,7 @@ impl Reader {
         // Consumers reset their position to the result, so it does not rely on the lease.
         shard.read_barrier().await.map_err(|_| Error::Unconfirmed)?;
         let progress = shard.progress();
-        let visible = progress.log_start..isolation.bound(&progress);
+        let visible = progress.log_start..crate::fetch::bound(isolation, &progress);
         let record = match query.position {
             Position::Earliest => return Ok((Some(visible.start), None, term)),
             Position::Latest => return Ok((Some(visible.end), None, term)),

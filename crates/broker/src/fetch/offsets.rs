@@ -98,12 +98,12 @@ impl Reader {
         let progress = shard.progress();
         match query.position {
             Position::Earliest => Ok((Some(progress.log_start), None, term)),
-            Position::Latest => Ok((Some(isolation.bound(&progress)), None, term)),
+            Position::Latest => Ok((Some(crate::fetch::bound(isolation, &progress)), None, term)),
             Position::At(time) => {
                 let found = self.offset_at(shard.id(), time).await?;
                 // The batch may begin before the log does: the first kept record is not earlier than it.
                 let kept = found.map(|(offset, time)| (offset.max(progress.log_start), time));
-                let bound = isolation.bound(&progress);
+                let bound = crate::fetch::bound(isolation, &progress);
                 let seen = match kept.filter(|(offset, _)| *offset < bound) {
                     Some(kept) if isolation == Isolation::ReadCommitted => {
                         self.first_committed(&shard, kept, bound).await?

@@ -43,7 +43,7 @@ impl RangeReader {
             return Ok(Vec::new());
         }
         let Range { start, end } = self.unread;
-        let visible_end = self.isolation.bound(&progress);
+        let visible_end = crate::fetch::bound(self.isolation, &progress);
         // A read omits a batch that crosses its bound. After the first backward read, `end` is between two batches.
         let (from, bound, room) = match (self.is_backward, self.window) {
             (false, bytes) => (start, visible_end, bytes as usize),

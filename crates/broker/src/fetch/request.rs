@@ -2,18 +2,9 @@
 
 use super::tail::FetchedBatch;
 use flotilla_filter::Filter;
+pub use flotilla_types::api::Isolation;
 use flotilla_types::{Failure, Offset, PartitionId, Term, TopicId, TopicName};
 use std::time::Duration;
-
-/// Which records a reader may see.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// Up to the last stable offset, aborted records left out.
-    #[default]
-    ReadCommitted,
-    /// Up to the high watermark.
-    ReadUncommitted,
-}
 
 /// A long poll over some partitions.
 #[derive(Clone, Debug)]

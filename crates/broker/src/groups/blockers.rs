@@ -1,7 +1,7 @@
 //! Transactions that hold partitions back: their leaders know which.
 
 use super::GroupCoordinator;
-use super::peers::PARTITIONS_PER_REQUEST;
+use crate::core::gather::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ impl GroupCoordinator {
     /// What holds these partitions back, as their leaders say. Those whose leaders do not answer are left out.
     pub(super) async fn blockers(&self, wanted: &[(ShardId, Option<NodeId>)]) -> BTreeMap<ShardId, Blocker> {
         let queries = wanted.iter().map(|(shard, leader)| (*leader, *shard)).collect();
-        self.query_leaders(queries, Some(self.report_timeout()), |shards| GetBlockers { shards })
+        self.gather_by_leader(self, self.report_timeout(), queries, |shards| GetBlockers { shards })
             .await
             .into_iter()
             .collect()

@@ -3,7 +3,7 @@
 //! A partition's leader may be any node, so the partitions are grouped into one request per node.
 
 use super::GroupCoordinator;
-use super::peers::PARTITIONS_PER_REQUEST;
+use crate::core::gather::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,12 @@ declare_request! {
 }
 
 impl GroupCoordinator {
+    /// How long a read-only request waits for another node. The request may itself be forwarded, and its partial result
+    /// must arrive before the forwarding node times out.
+    pub(crate) fn report_timeout(&self) -> Duration {
+        self.config.forward_timeout / 2
+    }
+
     /// Queries the partitions' leaders. Omits a partition whose leader does not respond.
     pub(crate) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
         self.ends_within(wanted, None).await
@@ -54,7 +60,10 @@ impl GroupCoordinator {
     ) -> BTreeMap<ShardId, End> {
         let queries = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
-        for (shard, end) in self.query_leaders(queries, timeout, |partitions| GetEnds { partitions }).await {
+        let timeout = timeout.unwrap_or(self.config.forward_timeout);
+        for (shard, end) in
+            self.gather_by_leader(self, timeout, queries, |partitions| GetEnds { partitions }).await
+        {
             self.watermarks.heard(shard, end.high_watermark);
             ends.insert(shard, end);
         }

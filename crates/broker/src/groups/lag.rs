@@ -6,9 +6,9 @@
 
 use super::describe::{Stand, by_id, stands, state, waited};
 use super::lead::look;
-use super::peers::PARTITIONS_PER_REQUEST;
 use super::status::{Activity, GroupStatus};
 use super::{GroupCoordinator, Position};
+use crate::core::gather::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{GroupId, NodeId, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
@@ -93,7 +93,11 @@ impl GroupCoordinator {
         let mut known = cache.keep(&wanted.keys().copied().collect());
         let missing = wanted.into_iter().filter(|(record, _)| !known.contains_key(record));
         let queries = missing.map(|(record, leader)| (leader, record)).collect();
-        let times = self.query_leaders(queries, None, |records| GetAppendTimes { records }).await;
+        let times = self
+            .gather_by_leader(self, self.config.forward_timeout, queries, |records| GetAppendTimes {
+                records,
+            })
+            .await;
         let mut times: BTreeMap<_, _> =
             times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
         cache.learn(&times);

@@ -1,17 +1,16 @@
-//! Consumer groups and queue groups must not have the same names. Coordinators know the consumer groups, partitions the
-//! queue groups: before a coordinator makes a group, it asks the nodes that lead partitions.
+//! Keeps the names of consumer groups and queue groups distinct.
+//!
+//! Only partitions store queue groups, so a coordinator queries their leaders before it creates a consumer group.
 
 use super::lead::look;
 use super::{Error, GroupCoordinator};
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, NodeId, ShardId};
-use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest time to find out whether a group of the other type has a name. A node that is away holds up neither
-/// consumers nor workers.
+/// The timeout of the check for a group of the other type.
 pub(crate) const NAME_CHECK_MAX: Duration = Duration::from_secs(1);
 
 declare_request! {
@@ -30,25 +29,33 @@ impl GroupCoordinator {
         instead: &'static str,
     ) -> Result<(), Error> {
         let is_there = look(shard, |groups| groups.get(group).is_some())?;
-        if is_there || self.find_queue(group).await.is_none() {
+        if is_there {
             return Ok(());
         }
-        Err(Error::OtherType(group.clone(), instead))
+        match self.find_queue(group).await {
+            Ok(None) => Ok(()),
+            Ok(Some(_)) => Err(Error::OtherType(group.clone(), instead)),
+            Err(why) => Err(Error::Loading { group: group.clone(), why }),
+        }
     }
 
-    /// A partition that has a queue group of this name, and its leader. `None` also if that one does not answer soon.
-    pub(crate) async fn find_queue(&self, group: &GroupId) -> Option<(NodeId, ShardId)> {
+    /// A partition that has a queue group of this name, and its leader. Fails while a leader is silent. Partitions without
+    /// a majority are ignored, because they would otherwise prevent all new groups until they recover.
+    pub(crate) async fn find_queue(&self, group: &GroupId) -> Result<Option<(NodeId, ShardId)>, String> {
         if let Some(shard) = self.queue_here(group) {
-            return Some((self.info.id, shard));
+            return Ok(Some((self.info.id, shard)));
         }
-        let routes = self.routes();
-        let nodes = routes.nodes.keys().copied();
-        let others = nodes.filter(|node| *node != self.info.id && self.is_online(*node));
-        let asked = others.map(|node| async move {
-            let found = self.send_within(node, FindQueueGroup { group: group.clone() }, NAME_CHECK_MAX).await;
-            found.ok().flatten().map(|shard| (node, shard))
-        });
-        join_all(asked).await.into_iter().flatten().next()
+        let request = FindQueueGroup { group: group.clone() };
+        let (responses, missing) = self.gather_all(self, NAME_CHECK_MAX, request).await.partial();
+        let found = responses.into_iter().find_map(|(node, shard)| Some((node, shard?)));
+        if found.is_none()
+            && !missing.is_empty()
+            && let Some(node) =
+                self.routes().partitions().find_map(|(.., placed)| self.silent_leader(placed, &missing))
+        {
+            return Err(format!("node {node} has not reported whether it has a queue group of this name"));
+        }
+        Ok(found)
     }
 
     /// A partition that this node leads and that has a queue group of this name.

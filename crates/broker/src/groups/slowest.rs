@@ -2,8 +2,8 @@
 
 use super::classic::view;
 use super::lead::look;
-use super::peers::PARTITIONS_PER_REQUEST;
 use super::{Error, GroupCoordinator};
+use crate::core::gather::PARTITIONS_PER_REQUEST;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::routes::{PartitionRoute, Routes};
 use flotilla_machine::groups::{Groups, TopicPartition};

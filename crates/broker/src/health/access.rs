@@ -33,8 +33,8 @@ pub(super) fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         ));
     }
     if !anonymous.is_empty() {
-        // The CLI searches for this clause after a revocation.
         details.push(format!("nodes that accept anonymous clients: {anonymous}"));
     }
-    check(ACCESS, status, details.join("; "))
+    let nodes = reports.values().filter(|report| report.allows_anonymous).map(|report| report.node).collect();
+    Check { nodes, ..check(ACCESS, status, details.join("; ")) }
 }

@@ -149,7 +149,7 @@ impl MembershipManager {
     }
 
     async fn preview_balancer(&self) -> Result<BalancerPlan, Error> {
-        let loads = self.gather_loads().await;
+        let loads = self.loads().await;
         let (mut layout, usage) = (self.layout_with(&loads)?, self.balancer_usage(&loads));
         let warnings = layout.excluded_nodes(&usage, self.balancer_policy());
         layout.required_moves(usize::MAX);

@@ -42,7 +42,7 @@ impl MembershipManager {
                 let mut waiting = self.followed_shards();
                 waiting.retain(|shard, _| goals.get(shard) != Some(&None));
                 let (shards, leaders): (BTreeSet<ShardId>, BTreeSet<NodeId>) = waiting.into_iter().unzip();
-                let reports = self.core.gather(leaders, Some(&shards)).await;
+                let reports = self.core.reports(leaders, Some(&shards)).await;
                 for state in reports.values().flat_map(|report| report.controller.iter().chain(&report.led)) {
                     let Some(own) = state.replicas.iter().find(|replica| replica.node == self.core.info.id)
                     else {

@@ -5,10 +5,9 @@
 
 use super::MembershipManager;
 use crate::core::disk::DiskState;
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_types::{NodeId, Offset, ShardId};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,14 +65,15 @@ impl MembershipManager {
         let usage = self.core.disk.usage();
         let spare = usage.free.saturating_sub(self.core.config.disk.hard(usage.total) / RESERVE_DIVISOR);
         let bytes = spare / WRITES_PER_BYTE / by_leader.len().max(1) as u64;
-        let requests = by_leader.into_iter().map(|(leader, replicas)| async move {
-            if let Ok(shards) =
-                self.send(leader, FindTrims { node: self.core.info.id, replicas, bytes }).await
-            {
-                serving.host.exempt_from_full(leader, shards);
-            }
-        });
-        join_all(requests).await;
+        let requests = by_leader
+            .into_iter()
+            .map(|(leader, replicas)| (leader, FindTrims { node: self.core.info.id, replicas, bytes }));
+        // A missing leader is queried again in the next round.
+        let (responses, _) =
+            self.core.gather(self, self.core.config.forward_timeout, requests).await.partial();
+        for (leader, shards) in responses {
+            serving.host.exempt_from_full(leader, shards);
+        }
     }
 
     fn exempt_trimmed(&self, request: &FindTrims) -> BTreeSet<ShardId> {

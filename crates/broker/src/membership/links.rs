@@ -26,7 +26,7 @@ impl MembershipManager {
                 .copied()
                 .filter(|node| *node != self.core.info.id && !unreachable.contains(node));
             let others: Vec<NodeId> = if unreachable.is_empty() { Vec::new() } else { others.collect() };
-            let reports = self.core.gather(others, Some(&BTreeSet::new())).await;
+            let reports = self.core.reports(others, Some(&BTreeSet::new())).await;
             // A node that is cut off from a majority counts as down.
             let is_running = |node: &NodeId| {
                 let witnesses = reports.values().filter(|report| reaches(report, *node)).count();

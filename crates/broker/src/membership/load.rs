@@ -4,11 +4,10 @@ use super::MembershipManager;
 use super::copies::CopyProgress;
 use super::layout::Layout;
 use crate::core::control::{Error, reports};
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
 use flotilla_types::{NodeId, ShardId};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,14 +53,8 @@ impl MembershipManager {
     }
 
     /// The loads of the online nodes that respond in time.
-    pub(crate) async fn gather_loads(&self) -> BTreeMap<NodeId, NodeLoad> {
-        let online: Vec<NodeId> =
-            self.core.routes().nodes.keys().copied().filter(|node| self.core.is_online(*node)).collect();
-        let requests = online.into_iter().map(|node| {
-            let load = self.send_within(node, GetLoad, LOAD_TIMEOUT);
-            async move { Some((node, load.await.ok()?)) }
-        });
-        join_all(requests).await.into_iter().flatten().collect()
+    pub(crate) async fn loads(&self) -> BTreeMap<NodeId, NodeLoad> {
+        self.core.gather_all(self, LOAD_TIMEOUT, GetLoad).await.partial().0
     }
 
     /// Like [`MembershipManager::layout`], with the nodes that have no room marked.

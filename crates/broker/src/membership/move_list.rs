@@ -8,6 +8,7 @@ use super::load::NodeLoad;
 use crate::context::Context;
 use crate::core::control::Error;
 use flotilla_machine::controller::{Controller, MoveReason, PlannedMove};
+pub use flotilla_types::api::MoveReason as MoveCause;
 use flotilla_types::{NodeId, PartitionId, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,41 +17,16 @@ use std::time::Duration;
 /// The maximum number of moves in a list.
 const LISTED_MAX: usize = 1000;
 
-/// Why a shard moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MoveCause {
-    /// An operator chose the nodes.
-    Manual,
-    /// A node is draining or being removed.
-    Drain,
-    /// The number of replicas changes.
-    ReplicationFactor,
-    /// An earlier move is reverted.
-    Cancel,
-    /// A node has been unreachable for too long.
-    NodeDown,
-    /// The replicas can be spread over more racks.
-    Racks,
-    /// A node's disk is too full.
-    DiskUsage,
-    /// The nodes have uneven numbers of replicas, bytes or preferred leaders.
-    Balance,
-    /// A lost or damaged replica is rebuilt on its node.
-    Healing,
-}
-
-impl From<MoveReason> for MoveCause {
-    fn from(reason: MoveReason) -> Self {
-        match reason {
-            MoveReason::Manual => Self::Manual,
-            MoveReason::Drain => Self::Drain,
-            MoveReason::ReplicationFactor => Self::ReplicationFactor,
-            MoveReason::Cancel => Self::Cancel,
-            MoveReason::NodeDown => Self::NodeDown,
-            MoveReason::Racks => Self::Racks,
-            MoveReason::DiskUsage => Self::DiskUsage,
-            MoveReason::Balance => Self::Balance,
-        }
+fn cause(reason: MoveReason) -> MoveCause {
+    match reason {
+        MoveReason::Manual => MoveCause::Manual,
+        MoveReason::Drain => MoveCause::Drain,
+        MoveReason::ReplicationFactor => MoveCause::ReplicationFactor,
+        MoveReason::Cancel => MoveCause::Cancel,
+        MoveReason::NodeDown => MoveCause::NodeDown,
+        MoveReason::Racks => MoveCause::Racks,
+        MoveReason::DiskUsage => MoveCause::DiskUsage,
+        MoveReason::Balance => MoveCause::Balance,
     }
 }
 
@@ -95,7 +71,7 @@ impl MoveDescription {
         Self {
             shard,
             partition: controller.partition_of(shard).map(|(topic, partition, _)| (topic.clone(), partition)),
-            cause: reason.into(),
+            cause: cause(reason),
             from,
             to,
             started_at: None,
@@ -127,7 +103,7 @@ impl MembershipManager {
 
     async fn try_list_moves(&self) -> Result<MoveList, Error> {
         self.core.freshen().await?;
-        self.describe_moves(&self.gather_loads().await)
+        self.describe_moves(&self.loads().await)
     }
 
     pub(crate) fn describe_moves(&self, loads: &BTreeMap<NodeId, NodeLoad>) -> Result<MoveList, Error> {

@@ -6,6 +6,8 @@ use crate::context::Context;
 use crate::core::control::Error;
 use crate::core::control::reports::NodeReport;
 use flotilla_machine::controller::NodeState;
+pub use flotilla_types::api::ControllerRole;
+pub use flotilla_types::api::NodeState as NodeStatus;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
@@ -38,43 +40,13 @@ pub struct NodeDescription {
     pub version: String,
 }
 
-/// A node's state, including the phases that the controller does not store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeStatus {
-    /// It may join.
-    Approved,
-    /// It may receive replicas.
-    Active,
-    /// It is rebuilding replicas.
-    Healing,
-    /// Its replicas are moving to other nodes.
-    Draining,
-    /// It is a member without replicas.
-    Drained,
-    /// It is draining, and will then be removed.
-    Removing,
-    /// It is no longer a member.
-    Removed,
-}
-
-/// The role of a node's replica of the controller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ControllerRole {
-    /// It leads.
-    Leader,
-    /// It votes.
-    Voter,
-    /// It only replicates.
-    Learner,
-}
-
 impl MembershipManager {
     /// Uses this node's state without confirming it, so that it also works while the controller has no leader.
     pub async fn list_nodes(&self, _context: &Context) -> Result<Vec<NodeDescription>, Error> {
         let layout = self.core.counted(self.layout())?;
         let online: Vec<NodeId> =
             layout.nodes.keys().copied().filter(|node| layout.is_online(*node)).collect();
-        let reports = self.core.gather(online, None).await;
+        let reports = self.core.reports(online, None).await;
         self.describe_nodes(&layout, &reports)
     }
 

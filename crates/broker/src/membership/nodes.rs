@@ -188,7 +188,7 @@ impl MembershipManager {
     /// Marks the nodes that report no room for further replicas.
     pub(crate) async fn check_disks(&self, layout: &mut Layout) {
         let online = layout.nodes.iter().filter(|(_, node)| node.is_online()).map(|(id, _)| *id);
-        let reports = self.core.gather(online.collect::<Vec<_>>(), Some(&BTreeSet::new())).await;
+        let reports = self.core.reports(online.collect::<Vec<_>>(), Some(&BTreeSet::new())).await;
         layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
     }
 }

@@ -135,7 +135,7 @@ async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
 async fn balance(manager: &MembershipManager, now: Monotonic, online_since: &BTreeMap<NodeId, Monotonic>) {
     let routes = manager.core.routes();
     // The first reports omit the partitions, because there may be very many and usually none has to move.
-    let nodes = manager.core.gather(online_since.keys().copied(), Some(&BTreeSet::new())).await;
+    let nodes = manager.core.reports(online_since.keys().copied(), Some(&BTreeSet::new())).await;
     let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
     let is_off = |placed: &PartitionRoute| {
         placed.leader.is_some_and(|(node, _)| Some(&node) != placed.replicas.first() || is_full(&node))
@@ -143,7 +143,7 @@ async fn balance(manager: &MembershipManager, now: Monotonic, online_since: &BTr
     if !routes.placed().any(is_off) {
         return;
     }
-    let reports = manager.core.gather(online_since.keys().copied(), None).await;
+    let reports = manager.core.reports(online_since.keys().copied(), None).await;
     let views = online_since.iter().map(|(node, since)| {
         let settled = now.since(*since) >= manager.core.config.balance_delay;
         (*node, NodeView { settled, room: reports.get(node).is_some_and(NodeReport::has_room) })

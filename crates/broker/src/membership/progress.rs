@@ -92,7 +92,7 @@ impl MembershipManager {
         let leaders =
             placed.filter_map(|placed| Some(placed.leader?.0)).filter(|node| self.core.is_online(*node));
         // A report on all shards costs its node no round trip for each of them.
-        let reports = self.core.gather(leaders.collect::<BTreeSet<_>>(), None).await;
+        let reports = self.core.reports(leaders.collect::<BTreeSet<_>>(), None).await;
         let led = reports.into_values().flat_map(|report| report.led);
         led.filter(|state| shards.contains(&state.shard))
             .map(|state| (state.shard, state.size_bytes))

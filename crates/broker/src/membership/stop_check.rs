@@ -34,7 +34,7 @@ impl MembershipManager {
         let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
         self.check_known(nodes)?;
         let reports =
-            self.core.gather(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
+            self.core.reports(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
         let led: BTreeMap<ShardId, &StateDto> =
             reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
         let stays = |id: ShardId, node: &NodeId| {

@@ -3,8 +3,7 @@
 //! First, each node reports the offsets in the coordinators that it leads, and the bounds and queue depths of the partitions
 //! that it leads. Then the leaders report the append times of the oldest unconsumed records, unless those are cached.
 
-use super::Monitor;
-use super::query::{MissingNodes, NODE_TIMEOUT, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::groups::describe::waited;
 use crate::groups::lag::{GroupOffsets, NextRecord};
@@ -108,8 +107,12 @@ impl Monitor {
 
     async fn load_lags(&self) -> GroupLags {
         let routes = self.routes();
-        let request = |node| GetLagReport { shards: led_by(&routes, node) };
-        let (reports, missing) = query_nodes::<GetLagReport>(self, self, request).await;
+        let requests: Vec<_> = routes
+            .nodes
+            .keys()
+            .map(|node| (*node, GetLagReport { shards: led_by(&routes, *node) }))
+            .collect();
+        let (reports, missing) = self.gather(self, NODE_TIMEOUT, requests).await.partial();
         let mut all = LagReport::default();
         for report in reports.into_values() {
             all.coordinators.extend(report.coordinators);

@@ -2,8 +2,7 @@
 //!
 //! The report reads no log, so it is not cached, and a replay or purge is visible immediately.
 
-use super::Monitor;
-use super::query::{MissingNodes, NODE_TIMEOUT, NodeFailure, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT, NodeFailure};
 use crate::admin;
 use crate::context::Context;
 use crate::core::of_queues;
@@ -133,8 +132,8 @@ impl Monitor {
     }
 
     pub(super) async fn load_queues(&self, group: Option<&GroupId>) -> (QueueReport, MissingNodes) {
-        let request = |_| GetQueueReport { group: group.cloned() };
-        let (reports, missing) = query_nodes::<GetQueueReport>(self, self, request).await;
+        let request = GetQueueReport { group: group.cloned() };
+        let (reports, missing) = self.gather_all(self, NODE_TIMEOUT, request).await.partial();
         let mut all = QueueReport::default();
         for report in reports.into_values() {
             all.partitions += report.partitions;

@@ -1,7 +1,6 @@
 //! The throughput and produce latency of the cluster: the sum of the nodes' histories.
 
-use super::Monitor;
-use super::query::{MissingNodes, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::telemetry::traffic::{STEP, STEPS, Volume};
 use flotilla_types::{NodeId, TimestampMs};
@@ -68,7 +67,7 @@ impl Monitor {
         let now = self.clock.wall();
         let (current, age_ms) = (now / STEP_MS, (now % STEP_MS) as u64);
         let window = current - i64::from(STEPS)..current;
-        let (histories, missing) = query_nodes::<GetTraffic>(self, self, |_| GetTraffic { age_ms }).await;
+        let (histories, missing) = self.gather_all(self, NODE_TIMEOUT, GetTraffic { age_ms }).await.partial();
         let members: Vec<NodeId> = histories.keys().chain(missing.keys()).copied().collect();
         let mut received = self.received_steps.lock();
         received.retain(|step, _| window.contains(step));

@@ -1,7 +1,6 @@
 //! The groups that read each topic.
 
-use super::Monitor;
-use super::query::{MissingNodes, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::groups::describe::GroupTopics;
 use flotilla_types::{GroupId, ShardId, TopicName};
@@ -47,10 +46,10 @@ impl Monitor {
     pub async fn topic_readers(&self) -> TopicReaders {
         let routes = self.routes();
         let shards: Vec<ShardId> = routes.coordinators.iter().map(|route| route.shard).collect();
-        let consumers =
-            query_nodes::<GetReaderReport>(self, self, |_| GetReaderReport { coordinators: shards.clone() });
-        let ((reports, mut missing), (queues, without_queues)) =
+        let consumers = self.gather_all(self, NODE_TIMEOUT, GetReaderReport { coordinators: shards.clone() });
+        let (consumers, (queues, without_queues)) =
             futures::future::join(consumers, self.load_queues(None)).await;
+        let (reports, mut missing) = consumers.partial();
         missing.extend(without_queues);
         let coordinators: BTreeMap<_, _> =
             reports.into_values().flat_map(|report| report.coordinators).collect();

@@ -1,7 +1,6 @@
 //! Health, nodes and replica moves, from one round of requests.
 
-use super::Monitor;
-use super::query::query_nodes;
+use super::{Monitor, NODE_TIMEOUT};
 use crate::admin::Error;
 use crate::admin::partitions::states_from_reports;
 use crate::context::Context;
@@ -45,11 +44,13 @@ impl Monitor {
         let (admin, routes) = (&*self.admin, self.routes());
         let offline: Vec<NodeId> =
             routes.nodes.keys().copied().filter(|node| !self.is_online(*node)).collect();
-        let ((reports, _), (loads, _), out_of_service) = tokio::join!(
-            query_nodes::<GetReport>(self, admin.core(), |_| GetReport { shards: None }),
-            query_nodes::<GetLoad>(self, &*admin.membership, |_| GetLoad),
+        let (reports, loads, out_of_service) = tokio::join!(
+            self.gather_all(admin.core(), NODE_TIMEOUT, GetReport { shards: None }),
+            self.gather_all(&*admin.membership, NODE_TIMEOUT, GetLoad),
             tokio::time::timeout(PROBE_TIMEOUT, self.peers.out_of_service(offline)),
         );
+        // The health checks and the node list report the nodes without a report.
+        let (reports, loads) = (reports.partial().0, loads.partial().0);
         let nodes =
             admin.membership.layout().and_then(|layout| admin.membership.describe_nodes(&layout, &reports));
         let states = states_from_reports(&routes, routes.partitions().collect(), &reports);

@@ -1,7 +1,6 @@
 //! The state of all partitions, and the offsets of one topic.
 
-use super::Monitor;
-use super::query::{MissingNodes, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::admin::partitions::{PartitionState, states_from_reports};
 use crate::core::control::ControlComponent;
 use crate::core::control::reports::GetReport;
@@ -47,7 +46,7 @@ impl Monitor {
 
     async fn load_topics(&self) -> TopicStates {
         let (reports, missing) =
-            query_nodes::<GetReport>(self, self.admin.core(), |_| GetReport { shards: None }).await;
+            self.gather_all(self.admin.core(), NODE_TIMEOUT, GetReport { shards: None }).await.partial();
         let routes = self.routes();
         let mut states = states_from_reports(&routes, routes.partitions().collect(), &reports).into_iter();
         let topics = routes.topics.values().map(|route| {

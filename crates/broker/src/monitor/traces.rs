@@ -1,7 +1,6 @@
 //! Collects spans from the rings of all nodes. The results are not cached, so a new trace is visible immediately.
 
-use super::Monitor;
-use super::query::{MissingNodes, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::telemetry::span_ring::{PRODUCE, Position, value_text};
 use flotilla_types::text::abbreviate;
@@ -102,13 +101,13 @@ pub(crate) struct SpanReport {
 impl Monitor {
     pub async fn find_append(&self, record: &RecordLocation) -> (Option<TraceId>, MissingNodes) {
         let (appends, missing) =
-            query_nodes::<FindAppend>(self, self, |_| FindAppend { record: record.clone() }).await;
+            self.gather_all(self, NODE_TIMEOUT, FindAppend { record: record.clone() }).await.partial();
         (appends.into_values().flatten().max().map(|(_, trace)| trace), missing)
     }
 
     pub async fn trace_spans(&self, traces: &[TraceId], record: Option<&RecordLocation>) -> TraceSpans {
         let request = GetSpans { traces: traces.to_vec(), record: record.cloned() };
-        let (reports, missing) = query_nodes::<GetSpans>(self, self, |_| request.clone()).await;
+        let (reports, missing) = self.gather_all(self, NODE_TIMEOUT, request).await.partial();
         let (mut all, mut seen) = (TraceSpans { missing, ..TraceSpans::default() }, HashSet::new());
         for (node, report) in reports {
             all.spans.extend(report.spans.into_iter().filter(|span| seen.insert(span.span)));
@@ -123,7 +122,7 @@ impl Monitor {
     }
 
     pub async fn recent_traces(&self, list: TraceList) -> RecentTraces {
-        let (lists, missing) = query_nodes::<ListTraces>(self, self, |_| ListTraces { list }).await;
+        let (lists, missing) = self.gather_all(self, NODE_TIMEOUT, ListTraces { list }).await.partial();
         let mut spans: Vec<TraceSpan> = lists.into_values().flatten().collect();
         list.rank(&mut spans, |span| (span.trace, span.start, span.end));
         RecentTraces { spans, missing }

@@ -1,7 +1,6 @@
 //! The open transactions, and the records that they block. The view is not cached, so an abort is visible immediately.
 
-use super::Monitor;
-use super::query::{MissingNodes, query_nodes};
+use super::{MissingNodes, Monitor, NODE_TIMEOUT};
 use crate::forward::{Wire, declare_request};
 use crate::transactions::Transaction;
 use crate::transactions::lead::show;
@@ -54,8 +53,8 @@ pub(crate) struct TransactionReport {
 impl Monitor {
     pub async fn open_transactions(&self, only: Option<&TransactionalId>) -> OpenTransactions {
         let routes = self.routes();
-        let request = |_| GetTransactionReport { id: only.cloned() };
-        let (reports, missing) = query_nodes::<GetTransactionReport>(self, self, request).await;
+        let request = GetTransactionReport { id: only.cloned() };
+        let (reports, missing) = self.gather_all(self, NODE_TIMEOUT, request).await.partial();
         let shards: usize = reports.values().map(|report| report.shards).sum();
         let is_partial = shards < routes.coordinators.len() + routes.partitions().count();
         let mut open = OpenTransactions { is_partial, missing, ..OpenTransactions::default() };

@@ -97,7 +97,7 @@ impl QueueManager {
     ) -> Result<bool, Error> {
         let position = |survey: &Survey| (survey.epoch, survey.cursor);
         let before = position(&survey.lock());
-        let bound = Isolation::ReadCommitted.bound(&shard.progress());
+        let bound = crate::fetch::bound(Isolation::ReadCommitted, &shard.progress());
         let found = read_queue(shard, group, |queue| (queue.next_open(before.1), queue.settings().clone()));
         let Some((from, settings)) = found else {
             return Ok(false);
@@ -133,7 +133,7 @@ impl QueueManager {
         }
         let served = self.local.current(shard.id(), group);
         let cursor = served.map(|queue| queue.table.lock().cursor()).unwrap_or_default();
-        let bound = Isolation::ReadCommitted.bound(&shard.progress());
+        let bound = crate::fetch::bound(Isolation::ReadCommitted, &shard.progress());
         read_queue(shard, group, |queue| queue.next_open(cursor) < bound).unwrap_or(false)
     }
 

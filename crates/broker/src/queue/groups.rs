@@ -7,7 +7,7 @@ use super::partition::QueuePartition;
 use super::policy::{PolicyDto, to_dtos};
 use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
-use super::warnings::{Warning, of_divergence, warnings};
+use super::warnings::{Facts, Warning, of_divergence, warnings};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
 use crate::groups::DeleteOffsets;
@@ -114,7 +114,8 @@ impl QueueManager {
         let Some(shard) = known.map(|summary| summary.shard) else { return Ok(None) };
         let (policy, settings) = self.definition_of(group, shard).await?.unwrap_or_default();
         let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
-        let mut warnings = warnings(&self.routes(), group, &policy, topics);
+        let routes = self.routes();
+        let mut warnings = warnings(|name| Facts::of(&routes, name), group, &policy, topics);
         warnings.extend(of_divergence(group, &partitions));
         warnings.retain(|of| self.may(context, Operation::Describe, &Resource::topic(of.topic.as_str())));
         Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))

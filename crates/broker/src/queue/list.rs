@@ -1,22 +1,21 @@
-//! Queue groups by name, page by page. Only partitions know them, so all nodes that lead some are asked.
+//! Lists queue groups by name, in pages. Only partitions store them, so every node is queried.
 
 use super::depth::Depth;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
 use super::policy::PolicyDto;
-use super::warnings::{Warning, warnings};
+use super::warnings::{Facts, Warning, warnings};
 use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::core::of_queues;
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::Policy;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +60,8 @@ pub struct QueuePage {
     pub groups: Vec<ListedQueue>,
     /// For the next page; empty = this was the last.
     pub next_page_token: String,
+    /// The topics whose groups may be missing, because a partition has no leader that responds.
+    pub(crate) unchecked: BTreeSet<TopicName>,
 }
 
 declare_request! {
@@ -76,7 +77,7 @@ declare_request! {
     handle: |request, queues: &QueueManager| -> Vec<ListedQueue> {
         match request.shard {
             Some(shard) => queues.list_partition(shard).await,
-            None => Ok(queues.list_here(request.after.as_ref(), request.limit as usize).await),
+            None => queues.list_here(request.after.as_ref(), request.limit as usize).await,
         }
     }
 }
@@ -87,13 +88,14 @@ impl QueueManager {
         let filter: Filter = list.filter.parse()?;
         let (after, limit) = (list.after()?, list.size());
         self.require_id_levels(after.as_ref().map(GroupId::level))?;
-        let nodes = routes.nodes.keys().copied().filter(|node| self.is_online(*node));
-        let asked =
-            nodes.map(|node| self.send(node, ListQueues { after: after.clone(), limit, shard: None }));
+        let timeout = context.remaining(self.clock.monotonic(), self.groups.report_timeout());
+        let (responses, missing) =
+            self.gather_all(self, timeout, ListQueues { after, limit, shard: None }).await.partial();
+        let is_unchecked = |placed| self.who_leads(placed).is_none_or(|node| missing.contains_key(&node));
+        let unchecked = routes.topics.values().filter(|topic| topic.partitions.iter().any(is_unchecked));
+        let unchecked = unchecked.map(|topic| topic.name.clone()).collect();
         let mut found: BTreeMap<GroupId, ListedQueue> = BTreeMap::new();
-        for answer in join_all(asked).await {
-            // A group is missing only if none of its partitions' leaders answers.
-            let Ok(groups) = answer else { continue };
+        for groups in responses.into_values() {
             for group in groups {
                 match found.get_mut(&group.group) {
                     Some(known) => {
@@ -107,7 +109,7 @@ impl QueueManager {
         }
         // Each node has named its first ones, and one more than a page: up to here no name is missing.
         let is_last = found.len() <= limit as usize;
-        let mut page = QueuePage::default();
+        let mut page = QueuePage { unchecked, ..QueuePage::default() };
         for mut group in found.into_values().take(limit as usize) {
             if !is_last {
                 page.next_page_token = group.group.to_string();
@@ -120,7 +122,8 @@ impl QueueManager {
             }
             if filter.takes_lag(group.lag) {
                 if let Some(policy) = group.policy() {
-                    group.warnings = warnings(&routes, &group.group, &policy, &group.topics);
+                    group.warnings =
+                        warnings(|name| Facts::of(&routes, name), &group.group, &policy, &group.topics);
                     group.warnings.retain(|warning| {
                         self.may(context, Operation::Describe, &Resource::topic(warning.topic.as_str()))
                     });
@@ -179,7 +182,11 @@ impl QueueManager {
     }
 
     /// The first groups after a name in the partitions that this node leads, and one more than `limit`.
-    pub(super) async fn list_here(&self, after: Option<&GroupId>, limit: usize) -> Vec<ListedQueue> {
+    pub(super) async fn list_here(
+        &self,
+        after: Option<&GroupId>,
+        limit: usize,
+    ) -> Result<Vec<ListedQueue>, Error> {
         let routes = self.routes();
         let mut found: BTreeMap<GroupId, BTreeSet<TopicName>> = BTreeMap::new();
         // A deposed leader could list a deleted group. A partition without groups adds nothing either way.
@@ -187,8 +194,11 @@ impl QueueManager {
             let any = |partition: &Partition| partition.queues().iter().next().is_some();
             self.led(*id).is_some_and(|shard| shard.read(|state| state.partition().is_some_and(any)))
         };
-        let ids = routes.partitions().map(|(_, _, placed)| placed.shard).filter(has_groups).collect();
-        let led = self.confirmed_shards(ids).await;
+        let ids: Vec<_> = routes.partitions().map(|(_, _, placed)| placed.shard).filter(has_groups).collect();
+        let (count, led) = (ids.len(), self.confirmed_shards(ids).await);
+        if led.len() < count {
+            return Err(Error::Unavailable("the leadership of a partition is not confirmed".to_owned()));
+        }
         for (topic, _, placed) in routes.partitions() {
             let Some(shard) = led.get(&placed.shard) else { continue };
             for name in
@@ -214,7 +224,7 @@ impl QueueManager {
             let policy = policies.remove(&group);
             ListedQueue { group, topics, is_used, lag: None, paused_until, policy, warnings: Vec::new() }
         };
-        found.into_iter().map(listed).collect()
+        Ok(found.into_iter().map(listed).collect())
     }
 }
 

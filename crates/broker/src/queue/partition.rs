@@ -269,7 +269,7 @@ impl QueuePartition {
     }
 
     pub(super) fn version(&self) -> Version {
-        let end = Isolation::ReadCommitted.bound(&self.shard.progress());
+        let end = crate::fetch::bound(Isolation::ReadCommitted, &self.shard.progress());
         Version { end, ready: *self.waiters.ready.borrow() }
     }
 

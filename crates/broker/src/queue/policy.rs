@@ -4,6 +4,7 @@ use super::QueueManager;
 use super::error::Error;
 use super::partition::read_queue;
 use super::routing::PartitionLeader;
+use crate::core::gather::NodeFailure;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
@@ -169,7 +170,7 @@ impl QueueManager {
                 return Ok(Some(policy));
             }
         }
-        let Some((node, shard)) = self.groups.find_queue(group).await else {
+        let Some((node, shard)) = self.groups.find_queue(group).await.map_err(Error::Unavailable)? else {
             return self.check_name(group).await.map(|()| None);
         };
         match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
@@ -184,7 +185,17 @@ impl QueueManager {
         let get = self.groups.call(GetGroup { group: group.clone() });
         match tokio::time::timeout(NAME_CHECK_MAX, get).await {
             Ok(Ok(_)) => Err(Error::OtherType(group.clone())),
-            Ok(Err(_)) | Err(_) => Ok(()),
+            Ok(Err(_)) => Ok(()),
+            Err(_) => {
+                let routes = self.routes();
+                let silent = routes.nodes.keys().map(|node| (*node, NodeFailure::NoResponse)).collect();
+                match routes.coordinator_of(group).and_then(|placed| self.silent_leader(placed, &silent)) {
+                    Some(node) => Err(Error::Unavailable(format!(
+                        "node {node} has not reported whether it has a consumer group of this name"
+                    ))),
+                    None => Ok(()),
+                }
+            }
         }
     }
 }

@@ -29,7 +29,7 @@ impl QueueManager {
         from: Offset,
         max_bytes: usize,
     ) -> Result<(Vec<Arc<DecodedBatch>>, Offset), Error> {
-        let bound = Isolation::ReadCommitted.bound(&shard.progress());
+        let bound = crate::fetch::bound(Isolation::ReadCommitted, &shard.progress());
         if from >= bound {
             return Ok((Vec::new(), from));
         }

@@ -48,12 +48,15 @@ impl QueueManager {
 
     /// A group that orders by key and has unsettled records in the topic, and their number.
     async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, u64)>, Error> {
-        // The list omits a group that only unreachable leaders know. Statistics of any name show those partitions.
+        // Waits for the partitions' leaders. Statistics of any name do that.
         self.unsettled(&letters_group()?, topic).await?;
         let context = Context::internal();
         let mut list = ListGroups::default();
         loop {
             let page = self.list_queue_groups(&context, list.clone()).await?;
+            if page.unchecked.contains(topic) {
+                return Err(Error::Unavailable(format!("a leader of {topic} did not list its queue groups")));
+            }
             for listed in page.groups.into_iter().filter(|listed| listed.topics.contains(topic)) {
                 let found = self.get_queue_group(&context, &listed.group).await?;
                 if found.is_some_and(|group| group.policy.order_by_key) {

@@ -42,7 +42,7 @@ impl QueueManager {
             let cursor = queue.table.lock().scan_from(side, wanted);
             let Some(cursor) = cursor else { return Ok(()) };
             let progress = queue.shard.progress();
-            let bound = Isolation::ReadCommitted.bound(&progress);
+            let bound = crate::fetch::bound(Isolation::ReadCommitted, &progress);
             let (from, pieces) = queue.read_state(|state| (state.next_open(cursor), state.pieces()))?;
             let from = from.max(progress.log_start);
             if from >= bound {

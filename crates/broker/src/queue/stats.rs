@@ -14,7 +14,6 @@ use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
 };
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -142,21 +141,21 @@ impl QueueManager {
         let wanted: Vec<_> = wanted.collect();
         let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for (_, _, placed) in &wanted {
-            if let Some(node) = self.who_leads(placed)
-                && (timeout.is_none() || self.is_online(node))
-            {
+            if let Some(node) = self.who_leads(placed) {
                 by_node.entry(node).or_default().push(placed.shard);
             }
         }
         let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
         let timeout = timeout.unwrap_or(self.peers().timeout);
-        let calls = by_node.iter().flat_map(|(node, shards)| {
-            shards.chunks(ASKED_AT_ONCE).map(move |shards| async move {
-                let request = GetStats { group: group.clone(), shards: shards.to_vec() };
-                (shards, self.send_within(*node, request, timeout).await)
-            })
-        });
-        for (shards, answer) in join_all(calls).await {
+        let (mut chunks, mut requests) = (Vec::new(), Vec::new());
+        for (node, shards) in &by_node {
+            for shards in shards.chunks(ASKED_AT_ONCE) {
+                chunks.push(shards);
+                requests.push((*node, GetStats { group: group.clone(), shards: shards.to_vec() }));
+            }
+        }
+        let results = self.gather(self, timeout, requests).await.results();
+        for (shards, (_, answer)) in chunks.into_iter().zip(results) {
             match answer {
                 Ok(told) => {
                     summaries.extend(told.into_iter().map(|summary| (summary.shard, Ok(summary))));
@@ -193,7 +192,7 @@ impl QueueManager {
         self.refresh_backlog(&led, group).await;
         for (id, shard) in &led {
             let progress = shard.progress();
-            let end = Isolation::ReadCommitted.bound(&progress);
+            let end = crate::fetch::bound(Isolation::ReadCommitted, &progress);
             let found =
                 read_queue(shard, group, |queue| (queue.start(), queue.dead_letters(), queue.dropped()));
             let (start, dead_letters, dropped) = found.unwrap_or((progress.log_start, 0, 0));

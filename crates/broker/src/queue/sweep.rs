@@ -54,7 +54,7 @@ impl QueueManager {
         let (mut pending, mut surveyed) = (Vec::new(), BTreeSet::new());
         for (_, _, placed) in routes.partitions() {
             let Some(shard) = self.led(placed.shard) else { continue };
-            let bound = Isolation::ReadCommitted.bound(&shard.progress());
+            let bound = crate::fetch::bound(Isolation::ReadCommitted, &shard.progress());
             for (group, ()) in of_queues(&shard, |queue| (queue.start() < bound).then_some(())) {
                 let Some(survey) = self.survey_of(&shard, &group) else { continue };
                 let has_work = survey.lock().has_work(bound, now);

@@ -34,6 +34,7 @@ use crate::groups::CommitOffsets;
 use crate::testing::{Node, batch, batch_of, body, config, context, offset_commit};
 use flotilla_machine::Command as Entry;
 use flotilla_machine::queue::Command;
+use flotilla_test_util::until;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Compression, GroupId, MemberId, Offset, PartitionId, Reason, TopicName, record};
@@ -88,20 +89,6 @@ fn open(member: &str, held: Vec<bytes::Bytes>) -> Open {
         filter: None,
         options: StreamOptions::default(),
     }
-}
-
-/// Waits for `look` to find something, two minutes of the test's clock at most.
-async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let patient = async {
-        loop {
-            if let Some(found) = look().await {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    let found = tokio::time::timeout(SOON, patient).await;
-    found.unwrap_or_else(|_| panic!("waited two minutes for {what}"))
 }
 
 /// Records for a worker, once there are some.

@@ -3,9 +3,10 @@
 
 use super::names::topic_of;
 use super::stats::PartitionStats;
-use crate::routes::{Routes, TopicRoute};
+use crate::routes::Routes;
 use flotilla_machine::queue::Policy;
 use flotilla_types::bytesize::ByteSize;
+use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{GroupId, TopicName, duration};
 
 /// A contradiction.
@@ -17,19 +18,36 @@ pub struct Warning {
     pub message: String,
 }
 
+/// What the warnings depend on, of a stored topic or of the result of a dry run.
+#[derive(Clone)]
+pub(crate) struct Facts {
+    pub name: TopicName,
+    pub resolved: ResolvedSettings,
+    pub partitions: usize,
+    pub replicas: usize,
+}
+
+impl Facts {
+    pub fn of(routes: &Routes, name: &TopicName) -> Option<Self> {
+        let topic = routes.topics.get(name)?;
+        let (partitions, replicas) = (topic.partitions.len(), topic.partitions.first()?.replicas.len());
+        Some(Self { name: name.clone(), resolved: topic.resolved, partitions, replicas })
+    }
+}
+
 /// The contradictions of a group that reads these topics.
-pub(super) fn warnings<'a>(
-    routes: &Routes,
+pub(crate) fn warnings<'a>(
+    facts: impl Fn(&TopicName) -> Option<Facts>,
     group: &GroupId,
     policy: &Policy,
     topics: impl IntoIterator<Item = &'a TopicName>,
 ) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    for source in topics.into_iter().filter_map(|name| routes.topics.get(name)) {
+    for source in topics.into_iter().filter_map(&facts) {
         let about = |topic: &TopicName, message| Warning { topic: topic.clone(), message };
-        warnings.extend(of_source(group, policy, source).into_iter().map(|text| about(&source.name, text)));
-        if let Some(letters) = routes.topics.get(&topic_of(policy, &source.name, group)) {
-            warnings.extend(of_letters(source, letters).into_iter().map(|text| about(&letters.name, text)));
+        warnings.extend(of_source(group, policy, &source).into_iter().map(|text| about(&source.name, text)));
+        if let Some(letters) = facts(&topic_of(policy, &source.name, group)) {
+            warnings.extend(of_letters(&source, &letters).into_iter().map(|text| about(&letters.name, text)));
         }
     }
     warnings.sort();
@@ -54,7 +72,7 @@ pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> O
     Some(Warning { topic: topic.clone(), message })
 }
 
-fn of_source(group: &GroupId, policy: &Policy, source: &TopicRoute) -> Vec<String> {
+fn of_source(group: &GroupId, policy: &Policy, source: &Facts) -> Vec<String> {
     let (name, config) = (&source.name, &source.resolved);
     let mut found = Vec::new();
     if let Some(bytes) = config.retention_bytes {
@@ -80,7 +98,7 @@ fn of_source(group: &GroupId, policy: &Policy, source: &TopicRoute) -> Vec<Strin
 }
 
 /// How an existing dead-letter topic differs from one that the cluster creates.
-fn of_letters(source: &TopicRoute, letters: &TopicRoute) -> Vec<String> {
+fn of_letters(source: &Facts, letters: &Facts) -> Vec<String> {
     let name = &letters.name;
     let mut found = Vec::new();
     if let Some(retention) = letters.resolved.retention {
@@ -97,16 +115,15 @@ fn of_letters(source: &TopicRoute, letters: &TopicRoute) -> Vec<String> {
             ByteSize(bytes)
         ));
     }
-    if letters.partitions.len() > 1 {
-        let count = letters.partitions.len();
+    if letters.partitions > 1 {
+        let count = letters.partitions;
         found.push(format!("dead-letter topic {name} has {count} partitions, but only partition 0 is used"));
     }
-    let replicas = |topic: &TopicRoute| topic.partitions.first().map_or(0, |placed| placed.replicas.len());
-    if replicas(letters) < replicas(source) {
+    if letters.replicas < source.replicas {
         found.push(format!(
             "dead-letter topic {name} has replication factor {}, less than the {} of topic {}; choose another topic",
-            replicas(letters),
-            replicas(source),
+            letters.replicas,
+            source.replicas,
             source.name
         ));
     }

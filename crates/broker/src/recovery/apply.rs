@@ -211,11 +211,9 @@ impl RecoveryManager {
             let request = DeclareLost { stores: BTreeMap::new(), moves: chunk.iter().cloned().collect() };
             version = self.call(request).await?.version;
         }
-        let mut requests = Vec::new();
-        for node in plan.surveys.keys() {
-            requests.push(self.send_within(*node, AwaitFence { version, lost: lost.clone() }, STEP_TIMEOUT));
-        }
-        try_join_all(requests).await.map(drop)
+        let requests: Vec<_> =
+            plan.surveys.keys().map(|node| (*node, AwaitFence { version, lost: lost.clone() })).collect();
+        self.core.gather(self, STEP_TIMEOUT, requests).await.complete().map(drop)
     }
 
     async fn declare_lost(&self, request: DeclareLost) -> Result<Version, Error> {

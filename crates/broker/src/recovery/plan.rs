@@ -13,7 +13,6 @@ use crate::core::control::Error;
 use crate::forward::Component;
 use crate::membership::nodes::{check_count, unknown_node};
 use flotilla_types::{Mutant, NodeId, ShardId, Term, TimestampMs, planted};
-use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
@@ -90,9 +89,9 @@ impl RecoveryManager {
         for selections in &rounds {
             let mut requests = Vec::new();
             for (node, shards) in selections {
-                requests.push(self.send_within(*node, ReadContents { shards: shards.clone() }, STEP_TIMEOUT));
+                requests.push((*node, ReadContents { shards: shards.clone() }));
             }
-            for part in try_join_all(requests).await? {
+            for part in self.core.gather(self, STEP_TIMEOUT, requests).await.complete()? {
                 contents.extents.extend(part.extents);
                 contents.open.extend(part.open);
                 contents.ongoing.extend(part.ongoing);
@@ -126,9 +125,9 @@ impl RecoveryManager {
                 let has_groups = shards.keys().any(|shard| shard.is_coordinator());
                 let ends = if has_groups { ends.clone() } else { Ends::new() };
                 let request = FindEvidence { shards, transactions: affected.undecided(), ends };
-                requests.push(self.send_within(node, request, STEP_TIMEOUT));
+                requests.push((node, request));
             }
-            for part in try_join_all(requests).await? {
+            for part in self.core.gather(self, STEP_TIMEOUT, requests).await.complete()? {
                 evidence.outcomes.extend(part.outcomes);
                 evidence.decisions.extend(part.decisions);
                 evidence.beyond.extend(part.beyond);

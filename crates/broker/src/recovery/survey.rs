@@ -2,7 +2,7 @@
 
 use super::{RecoveryManager, STEP_TIMEOUT};
 use crate::core::control::Error;
-use crate::forward::{Component, RequestError, Wire, declare_request};
+use crate::forward::{RequestError, Wire, declare_request};
 use crate::routes::log_name;
 use flotilla_machine::controller::{Controller, NodeState, ReplicaSet};
 use flotilla_raft::Shard;
@@ -11,7 +11,6 @@ use flotilla_types::error::Describe;
 use flotilla_types::{
     LogId, LogIndex, NodeId, PartitionId, Reason, ReplicaId, ShardId, StoreId, Term, TopicId, TopicName,
 };
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,10 +148,9 @@ impl RecoveryManager {
         }
         let mut nodes: BTreeSet<NodeId> = self.core.transport.peers().into_iter().chain([own]).collect();
         nodes.retain(|node| !lost.contains(node) && self.core.is_online(*node));
-        let requests = nodes.iter().map(|node| self.send_within(*node, SurveyReplicas, STEP_TIMEOUT));
-        let responses = join_all(requests.collect::<Vec<_>>()).await;
+        let requests: Vec<_> = nodes.into_iter().map(|node| (node, SurveyReplicas)).collect();
         let mut surveys = BTreeMap::new();
-        for (node, response) in nodes.into_iter().zip(responses) {
+        for (node, response) in self.core.gather(self, STEP_TIMEOUT, requests).await.results() {
             let survey = response.map_err(|error| match error.describe().reason {
                 Reason::InvalidArgument => Error::Refused(format!(
                     "node {node} runs a build without forced recovery: upgrade it first"

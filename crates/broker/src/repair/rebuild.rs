@@ -13,7 +13,6 @@ use flotilla_machine::controller::Command;
 use flotilla_raft::BrokenCause;
 use flotilla_store::ReplicaRecord;
 use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -153,12 +152,12 @@ impl Repairer {
     async fn rebuild(&self, shard: ShardId, node: NodeId) -> Result<ReplicaId, String> {
         let replica = self.replica_on(shard, node).ok_or("its generation is unknown")?;
         let nodes = self.voters(shard);
-        let mut requests = Vec::new();
-        for other in nodes.iter().filter(|other| **other != node) {
-            requests.push(self.send(*other, GetIntegrity { shard }));
-        }
-        let intact: Vec<Intact> =
-            join_all(requests).await.into_iter().filter_map(|response| response.ok().flatten()).collect();
+        let others = nodes.iter().filter(|other| **other != node);
+        let requests: Vec<_> = others.map(|other| (*other, GetIntegrity { shard })).collect();
+        // A missing node does not count toward the majority.
+        let (responses, _) =
+            self.core.gather(self, self.core.config.forward_timeout, requests).await.partial();
+        let intact: Vec<Intact> = responses.into_values().flatten().collect();
         check_majority(&intact, nodes.len(), self.mismatch_from(shard))?;
         self.call(RebuildReplica { shard, replica }).await.map_err(|error| error.to_string())?;
         Ok(replica)

@@ -6,9 +6,8 @@
 use super::Repairer;
 use super::scrub::{Cursor, Slice};
 use crate::core::control::{Error, find_topic};
-use crate::forward::{Component, RequestError, Wire, declare_request};
+use crate::forward::{RequestError, Wire, declare_request};
 use flotilla_types::{NodeId, ShardId, TopicName};
-use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -83,17 +82,13 @@ impl Repairer {
             })?
         };
         cursors.retain(|node, _| routes.nodes.contains_key(node));
-        let mut requests = Vec::with_capacity(cursors.len());
-        for (node, from) in &cursors {
-            requests.push(self.send_within(
-                *node,
-                ScrubNode { shards: shards.clone(), from: *from },
-                SLICE_TIMEOUT,
-            ));
-        }
-        let responses = join_all(requests).await;
+        let requests: Vec<_> = cursors
+            .into_iter()
+            .map(|(node, from)| (node, ScrubNode { shards: shards.clone(), from }))
+            .collect();
+        let responses = self.core.gather(self, SLICE_TIMEOUT, requests).await.results();
         let (mut page, mut next) = (ScrubPage::default(), BTreeMap::<NodeId, Cursor>::new());
-        for (node, response) in cursors.into_keys().zip(responses) {
+        for (node, response) in responses {
             let slice = match response {
                 Ok(slice) => slice,
                 Err(error) => {

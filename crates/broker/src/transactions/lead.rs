@@ -1,6 +1,5 @@
 //! What a node does for the transactional ids of the coordinators that it leads.
 
-use super::request::State;
 use super::routing::Coordinator;
 use super::{Error, GroupSettlements, Holder, InitProducer, Transaction, TransactionCoordinator};
 use crate::config::Config;
@@ -307,7 +306,7 @@ pub(crate) fn show(
         id: id.clone(),
         producer: found.producer(),
         epoch: found.epoch(),
-        state: state(found.state()),
+        state: found.state(),
         started_at: found.started_at(),
         timeout: Duration::from_millis(u64::from(found.timeout_ms())),
         partitions,
@@ -326,17 +325,6 @@ fn count_settlements(transaction: &rules::Transaction) -> Vec<GroupSettlements> 
         *count += u64::from(request.count);
     }
     groups.into_values().collect()
-}
-
-fn state(state: rules::State) -> State {
-    match state {
-        rules::State::Empty => State::Empty,
-        rules::State::Ongoing => State::Ongoing,
-        rules::State::PrepareCommit => State::PrepareCommit,
-        rules::State::PrepareAbort => State::PrepareAbort,
-        rules::State::CompleteCommit => State::CompleteCommit,
-        rules::State::CompleteAbort => State::CompleteAbort,
-    }
 }
 
 pub(super) fn check_timeout(requested: Option<Duration>, config: &Config) -> Result<u32, Error> {

@@ -1,6 +1,7 @@
 //! What is asked about transactions, and how they are shown.
 
 use crate::groups::{CommitOffsets, Holder};
+pub use flotilla_types::transaction::TransactionState as State;
 use flotilla_types::{
     GroupId, NodeId, PartitionId, ProducerEpoch, ProducerId, TimestampMs, TopicName, TransactionalId,
 };
@@ -27,47 +28,6 @@ pub struct TransactionOffsets {
     pub holder: Holder,
     /// What.
     pub offsets: CommitOffsets,
-}
-
-/// How far a transaction is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum State {
-    /// Nothing was done with the id yet.
-    Empty,
-    /// Open.
-    Ongoing,
-    /// It is to be committed; not every partition and group knows.
-    PrepareCommit,
-    /// It is to be aborted; not every partition and group knows.
-    PrepareAbort,
-    /// Committed.
-    CompleteCommit,
-    /// Aborted.
-    CompleteAbort,
-}
-
-impl State {
-    /// Every one.
-    pub const ALL: [Self; 6] = [
-        Self::Empty,
-        Self::Ongoing,
-        Self::PrepareCommit,
-        Self::PrepareAbort,
-        Self::CompleteCommit,
-        Self::CompleteAbort,
-    ];
-
-    /// As filters name it.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "EMPTY",
-            Self::Ongoing => "ONGOING",
-            Self::PrepareCommit => "PREPARE_COMMIT",
-            Self::PrepareAbort => "PREPARE_ABORT",
-            Self::CompleteCommit => "COMPLETE_COMMIT",
-            Self::CompleteAbort => "COMPLETE_ABORT",
-        }
-    }
 }
 
 /// A transactional id and its transaction, as people see them.

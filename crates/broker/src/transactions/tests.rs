@@ -105,14 +105,12 @@ async fn seen(cluster: &Cluster, partition: u32, isolation: Isolation) -> (u32, 
 }
 
 async fn until_seen(cluster: &Cluster, partition: u32, records: u32, end: u64) {
-    let patient = async {
-        while seen(cluster, partition, Isolation::ReadCommitted).await != (records, end) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+    let check = async || {
+        let now = seen(cluster, partition, Isolation::ReadCommitted).await;
+        (now == (records, end)).then_some(()).ok_or(format!("it shows {now:?}"))
     };
-    let waited = tokio::time::timeout(Duration::from_secs(30), patient).await;
-    let now = seen(cluster, partition, Isolation::ReadCommitted).await;
-    assert!(waited.is_ok(), "partition {partition} shows {now:?}, expected {:?}", (records, end));
+    flotilla_test_util::until(&format!("{records} records up to {end} in partition {partition}"), check)
+        .await;
 }
 
 fn reason<T: std::fmt::Debug, E: Describe + std::fmt::Debug>(answer: Result<T, E>) -> Reason {

@@ -1,15 +1,11 @@
 //! Queries the cluster for the warnings of `access`, `token` and `quota`, and prints them.
 
 use crate::exit::Failed;
-use crate::warnings::{briefly, warn};
+use crate::warnings::{briefly, warn_all};
 use flotilla_client::Admin;
 use flotilla_client::admin::{AccessRule, TokenInfo};
 use flotilla_input::access::{Acl, KnownToken, principals, remaining, resources};
 use flotilla_types::{ResourceClass, TimestampMs};
-
-pub(crate) fn warn_all(warnings: impl IntoIterator<Item = String>) {
-    warnings.into_iter().for_each(|warning| warn(&warning));
-}
 
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
     principals::reject_token(principal).map_err(Failed::Usage)
@@ -87,9 +83,7 @@ pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
 /// Warns if clients can avoid a restriction by omitting their credentials.
 pub(crate) async fn anonymous_access(admin: &Admin) {
     briefly("nodes that do not require authentication", async {
-        let checks = admin.health().await?.checks;
-        let access = checks.iter().find(|check| check.name == "access");
-        warn_all(access.and_then(|check| remaining::anonymous_access(&check.detail)));
+        warn_all(remaining::anonymous_access(&admin.anonymous_nodes().await?));
         Ok(())
     })
     .await;

@@ -37,6 +37,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let printer = arguments.output.printer(&LOG)?;
     let admin = session.client().await?.admin();
     let mut reset = admin.reset_log_time(true).await?;
+    for node in &reset.missing_nodes {
+        crate::warnings::warn(&format!("node {node} is offline, so the logs that it leads were not checked"));
+    }
     if reset.logs.is_empty() {
         eprintln!("no log is ahead of the cluster time");
     } else if !arguments.dry_run {

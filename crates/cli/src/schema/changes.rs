@@ -5,7 +5,7 @@ use super::files::{
     FormatName, ReferenceArgument, lint, new_schema, parse_reference, read, reject_file_as_subject,
     require_format, resolve,
 };
-use super::registry::{VersionName, api_level, name_of, parse};
+use super::registry::{VersionName, name_of, parse};
 use super::rows::{GLOBAL, SUBJECT, VERSION, subject_row, version_row};
 use crate::args::{OutputArgument, pair};
 use crate::confirm::confirm_unchanged;
@@ -137,7 +137,7 @@ pub(super) async fn register(session: &Session, arguments: RegisterArguments) ->
 
 pub(super) async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(if arguments.global { &GLOBAL } else { &SUBJECT })?;
-    let level = arguments.compatibility.map(api_level);
+    let level = arguments.compatibility;
     let admin = session.client().await?.admin();
     let Some(subject) = arguments.subject else {
         return printer.one(json!({ "compatibility": admin.set_global_compatibility(level).await?.name() }));

@@ -5,7 +5,7 @@ use super::files::{
     FormatName, ReferenceArgument, lint, new_schema, parse_reference, read, reject_file_as_subject,
     require_format, resolve,
 };
-use super::registry::{api_level, parse};
+use super::registry::parse;
 use crate::args::OutputArgument;
 use crate::escape::printable;
 use crate::exit::Failed;
@@ -202,7 +202,7 @@ impl Arguments {
 
     async fn compare_with_registry(&self, admin: &Admin, new: &NewSchema) -> Result<Comparison, Failed> {
         let mut options = CompatibilityCheck::default();
-        options.compatibility = self.compatibility.map(api_level);
+        options.compatibility = self.compatibility;
         options.reader = self.reader;
         options.strict = self.strict;
         let (report, subject) = (admin.check_schema(new, options).await?, &new.subject);
@@ -264,7 +264,7 @@ impl Comparison {
 }
 
 pub(super) fn level_parser() -> impl TypedValueParser<Value = Compatibility> {
-    PossibleValuesParser::new(Compatibility::ALL.map(Compatibility::name))
+    PossibleValuesParser::new(Compatibility::ALL.iter().map(|level| level.name()))
         .try_map(|name: String| name.parse::<Compatibility>())
 }
 

@@ -3,8 +3,8 @@
 use crate::exit::Failed;
 use crate::warnings::briefly;
 use flotilla_client::Admin;
-use flotilla_client::admin::{self, RegisteredSchema, SchemaFormat};
-use flotilla_schema::{Bundle, Compatibility, Format, ParseError, Reference, Schema};
+use flotilla_client::admin::{RegisteredSchema, SchemaFormat};
+use flotilla_schema::{Bundle, Format, ParseError, Reference, Schema};
 use flotilla_types::SubjectName;
 use flotilla_types::topic::TopicSettings;
 use std::collections::BTreeSet;
@@ -130,17 +130,5 @@ pub(super) fn api_format(format: Format) -> SchemaFormat {
         Format::JsonSchema => SchemaFormat::JsonSchema,
         Format::Protobuf => SchemaFormat::Protobuf,
         Format::Avro => SchemaFormat::Avro,
-    }
-}
-
-pub(super) fn api_level(level: Compatibility) -> admin::Compatibility {
-    match level {
-        Compatibility::None => admin::Compatibility::None,
-        Compatibility::Backward => admin::Compatibility::Backward,
-        Compatibility::BackwardTransitive => admin::Compatibility::BackwardTransitive,
-        Compatibility::Forward => admin::Compatibility::Forward,
-        Compatibility::ForwardTransitive => admin::Compatibility::ForwardTransitive,
-        Compatibility::Full => admin::Compatibility::Full,
-        Compatibility::FullTransitive => admin::Compatibility::FullTransitive,
     }
 }

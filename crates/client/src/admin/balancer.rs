@@ -8,6 +8,7 @@ use crate::error::Result;
 use flotilla_proto::convert::{duration_from_wire, timestamp_from_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::shard_move::Cause;
+pub use flotilla_types::api::MoveReason;
 use flotilla_types::{NodeId, PartitionId, TimestampMs};
 use std::time::Duration;
 
@@ -51,32 +52,6 @@ pub struct ShardMove {
     pub time_left: Option<Duration>,
     /// Why the move makes no progress.
     pub waiting: Option<String>,
-}
-
-/// Why a shard moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MoveReason {
-    /// A newer server reported a reason that this library does not know.
-    Unknown,
-    /// An operator chose the nodes.
-    Manual,
-    /// A node is draining or being removed.
-    Drain,
-    /// The number of replicas changes.
-    ReplicationFactor,
-    /// An earlier move is reverted.
-    Cancel,
-    /// A node has been unreachable for too long.
-    NodeDown,
-    /// The replicas can be spread over more racks.
-    Racks,
-    /// A node's disk is too full.
-    DiskUsage,
-    /// The nodes have uneven numbers of replicas, bytes or preferred leaders.
-    Balance,
-    /// A lost or damaged replica is rebuilt on its node.
-    Healing,
 }
 
 /// The balancer's settings.
@@ -174,24 +149,6 @@ impl Admin {
         });
         let v1::CancelMovesResponse { shards, warnings } = response.await?;
         Ok(CancelledMoves { shards: unsigned(shards), warnings })
-    }
-}
-
-impl MoveReason {
-    /// Returns the name that the CLI prints, such as `node_down`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Unknown => "unknown",
-            Self::Manual => "manual",
-            Self::Drain => "drain",
-            Self::ReplicationFactor => "replication_factor",
-            Self::Cancel => "cancel",
-            Self::NodeDown => "node_down",
-            Self::Racks => "racks",
-            Self::DiskUsage => "disk_usage",
-            Self::Balance => "balance",
-            Self::Healing => "healing",
-        }
     }
 }
 

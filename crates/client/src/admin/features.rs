@@ -7,6 +7,7 @@ use flotilla_proto::convert::duration_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::features::State;
 use flotilla_proto::v1::update_features_request::Action;
+pub use flotilla_types::api::UpgradeState;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, NodeSupport};
 use std::time::Duration;
 
@@ -26,35 +27,6 @@ pub struct Features {
     pub detail: String,
     /// All nodes, as the responding node sees them.
     pub nodes: Vec<NodeSupport>,
-}
-
-/// The progress of an upgrade.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum UpgradeState {
-    /// No connected node supports a higher level.
-    Finalized,
-    /// Some nodes support a higher level; others are older or offline.
-    Waiting,
-    /// All nodes support a higher level, which takes effect after a delay.
-    Scheduled,
-    /// The level increases only on [`Admin::finalize_upgrade`].
-    Held,
-    /// A state that this library does not know.
-    Unknown,
-}
-
-impl UpgradeState {
-    /// The name in the API, without its prefix: `FINALIZED`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Finalized => "FINALIZED",
-            Self::Waiting => "WAITING",
-            Self::Scheduled => "SCHEDULED",
-            Self::Held => "HELD",
-            Self::Unknown => "UNKNOWN",
-        }
-    }
 }
 
 impl Admin {

@@ -5,7 +5,7 @@ use crate::call::{Repeat, anywhere};
 use crate::error::Result;
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
-use flotilla_types::TimestampMs;
+use flotilla_types::{NodeId, TimestampMs};
 use std::time::Duration;
 
 /// The result of [`Admin::reset_log_time`].
@@ -16,6 +16,8 @@ pub struct LogTimeReset {
     pub cluster_time: TimestampMs,
     /// The name of each log that was ahead (`orders/3`, `coordinator 2`), and by how much.
     pub logs: Vec<(String, Duration)>,
+    /// The nodes that are offline. The logs that they lead were not checked.
+    pub missing_nodes: Vec<NodeId>,
 }
 
 impl Admin {
@@ -36,6 +38,7 @@ impl Admin {
         Ok(LogTimeReset {
             cluster_time: time.unwrap_or(0),
             logs: response.logs.into_iter().map(log).collect(),
+            missing_nodes: response.missing_nodes.iter().map(|id| NodeId(*id as u32)).collect(),
         })
     }
 }

@@ -8,6 +8,8 @@ use crate::traces::TracedChannel;
 use flotilla_proto::v1;
 use flotilla_proto::v1::node_description::{ControllerRole as WireRole, State};
 use flotilla_types::NodeId;
+pub use flotilla_types::api::ControllerRole;
+pub use flotilla_types::api::NodeState;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::time::Duration;
@@ -37,40 +39,6 @@ pub struct NodeDescription {
     pub disk_free_bytes: Option<u64>,
     /// The size of its disk, or `None` if it did not respond.
     pub disk_total_bytes: Option<u64>,
-}
-
-/// The membership state of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum NodeState {
-    /// A newer server reported a state that this library does not know.
-    Unknown,
-    /// The node may join.
-    Approved,
-    /// The node may receive replicas.
-    Active,
-    /// The node is rebuilding replicas.
-    Healing,
-    /// The node's replicas are moving to other nodes.
-    Draining,
-    /// The node is a member without replicas.
-    Drained,
-    /// The node is draining and will then be removed.
-    Removing,
-    /// The node is no longer a member.
-    Removed,
-}
-
-/// The Raft role of a node's controller replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ControllerRole {
-    /// Leads the controller.
-    Leader,
-    /// Replicates the log and votes.
-    Voter,
-    /// Replicates the log but does not vote.
-    Learner,
 }
 
 /// The result of [`Admin::check_stop`].
@@ -151,33 +119,6 @@ impl Admin {
             cluster(channel).heal_node(v1::HealNodeRequest { node_id }).await
         });
         response.await.map(drop)
-    }
-}
-
-impl NodeState {
-    /// Returns the name that the CLI prints, such as `draining`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Unknown => "unknown",
-            Self::Approved => "approved",
-            Self::Active => "active",
-            Self::Healing => "healing",
-            Self::Draining => "draining",
-            Self::Drained => "drained",
-            Self::Removing => "removing",
-            Self::Removed => "removed",
-        }
-    }
-}
-
-impl ControllerRole {
-    /// Returns the name that the CLI prints, such as `voter`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Leader => "leader",
-            Self::Voter => "voter",
-            Self::Learner => "learner",
-        }
     }
 }
 

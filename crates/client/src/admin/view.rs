@@ -4,6 +4,7 @@ use super::compaction::CompactionStatus;
 use flotilla_proto::convert::admin::config_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::partition_state::replica::Role;
+pub use flotilla_types::api::HealthStatus;
 use flotilla_types::topic::{TopicConfig, TopicSettings};
 use flotilla_types::{NodeId, Offset, PartitionId, Term, TimestampMs};
 use std::collections::BTreeMap;
@@ -19,6 +20,8 @@ pub struct TopicDescription {
     pub settings: TopicSettings,
     /// The status of each partition in `topic.partitions` that has a compacted range.
     pub compaction: BTreeMap<PartitionId, CompactionStatus>,
+    /// The warnings about a creation or an update, which are also logged. `None` after other calls, and from older nodes.
+    pub warnings: Option<Vec<String>>,
 }
 
 /// A topic.
@@ -145,32 +148,12 @@ pub struct Check {
     pub partitions: Vec<(String, PartitionId)>,
 }
 
-/// The result of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum HealthStatus {
-    /// No problems were found.
-    Healthy,
-    /// The cluster is available, but with reduced redundancy.
-    Degraded,
-    /// Some data cannot be written or read, or the status is missing or unknown.
-    Unhealthy,
-}
-
-impl HealthStatus {
-    /// Returns the API name, such as `HEALTHY`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Healthy => "HEALTHY",
-            Self::Degraded => "DEGRADED",
-            Self::Unhealthy => "UNHEALTHY",
-        }
-    }
-
-    fn from_number(number: i32) -> Self {
-        match v1::health::Status::try_from(number) {
-            Ok(v1::health::Status::Healthy) => Self::Healthy,
-            Ok(v1::health::Status::Degraded) => Self::Degraded,
-            Ok(v1::health::Status::Unhealthy | v1::health::Status::Unspecified) | Err(_) => Self::Unhealthy,
+fn health_status(number: i32) -> HealthStatus {
+    match v1::health::Status::try_from(number) {
+        Ok(v1::health::Status::Healthy) => HealthStatus::Healthy,
+        Ok(v1::health::Status::Degraded) => HealthStatus::Degraded,
+        Ok(v1::health::Status::Unhealthy | v1::health::Status::Unspecified) | Err(_) => {
+            HealthStatus::Unhealthy
         }
     }
 }
@@ -201,6 +184,7 @@ fn partition_id(number: i32) -> PartitionId {
 
 impl TopicDescription {
     pub(crate) fn from_wire(wire: v1::Topic) -> Self {
+        let warnings = wire.warnings.map(|warnings| warnings.messages);
         // An enum value that only a newer node supports must not hide the other settings.
         let config = wire.config.unwrap_or_default();
         let known = v1::TopicConfig {
@@ -229,7 +213,7 @@ impl TopicDescription {
             create_time,
             partitions: wire.partitions.into_iter().map(PartitionState::from_wire).collect(),
         };
-        Self { topic, settings, compaction }
+        Self { topic, settings, compaction, warnings }
     }
 }
 
@@ -292,10 +276,10 @@ impl Health {
     pub(crate) fn from_wire(wire: v1::Health) -> Self {
         let checks = wire.checks.into_iter().map(|check| Check {
             name: check.name,
-            status: HealthStatus::from_number(check.status),
+            status: health_status(check.status),
             detail: check.detail,
             partitions: check.partitions.into_iter().map(|p| (p.topic, partition_id(p.partition))).collect(),
         });
-        Self { status: HealthStatus::from_number(wire.status), checks: checks.collect() }
+        Self { status: health_status(wire.status), checks: checks.collect() }
     }
 }

@@ -24,6 +24,9 @@ pub use view::{
 /// Items per page of a list; the lists here are gathered whole.
 const PAGE_SIZE: i32 = 1_000;
 
+/// The `tracing` target of the warnings that a list may be incomplete.
+pub const PARTIAL_RESULTS: &str = "flotilla_client::partial";
+
 /// The target of an offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeekTo {
@@ -43,7 +46,8 @@ pub enum SeekTo {
 
 impl Admin {
     /// Lists consumer groups and queue groups, sorted by name, without members and positions. `filter` uses
-    /// the API's syntax, such as `state=STABLE lag>1000 topic=orders`. An empty filter matches all groups.
+    /// the API's syntax, such as `state=STABLE lag>1000 topic=orders`. An empty filter matches all groups. If queue
+    /// groups may be missing, a warning is logged to [`PARTIAL_RESULTS`].
     pub async fn groups(&self, filter: &str) -> Result<Vec<Group>> {
         self.list_groups(filter, &[v1::GroupType::Consumer as i32, v1::GroupType::Queue as i32]).await
     }
@@ -58,7 +62,7 @@ impl Admin {
     }
 
     pub(crate) async fn list_wire_groups(&self, filter: &str, group_types: &[i32]) -> Result<Vec<v1::Group>> {
-        let mut found = Vec::new();
+        let (mut found, mut is_partial) = (Vec::new(), false);
         let mut page_token = String::new();
         loop {
             let request = v1::ListGroupsRequest {
@@ -72,6 +76,9 @@ impl Admin {
                 async move { groups(channel).list_groups(request).await }
             });
             let page = answer.await?;
+            if page.partial && !std::mem::replace(&mut is_partial, true) {
+                tracing::warn!(target: PARTIAL_RESULTS, "queue groups may be missing, because a partition has no leader that responds");
+            }
             found.extend(page.groups);
             page_token = page.next_page_token;
             if page_token.is_empty() {

@@ -61,6 +61,7 @@ impl GroupBuilder {
     /// Without this call, the member uses the group's filter. In both cases it follows later changes by
     /// [`crate::Admin::set_group_filter`].
     pub fn filter(mut self, filter: Filter) -> Self {
+        crate::admin::warnings::log(&filter.warnings());
         self.filter = Some(filter);
         self
     }

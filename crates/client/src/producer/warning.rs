@@ -1,10 +1,14 @@
 //! Warnings about record fields that the cluster accepts although they do not have their usual effect.
 
+use crate::admin::warnings;
+use crate::client::Inner;
 use crate::record::{Encodable, RecordTimes};
 use flotilla_types::{Clock, TopicName, shell};
 use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 /// Reports that a field of a queued record does not have its usual effect. The record is sent regardless. See
 /// [`Producer::take_warnings`](super::Producer::take_warnings).
@@ -80,6 +84,31 @@ pub(super) fn kinds(
     let RecordTimes { deliver_at, expire_at } = record.times();
     let is_late = expire_at.is_some_and(|expiry| expiry <= clock.wall() || Some(expiry) <= deliver_at);
     of_id.into_iter().chain(is_late.then_some(WarningKind::ExpiresBeforeDelivery))
+}
+
+/// For a topic's first record with a delivery or expiry time: a task that logs the warnings of a node.
+pub(super) fn check_times(
+    client: &Arc<Inner>,
+    topic: &TopicName,
+    warned: &AtomicU8,
+    record: &Encodable,
+) -> Option<impl Future<Output = ()> + use<>> {
+    const CHECKED: u8 = 1 << 7;
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let RecordTimes { deliver_at, expire_at } = record.times();
+    if deliver_at.or(expire_at).is_none() || warned.fetch_or(CHECKED, Ordering::Relaxed) & CHECKED != 0 {
+        return None;
+    }
+    let delay_ms =
+        deliver_at.map_or(0, |at| at.saturating_sub(client.options.clock.wall()).max(0).unsigned_abs());
+    let (client, topic, delay) =
+        (Arc::clone(client), topic.clone(), Duration::from_secs(delay_ms.div_ceil(1000)));
+    Some(async move {
+        let check = warnings::of_record_times(&client, topic.as_str(), delay);
+        if let Ok(Ok(found)) = tokio::time::timeout(TIMEOUT, check).await {
+            warnings::log(&found);
+        }
+    })
 }
 
 /// The warnings that the application has not taken: at most one per topic and kind.

@@ -33,6 +33,7 @@ impl QueueBuilder {
     /// without one, the worker fails with `INVALID_ARGUMENT`. By default, and once it is running, the worker uses the
     /// group's current filter.
     pub fn filter(mut self, filter: Filter) -> Self {
+        crate::admin::warnings::log(&filter.warnings());
         self.view.request_filter(&filter);
         self
     }

@@ -7,7 +7,7 @@ use super::{group, wire};
 use crate::connection::{Connection, Lane};
 use crate::error::{Class, Error, Result};
 use crate::groups::shared::to_wire;
-use crate::metadata::LEADER_CHECK_EVERY;
+use crate::metadata::{LEADER_CHECK_EVERY, leader_check_delay};
 use crate::retry::Backoff;
 use crate::routes::Routes;
 use crate::traces::TracedChannel;
@@ -149,7 +149,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut looks = tokio::time::interval(LEADER_CHECK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_taken = true;
-    let mut reports_idle = false;
+    let (mut reports_idle, mut latency) = (false, Duration::ZERO);
     let mut needs_confirmation = shared.look(|inside| inside.group.is_canary);
     loop {
         let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
@@ -171,6 +171,9 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
                     if !matches!(answer.response, Some(Response::Group(_))) {
                         backoff.reset();
                     }
+                    if matches!(answer.response, Some(Response::Settled(_))) {
+                        latency = waited(shared, key);
+                    }
                     track_idle(shared, key, &answer, &mut reports_idle);
                     take(shared, key, answer)?;
                 }
@@ -189,7 +192,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
                 Err(_) => is_taken = false,
             },
             () = wake.notified(), if !sends => {}
-            _ = looks.tick() => check_answers(shared, key, is_taken)?,
+            _ = looks.tick() => check_answers(shared, key, is_taken, latency)?,
         }
     }
 }
@@ -275,14 +278,19 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
     }
 }
 
-/// Asks whether a leader that owes answers still leads, and leaves it after a while.
-fn check_answers(shared: &Shared, key: &Key, is_taken: bool) -> Result<()> {
+/// How long the oldest settlement in flight has waited.
+fn waited(shared: &Shared, key: &Key) -> Duration {
     let since = shared.look(|inside| inside.leases.outbox(key).waits_since());
-    let waited = since.map_or(Duration::ZERO, |since| shared.now().since(since));
+    since.map_or(Duration::ZERO, |since| shared.now().since(since))
+}
+
+/// Checks whether a leader that is slower than its last response, which took `latency`, still leads. Fails at the timeout.
+fn check_answers(shared: &Shared, key: &Key, is_taken: bool, latency: Duration) -> Result<()> {
+    let waited = waited(shared, key);
     if !is_taken || waited >= ANSWER_TIMEOUT {
         return Err(Error::outcome_unknown("the leader is not responding to settlements"));
     }
-    if waited >= LEADER_CHECK_EVERY {
+    if waited >= leader_check_delay(latency) {
         shared.client.metadata.check_leader();
     }
     Ok(())

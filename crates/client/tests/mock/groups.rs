@@ -567,10 +567,12 @@ impl Groups for super::services::Node {
         assert!(request.group_types.contains(&group_type), "it wants to know of queue groups");
         let answer = match request.page_token.as_str() {
             "" => v1::ListGroupsResponse {
+                partial: false,
                 groups: vec![v1::Group { group_id: "a".to_owned(), ..group }],
                 next_page_token: "more".to_owned(),
             },
             _ => v1::ListGroupsResponse {
+                partial: false,
                 groups: vec![v1::Group { group_id: "b".to_owned(), group_type, ..group }],
                 next_page_token: String::new(),
             },

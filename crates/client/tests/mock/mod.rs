@@ -228,15 +228,10 @@ impl Mock {
 
     /// Returns the node of the watch with this number, counted from 1.
     pub async fn wait_for_watch(&self, count: usize) -> usize {
-        let started = async {
-            loop {
-                if let Some(node) = self.cluster.metadata_watches.lock().get(count - 1).copied() {
-                    return node;
-                }
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(PROGRESS, started).await.expect("a metadata watch starts")
+        flotilla_test_util::eventually("a metadata watch", || {
+            self.cluster.metadata_watches.lock().get(count - 1).copied()
+        })
+        .await
     }
 
     pub fn script(&self, faults: impl IntoIterator<Item = Fault>) {

@@ -339,7 +339,10 @@ impl Admin for Node {
         super::transactions::suffer(fault).await?;
         // Partition 0 always fails.
         let failed = v1::PartitionError { error: Some(v1::Error::default()), ..Default::default() };
-        Ok(Response::new(v1::TrimTopicResponse { errors: vec![failed] }))
+        Ok(Response::new(v1::TrimTopicResponse { errors: vec![failed], warnings: None }))
+    }
+    async fn check_topic_usage(&self, _: Request<v1::CheckTopicUsageRequest>) -> Answer<v1::Warnings> {
+        Err(Status::unimplemented("not here"))
     }
     async fn compact_topic(&self, _: Request<v1::CompactTopicRequest>) -> Answer<v1::CompactTopicResponse> {
         Err(Status::unimplemented("not here"))

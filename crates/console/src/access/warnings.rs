@@ -9,7 +9,7 @@ use flotilla_types::ResourceClass;
 pub(super) async fn anonymous_access(request: &Request) -> Option<String> {
     let status = request.broker.cluster_status(&request.context).await.ok()?;
     let check = status.health.checks.iter().find(|check| check.name == "access")?;
-    remaining::anonymous_access(&check.detail)
+    remaining::anonymous_access(&check.nodes)
 }
 
 /// For the principal of an ACL or a quota.

@@ -45,7 +45,7 @@ fn actions(node: &NodeDescription, may_alter: bool) -> Markup {
         NodeStatus::Draining | NodeStatus::Drained => vec![cancel, remove],
         NodeStatus::Removing => vec![cancel],
         NodeStatus::Removed => vec![("Approve", Approve::PATH)],
-        NodeStatus::Approved => Vec::new(),
+        _ => Vec::new(),
     };
     html! {
         div.inline {
@@ -82,7 +82,7 @@ fn guidance(node: &NodeDescription) -> Markup {
         NodeStatus::Healing => {
             (Tone::Info, "This node is healing", "It is rebuilding replicas from its peers.")
         }
-        NodeStatus::Active => return Markup::default(),
+        _ => return Markup::default(),
     };
     ui::notice(tone, title, text)
 }
@@ -100,7 +100,7 @@ fn properties(node: &NodeDescription, health: &Health, features: &Features) -> M
     let role = match node.controller {
         Some(ControllerRole::Leader) => "Leader",
         Some(ControllerRole::Voter) => "Voter",
-        Some(ControllerRole::Learner) | None => "Learner",
+        _ => "Learner",
     };
     let support = features.nodes.iter().find(|support| support.node == node.node);
     let host = ui::properties(html! {

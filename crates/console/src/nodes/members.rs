@@ -92,11 +92,11 @@ pub(super) fn state(node: &NodeDescription) -> Markup {
     let phase = match node.status {
         NodeStatus::Approved => return ui::badge(Tone::Info, "Approved"),
         NodeStatus::Removed => return ui::badge(Tone::Neutral, "Removed"),
-        NodeStatus::Active => None,
         NodeStatus::Healing => Some("Healing"),
         NodeStatus::Draining => Some("Draining"),
         NodeStatus::Drained => Some("Drained"),
         NodeStatus::Removing => Some("Removing"),
+        _ => None,
     };
     html! { (ui::badge(tone, connection)) @if let Some(phase) = phase { (ui::badge(Tone::Info, phase)) } }
 }

@@ -118,14 +118,10 @@ fn is_cancellable(cause: MoveCause) -> bool {
 
 fn cause(cause: MoveCause) -> &'static str {
     match cause {
-        MoveCause::Manual => "manual",
-        MoveCause::Drain => "drain",
         MoveCause::ReplicationFactor => "replication factor",
         MoveCause::Cancel => "cancelled",
         MoveCause::NodeDown => "node down",
-        MoveCause::Racks => "racks",
         MoveCause::DiskUsage => "disk usage",
-        MoveCause::Balance => "balance",
-        MoveCause::Healing => "healing",
+        other => other.name(),
     }
 }

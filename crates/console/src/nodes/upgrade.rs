@@ -19,13 +19,13 @@ const LEVEL: &str = "level";
 pub(super) fn panel(features: &Features, may_alter: bool) -> Markup {
     let state = features.state();
     let badge = match state {
-        UpgradeState::Finalized => ui::badge(Tone::Good, "Finalized"),
         UpgradeState::Waiting => ui::badge(Tone::Info, "Waiting for nodes"),
         UpgradeState::Held => ui::badge(Tone::Info, "Held"),
         UpgradeState::Scheduled => {
             let left = features.finalize_in.unwrap_or_default();
             ui::badge(Tone::Info, &format!("Rises in {}", elapsed(left.as_nanos() as i128)))
         }
+        _ => ui::badge(Tone::Good, "Finalized"),
     };
     let body = ui::properties(html! {
         (ui::property("Cluster", html! { span.inline { "Level " (features.level.to_string()) (badge) } }))

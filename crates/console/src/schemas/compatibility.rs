@@ -82,7 +82,7 @@ pub(super) fn guarantee(level: Compatibility) -> &'static str {
         Compatibility::Forward => "The latest version can read values of a new one. Upgrade producers first.",
         Compatibility::ForwardTransitive => "Every earlier version can read values of a new one.",
         Compatibility::Full => "A new version and the latest one can read each other's values.",
-        Compatibility::FullTransitive => "A new version and every earlier one can read each other's values.",
+        _ => "A new version and every earlier one can read each other's values.",
     }
 }
 
@@ -103,11 +103,11 @@ fn form(request: &Request) -> Result<Markup, Error> {
         ),
     };
     let mut options = vec![(DEFAULT, default.as_str())];
-    options.extend(Compatibility::ALL.map(|level| (level.name(), level.name())));
+    options.extend(Compatibility::ALL.iter().map(|level| (level.name(), level.name())));
     let selected = request.params.text(LEVEL).unwrap_or(current.map_or(DEFAULT, Compatibility::name));
     Ok(html! {
         (ui::select(LEVEL, label, &options, selected))
-        (ui::properties(html! { @for level in Compatibility::ALL { (ui::property(level.name(), guarantee(level))) } }))
+        (ui::properties(html! { @for &level in Compatibility::ALL { (ui::property(level.name(), guarantee(level))) } }))
         p.muted { "Existing versions are not checked again." }
     })
 }

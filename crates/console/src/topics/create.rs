@@ -71,7 +71,8 @@ impl Action for Create {
             Ok(_) => topic_page::url(topic_page::PARTITIONS, &topic.name),
             Err(_) => Url::new(topic_page::LIST),
         };
-        Ok(Outcome { message: format!("Created topic {}", topic.name), warnings: Vec::new(), next })
+        let warnings = request.broker.topic_warnings(&request.context, &topic, None).await;
+        Ok(Outcome { message: format!("Created topic {}", topic.name), warnings, next })
     }
 }
 

@@ -10,8 +10,8 @@ use crate::request::Request;
 use crate::topic_page::{self, TOPIC};
 use crate::ui::{self, Column};
 use crate::url::Url;
-use flotilla_broker::admin;
 use flotilla_broker::monitor::OffsetRange;
+use flotilla_broker::{TopicUsage, admin};
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
 use flotilla_types::plural::counted;
 use flotilla_types::position::Point;
@@ -89,9 +89,14 @@ impl Action for Trim {
         let cuts = self.cuts(point, &ranges)?;
         let plan: Vec<String> =
             cuts.iter().map(|cut| format!("{}:{}", cut.partition, cut.new_start)).collect();
-        Ok(
-            html! { (effects(&cuts)) (ui::hidden(PLAN, &plan.join(","))) (ui::hidden(ID, &topic.id.to_wire())) },
-        )
+        let usage = TopicUsage { trim: !cuts.is_empty(), ..TopicUsage::default() };
+        let warnings = request.broker.usage_warnings(&request.context, &self.topic, usage).await?;
+        Ok(html! {
+            (effects(&cuts))
+            @for warning in warnings { p { (warning) } }
+            (ui::hidden(PLAN, &plan.join(",")))
+            (ui::hidden(ID, &topic.id.to_wire()))
+        })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {

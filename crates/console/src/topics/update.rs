@@ -98,7 +98,7 @@ impl Action for Update {
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        let after = self.send(request, true).await?;
+        let (after, warnings) = self.send(request, true).await?;
         let mut effects = Vec::new();
         // A new cleanup policy may activate limits that the form leaves unchanged.
         let (retention, retention_bytes) = if self.changes_cleanup() {
@@ -134,13 +134,13 @@ impl Action for Update {
                  so new records may be consumed before older ones with the same key."
             ));
         }
-        Ok(html! { @for effect in effects { p { (effect) } } })
+        Ok(html! { @for effect in effects.into_iter().chain(warnings) { p { (effect) } } })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        self.send(request, false).await?;
+        let (_, warnings) = self.send(request, false).await?;
         let next = topic_page::url(topic_page::SETTINGS, &self.topic);
-        Ok(Outcome { message: format!("Updated topic {}", self.topic), warnings: Vec::new(), next })
+        Ok(Outcome { message: format!("Updated topic {}", self.topic), warnings, next })
     }
 }
 
@@ -181,7 +181,11 @@ impl Update {
         ))
     }
 
-    async fn send(&self, request: &Request, validate_only: bool) -> Result<ResolvedSettings, Error> {
+    async fn send(
+        &self,
+        request: &Request,
+        validate_only: bool,
+    ) -> Result<(ResolvedSettings, Vec<String>), Error> {
         self.require_unchanged(&*topic_page::load(request)?)?;
         let mut mask: Vec<&str> = self.settings.iter().map(|(setting, _)| setting.path).collect();
         mask.extend(self.partitions.map(|_| "partition_count"));
@@ -196,7 +200,11 @@ impl Update {
             replication_factor: 0,
             validate_only,
         };
-        Ok(request.broker.update_topic(&request.context, update).await?.config.resolved())
+        let topic = request.broker.update_topic(&request.context, update.clone()).await?;
+        Ok((
+            topic.config.resolved(),
+            request.broker.topic_warnings(&request.context, &topic, Some(&update)).await,
+        ))
     }
 
     /// Otherwise, an old form could lower the retention without a dry run.

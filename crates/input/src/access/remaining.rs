@@ -7,9 +7,6 @@ use flotilla_types::{NodeId, Operation, Operations, Quota, ResourceClass, Timest
 /// Maximum number of ACLs, tokens or principals that are listed.
 const LISTED_MAX: usize = 10;
 
-/// Precedes the node ids in the detail of the `access` health check.
-const ANONYMOUS_NODES: &str = "nodes that accept anonymous clients: ";
-
 /// The warnings for a revocation, given all ACLs before it.
 pub fn after_revoke(before: &[Acl], revoked: &Acl) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -100,12 +97,12 @@ pub fn after_quota_change(before: &[(String, Quota)], principal: &str, new: Opti
     warnings
 }
 
-/// The warning for nodes that do not require authentication, given the detail of the `access` health check.
-pub fn anonymous_access(detail: &str) -> Option<String> {
-    let nodes = detail.split("; ").find_map(|clause| clause.strip_prefix(ANONYMOUS_NODES))?;
-    Some(format!(
-        "clients without a token bypass ACLs and quotas, because auth.mode is not \"required\" on these nodes: {nodes}"
-    ))
+/// The warning for the nodes that do not require authentication, if there are any.
+pub fn anonymous_access(nodes: &[NodeId]) -> Option<String> {
+    let list = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    (!nodes.is_empty()).then(|| {
+        format!("clients without a token bypass ACLs and quotas, because auth.mode is not \"required\" on these nodes: {list}")
+    })
 }
 
 /// The warning for a node that has not applied a revocation.

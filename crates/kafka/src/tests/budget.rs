@@ -13,7 +13,7 @@ async fn slow_large_requests_do_not_delay_others_and_lose_their_memory() {
         other.stream.write_u32(FRAME_MAX_BYTES as u32).await.unwrap();
     }
     let reserved = client.service.metrics.request_buffer.clone();
-    until(|| reserved.get() > 0).await;
+    eventually("the expected state", || reserved.get() > 0).await;
     assert_eq!(client.produce(&produce_request(0, batch(&"a".repeat(100_000)))).await, (0, 0));
     assert_eq!(reserved.get(), 2 * FRAME_MAX_BYTES as i64);
     let largest = timeout(Duration::from_secs(3), client.service.budget.reserve(FRAME_MAX_BYTES));
@@ -88,7 +88,7 @@ async fn a_fetch_that_waits_for_memory_is_charged_once() {
     }
     let mut client = Client::connect(Arc::clone(&producer.service), reader);
     let id = client.send(12, &fetch_request(&[(0, 0)])).await;
-    until(|| node.broker.metrics().fetch_requests.get() == 1).await;
+    eventually("the expected state", || node.broker.metrics().fetch_requests.get() == 1).await;
     drop(others);
     let response = client.receive::<FetchRequest>(12, id).await;
     assert_eq!(node.broker.metrics().fetch_requests.get(), 2);

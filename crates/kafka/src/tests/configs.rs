@@ -2,9 +2,10 @@
 
 use super::admin::{Text, alter, create, describe, replace};
 use super::metadata::connect_to_cluster;
-use super::{Client, TOPIC, batch, produce_request, service, start, until};
+use super::{Client, TOPIC, batch, produce_request, service, start};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::{self, Cluster};
+use flotilla_test_util::eventually;
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
 use flotilla_types::{FeatureLevel, LevelRange};
 use futures::future::join_all;
@@ -241,7 +242,10 @@ async fn compaction_times_take_effect_and_are_reported_as_set() {
 #[tokio::test(start_paused = true)]
 async fn only_the_cleanup_policy_requires_the_level_of_compaction() {
     let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA)); 3], |_| {}).await;
-    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))).await;
+    eventually("the expected state", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))
+    })
+    .await;
     let (_, mut client) = connect_to_cluster(&cluster, true).await;
     for (policy, code) in [("delete", 0), ("compact", 35)] {
         let request = replace(TOPIC, &[("cleanup.policy", policy), ("delete.retention.ms", "5")]);

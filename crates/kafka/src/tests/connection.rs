@@ -3,8 +3,8 @@
 use super::*;
 use crate::metrics::RequestLabels;
 use flotilla_broker::testing::Cluster;
-use flotilla_types::trace::{Origin, Value};
-use flotilla_types::{Span, SpanSink};
+use flotilla_test_util::RecordedSpans;
+use flotilla_types::trace::Value;
 
 #[tokio::test(start_paused = true)]
 async fn a_request_sees_the_pipelined_batches_before_it() {
@@ -29,7 +29,10 @@ async fn batches_in_flight_without_a_majority_get_an_unknown_outcome_before_shut
     for _ in 0..5 {
         client.send(9, &produce_request(0, batch("a")).with_acks(1)).await;
     }
-    until(|| cluster.broker(leader).metrics().produce_in_flight_batches.get() == 5).await;
+    eventually("the expected state", || {
+        cluster.broker(leader).metrics().produce_in_flight_batches.get() == 5
+    })
+    .await;
     client.shutdown.notify_one();
     for id in 1..=5 {
         let response = client.receive::<ProduceRequest>(9, id).await;
@@ -79,7 +82,7 @@ async fn a_long_poll_ends_on_disconnect_and_on_drain() {
     for is_drain in [false, true] {
         let mut client = first.another();
         let id = client.send(12, &fetch_request(&[(0, 0)]).with_max_wait_ms(20_000)).await;
-        until(|| node.broker.metrics().fetch_waiting.get() == 1).await;
+        eventually("the expected state", || node.broker.metrics().fetch_waiting.get() == 1).await;
         assert_eq!(client.service.metrics.response_buffer.get(), 0);
         if is_drain {
             client.shutdown.notify_one();
@@ -112,32 +115,17 @@ async fn a_throttled_connection_is_muted_after_the_response() {
     assert!(client.service.clock.monotonic().since(before) >= crate::ids::millis(throttle_ms));
 }
 
-#[derive(Debug, Default)]
-struct Spans(parking_lot::Mutex<Vec<Span>>);
-
-impl SpanSink for Spans {
-    fn admits(&self, _: Origin) -> bool {
-        true
-    }
-
-    fn record(&self, span: Span) {
-        self.0.lock().push(span);
-    }
-
-    fn malformed(&self) {}
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_failed_request_is_counted_and_traced() {
     let node = Node::start(testing::config()).await;
-    let spans = Arc::new(Spans::default());
+    let spans = Arc::new(RecordedSpans::default());
     let tracer =
         Tracer::new(spans.clone(), node.clock.clone(), Arc::new(flotilla_types::random::Seeded::new(1)));
     let mut client = Client::connect(Service { tracer, ..service(&node.broker).await }, testing::context());
     client.fetch(&fetch_request(&[(0, 0)])).await;
     let labels = RequestLabels { api: "Fetch", error: "UNKNOWN_TOPIC_OR_PARTITION".to_owned() };
     assert_eq!(client.service.metrics.requests.get_or_create(&labels).get(), 1);
-    let span = spans.0.lock().remove(0);
+    let span = spans.spans.lock().remove(0);
     assert_eq!((&*span.name, span.is_error()), ("kafka/Fetch", true));
     assert_eq!(span.attribute("messaging.client.id"), Some(&Value::from("billing".to_owned())));
 }

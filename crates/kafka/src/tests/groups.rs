@@ -1,11 +1,12 @@
 //! The group APIs in every version, with their routing, authorization and feature level.
 
-use super::{Client, TOPIC, batch, name, produce_request, service, until};
+use super::{Client, TOPIC, batch, name, produce_request, service};
 use crate::groups::text;
 use bytes::Bytes;
 use flotilla_broker::Context;
 use flotilla_broker::admin::{Rule, Trim};
 use flotilla_broker::testing::{self, Cluster};
+use flotilla_test_util::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, TopicName};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -409,7 +410,10 @@ async fn groups_and_topics_are_authorized_separately() {
 #[tokio::test(start_paused = true)]
 async fn the_apis_are_unavailable_below_their_feature_level() {
     let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA)); 3], |_| {}).await;
-    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))).await;
+    eventually("the expected state", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))
+    })
+    .await;
     let mut client = Client::connect(service(cluster.broker(NodeId(1))).await, testing::context());
     let advertised = client.call(4, &ApiVersionsRequest::default()).await.api_keys;
     assert!(advertised.iter().any(|api| api.api_key == 10));

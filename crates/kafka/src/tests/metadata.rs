@@ -13,7 +13,7 @@ pub(super) async fn connect_to_cluster(cluster: &Cluster, to_leader: bool) -> (N
     services[0].broker.create_topic(&testing::context(), create).await.unwrap();
     let leader_of =
         |broker: &Broker| broker.routes().topics.get(TOPIC).and_then(|topic| topic.partitions[0].leader);
-    until(|| cluster.brokers().all(|broker| leader_of(broker).is_some())).await;
+    eventually("the expected state", || cluster.brokers().all(|broker| leader_of(broker).is_some())).await;
     let leader = leader_of(&services[0].broker).unwrap().0;
     let chosen = services.into_iter().find(|service| (service.broker.node() == leader) == to_leader);
     (leader, Client::connect(chosen.unwrap(), testing::context()))
@@ -115,7 +115,7 @@ async fn an_unreachable_node_is_listed_for_a_grace_period_without_a_role() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let (leader, mut client) = connect_to_cluster(&cluster, false).await;
     cluster.kill(leader);
-    until(|| !client.service.broker.routes().nodes[&leader].online).await;
+    eventually("the expected state", || !client.service.broker.routes().nodes[&leader].online).await;
     let dead = crate::ids::broker_id(leader);
     for (wait_seconds, is_listed) in [(0, true), (25, true), (6, false)] {
         tokio::time::sleep(Duration::from_secs(wait_seconds)).await;
@@ -134,7 +134,7 @@ async fn an_unreachable_node_is_listed_for_a_grace_period_without_a_role() {
 async fn every_version_finds_the_coordinator() {
     let (node, mut client) = start().await;
     let key = flotilla_broker::CoordinatorKey::Group("billing");
-    until(|| node.broker.find_coordinator(&testing::context(), key).is_ok()).await;
+    eventually("the expected state", || node.broker.find_coordinator(&testing::context(), key).is_ok()).await;
     for version in 0..=3 {
         let response =
             client.call(version, &FindCoordinatorRequest::default().with_key("billing".into())).await;

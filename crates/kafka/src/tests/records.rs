@@ -94,7 +94,7 @@ async fn fetch_errors_are_per_partition_and_sessions_are_declined() {
 async fn a_long_poll_above_the_partition_limit_ends_when_any_partition_has_records() {
     let (node, mut client) = start_with(Config { fetch_max_partitions: 2, ..testing::config() }).await;
     let id = client.send(12, &fetch_request(&[(0, 0), (1, 0), (2, 0)]).with_max_wait_ms(20_000)).await;
-    until(|| node.broker.metrics().fetch_waiting.get() > 0).await;
+    eventually("the expected state", || node.broker.metrics().fetch_waiting.get() > 0).await;
     client.another().produce(&produce_request(2, batch("a"))).await;
     let response =
         tokio::time::timeout(Duration::from_secs(10), client.receive::<FetchRequest>(12, id)).await.unwrap();

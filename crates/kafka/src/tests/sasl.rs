@@ -1,7 +1,7 @@
 //! SASL exchanges, the limits before them, and the end of sessions.
 
 use super::access::grant;
-use super::{Client, batch, fetch_request, produce_request, until};
+use super::{Client, batch, fetch_request, produce_request};
 use crate::Authenticator;
 use crate::frame::LOGIN_FRAME_MAX_BYTES;
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use flotilla_broker::access::{Bearer, Denied};
 use flotilla_broker::admin::NewToken;
 use flotilla_broker::testing::{self, Node, Used, administrator};
 use flotilla_broker::{Broker, Context, ShownToken};
+use flotilla_test_util::eventually;
 use flotilla_types::{Quota, TokenHash, TokenId};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{
@@ -295,7 +296,7 @@ async fn revocation_closes_idle_polling_and_throttled_connections() {
     let broker = &node.broker;
     let mut polling = session(&first, "1").await;
     polling.send(12, &fetch_request(&[(0, 0)]).with_max_wait_ms(20_000)).await;
-    until(|| broker.metrics().fetch_waiting.get() == 1).await;
+    eventually("the expected state", || broker.metrics().fetch_waiting.get() == 1).await;
     let quota = Quota { requests: 1, ..Quota::default() };
     broker.set_quota(&administrator(), "billing".to_owned(), quota).await.unwrap();
     testing::charge(broker, "billing", Used::Requests, 1000);

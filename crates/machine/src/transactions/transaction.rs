@@ -3,6 +3,7 @@
 use super::kafka::KafkaHolder;
 use super::settlements::SettlementRequest;
 use crate::encoding::{Bad, Field, Reader, fields};
+pub use flotilla_types::transaction::TransactionState as State;
 use flotilla_types::{GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,24 +56,6 @@ fields!(Head {
     ended_by
 });
 
-/// The state of a transactional id. The numbers are those of the contract.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub enum State {
-    /// Nothing was done in this epoch.
-    Empty = 1,
-    /// A transaction is open.
-    Ongoing = 2,
-    /// A commit is decided; markers are still to be written.
-    PrepareCommit = 3,
-    /// An abort is decided; markers are still to be written.
-    PrepareAbort = 4,
-    /// The commit is complete: all markers are written. Nothing was done in the epoch after it.
-    CompleteCommit = 5,
-    /// The abort is complete: all markers are written. Nothing was done in the epoch after it.
-    CompleteAbort = 6,
-}
-
 /// What ended an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -96,57 +79,6 @@ pub struct Decision {
     /// The epoch of the transaction that ends.
     pub epoch: ProducerEpoch,
     pub commit: bool,
-}
-
-impl State {
-    const ALL: [Self; 6] = [
-        Self::Empty,
-        Self::Ongoing,
-        Self::PrepareCommit,
-        Self::PrepareAbort,
-        Self::CompleteCommit,
-        Self::CompleteAbort,
-    ];
-
-    /// Its name in the contract, without the enum's prefix.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "EMPTY",
-            Self::Ongoing => "ONGOING",
-            Self::PrepareCommit => "PREPARE_COMMIT",
-            Self::PrepareAbort => "PREPARE_ABORT",
-            Self::CompleteCommit => "COMPLETE_COMMIT",
-            Self::CompleteAbort => "COMPLETE_ABORT",
-        }
-    }
-
-    /// How the last transaction was decided, if nothing was done since.
-    pub const fn decided(self) -> Option<bool> {
-        match self {
-            Self::PrepareCommit | Self::CompleteCommit => Some(true),
-            Self::PrepareAbort | Self::CompleteAbort => Some(false),
-            Self::Empty | Self::Ongoing => None,
-        }
-    }
-
-    /// Whether there are markers to write.
-    pub const fn is_ending(self) -> bool {
-        matches!(self, Self::PrepareCommit | Self::PrepareAbort)
-    }
-
-    /// Whether no transaction is open or ending.
-    pub const fn is_idle(self) -> bool {
-        matches!(self, Self::Empty | Self::CompleteCommit | Self::CompleteAbort)
-    }
-
-    pub(super) const fn decision(commit: bool, complete: bool) -> Self {
-        match (commit, complete) {
-            (true, true) => Self::CompleteCommit,
-            (true, false) => Self::PrepareCommit,
-            (false, true) => Self::CompleteAbort,
-            (false, false) => Self::PrepareAbort,
-        }
-    }
 }
 
 impl Cause {

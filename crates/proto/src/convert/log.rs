@@ -2,17 +2,8 @@
 
 use crate::convert::{Invalid, count};
 use crate::v1;
+pub use flotilla_types::api::Isolation;
 use flotilla_types::{Offset, TimestampMs};
-
-/// How far a reader sees.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// Up to the last stable offset, without aborted records. The default.
-    #[default]
-    ReadCommitted,
-    /// Up to the high watermark.
-    ReadUncommitted,
-}
 
 /// Reads an isolation level; unspecified is read committed.
 pub fn isolation_from_wire(number: i32) -> Result<Isolation, Invalid> {

@@ -286,6 +286,31 @@ pub struct Topic {
     /// The partitions of the topic. Set only by GetTopic.
     #[prost(message, repeated, tag = "8")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionState>,
+    /// Set only by CreateTopic and UpdateTopic, also with validate_only. Older nodes do not set it.
+    #[prost(message, optional, tag = "9")]
+    pub warnings: ::core::option::Option<Warnings>,
+}
+/// Settings or requests that are accepted, but lose data or have no effect. Show them to the user.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Warnings {
+    /// Human-readable descriptions. A check that could not complete is reported too.
+    #[prost(string, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckTopicUsageRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The caller is about to trim the topic.
+    #[prost(bool, tag = "2")]
+    pub trim: bool,
+    /// Set if the caller produces records with a delivery or expiry time: the delay of the delivery,
+    /// or zero.
+    #[prost(message, optional, tag = "3")]
+    pub deliver_after: ::core::option::Option<::prost_types::Duration>,
+    /// The expression of a filter that the caller reads with.
+    #[prost(string, tag = "4")]
+    pub filter: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicConfig {
@@ -679,6 +704,9 @@ pub mod trim_topic_request {
 pub struct TrimTopicResponse {
     #[prost(message, repeated, tag = "1")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+    /// The queue groups that had unsettled records before the trim.
+    #[prost(message, optional, tag = "2")]
+    pub warnings: ::core::option::Option<Warnings>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompactTopicRequest {
@@ -1181,6 +1209,28 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the warnings about an intended use of a topic. Changes nothing.
+        pub async fn check_topic_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckTopicUsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Warnings>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/CheckTopicUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "CheckTopicUsage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
         /// Requires feature level 14.
         pub async fn compact_topic(
@@ -1506,6 +1556,11 @@ pub mod admin_server {
             tonic::Response<super::TrimTopicResponse>,
             tonic::Status,
         >;
+        /// Returns the warnings about an intended use of a topic. Changes nothing.
+        async fn check_topic_usage(
+            &self,
+            request: tonic::Request<super::CheckTopicUsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::Warnings>, tonic::Status>;
         /// Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
         /// Requires feature level 14.
         async fn compact_topic(
@@ -1910,6 +1965,51 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TrimTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/CheckTopicUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckTopicUsageSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::CheckTopicUsageRequest>
+                    for CheckTopicUsageSvc<T> {
+                        type Response = super::Warnings;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckTopicUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::check_topic_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckTopicUsageSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2832,6 +2932,9 @@ pub mod health {
         pub detail: ::prost::alloc::string::String,
         #[prost(message, repeated, tag = "4")]
         pub partitions: ::prost::alloc::vec::Vec<super::TopicPartition>,
+        /// For `access`, the nodes that accept anonymous clients. For `quarantine`, the quarantined nodes.
+        #[prost(int32, repeated, tag = "5")]
+        pub nodes: ::prost::alloc::vec::Vec<i32>,
     }
     #[derive(
         Clone,
@@ -3697,6 +3800,9 @@ pub struct ResetLogTimeResponse {
     /// The logs that were ahead of the cluster time.
     #[prost(message, repeated, tag = "2")]
     pub logs: ::prost::alloc::vec::Vec<reset_log_time_response::Log>,
+    /// The nodes that are offline. The logs that they lead were not checked.
+    #[prost(int32, repeated, tag = "3")]
+    pub missing_nodes: ::prost::alloc::vec::Vec<i32>,
 }
 /// Nested message and enum types in `ResetLogTimeResponse`.
 pub mod reset_log_time_response {
@@ -8628,6 +8734,9 @@ pub struct ListGroupsResponse {
     pub groups: ::prost::alloc::vec::Vec<Group>,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// Queue groups may be missing from this page, because a partition has no leader that responds.
+    #[prost(bool, tag = "3")]
+    pub partial: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetGroupRequest {

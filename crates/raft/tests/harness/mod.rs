@@ -11,6 +11,7 @@ use flotilla_raft::store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_raft::{
     AppliedEntry, Config, Host, Leadership, MembershipChange, Observer, PeerState, ProposeError, Shard,
 };
+use flotilla_test_util::eventually;
 use flotilla_types::random::Seeded;
 use flotilla_types::{
     BatchHeader, Clock, ClusterId, FeatureLevel, LevelRange, Monotonic, NodeId, ProducerEpoch, ProducerId,
@@ -291,18 +292,6 @@ pub async fn change(shard: &Shard, change: MembershipChange) -> Result<(), floti
 
 /// Longest wait for anything that must happen.
 pub const PROGRESS: Duration = Duration::from_secs(120);
-
-/// Waits for a condition.
-pub async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(start.elapsed() < PROGRESS, "waited {PROGRESS:?} for {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-}
 
 /// An append of one batch.
 pub fn command(body: &[u8]) -> Command {

@@ -20,7 +20,14 @@ impl Admin for Api {
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
         let (context, create) = self.calls.accept("CreateTopic", request, create_from_wire)?;
-        let work = async { self.broker.create_topic(&context, create).await.map(topic_to_wire) };
+        let work = async {
+            let topic = self.broker.create_topic(&context, create).await?;
+            let messages = self.broker.topic_warnings(&context, &topic, None).await;
+            Ok::<_, admin::Error>(v1::Topic {
+                warnings: Some(v1::Warnings { messages }),
+                ..topic_to_wire(topic)
+            })
+        };
         self.calls.unary("CreateTopic", &context, Changes::State, work).await
     }
 
@@ -54,7 +61,14 @@ impl Admin for Api {
         request: Request<v1::UpdateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
         let (context, update) = self.calls.accept("UpdateTopic", request, update_from_wire)?;
-        let work = async { self.broker.update_topic(&context, update).await.map(topic_to_wire) };
+        let work = async {
+            let topic = self.broker.update_topic(&context, update.clone()).await?;
+            let messages = self.broker.topic_warnings(&context, &topic, Some(&update)).await;
+            Ok::<_, admin::Error>(v1::Topic {
+                warnings: Some(v1::Warnings { messages }),
+                ..topic_to_wire(topic)
+            })
+        };
         self.calls.unary("UpdateTopic", &context, Changes::State, work).await
     }
 
@@ -79,15 +93,32 @@ impl Admin for Api {
             wire.trims.into_iter().map(trim_from_wire).collect::<Result<Vec<Trim>, Invalid>>()
         })?;
         let work = async {
+            let warnings = Some(v1::Warnings { messages: self.broker.trim_warnings(&context, &trims).await });
             let failed = self.broker.trim(&context, trims).await?;
             let errors = failed.into_iter().map(|failed| v1::PartitionError {
                 topic: failed.topic.as_str().to_owned(),
                 partition: failed.partition.get() as i32,
                 error: Some(errors::to_wire(&failed.failure)),
             });
-            Ok::<_, admin::Error>(v1::TrimTopicResponse { errors: errors.collect() })
+            Ok::<_, admin::Error>(v1::TrimTopicResponse { errors: errors.collect(), warnings })
         };
         self.calls.unary("TrimTopic", &context, Changes::State, work).await.map(size::fit_response)
+    }
+
+    async fn check_topic_usage(
+        &self,
+        request: Request<v1::CheckTopicUsageRequest>,
+    ) -> Result<Response<v1::Warnings>, Status> {
+        let (context, (name, usage)) = self.calls.accept("CheckTopicUsage", request, |wire| {
+            // A negative delay is a delivery time in the past.
+            let deliver_after = wire.deliver_after.map(|delay| delay.try_into().unwrap_or_default());
+            let usage = flotilla_broker::TopicUsage { trim: wire.trim, deliver_after, filter: wire.filter };
+            Ok((convert::topic_name(&wire.topic)?, usage))
+        })?;
+        let work = async {
+            self.broker.usage_warnings(&context, &name, usage).await.map(|messages| v1::Warnings { messages })
+        };
+        self.calls.unary("CheckTopicUsage", &context, Changes::Nothing, work).await
     }
 
     async fn compact_topic(
@@ -324,6 +355,7 @@ fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
         labels: topic.labels.into_iter().collect(),
         create_time: Some(timestamp_to_wire(topic.created_at)),
         partitions: topic.partitions.into_iter().map(partition_to_wire).collect(),
+        warnings: None,
     }
 }
 

@@ -70,6 +70,7 @@ fn move_to_wire(described: MoveDescription) -> v1::ShardMove {
         MoveCause::DiskUsage => Cause::DiskUsage,
         MoveCause::Balance => Cause::Balance,
         MoveCause::Healing => Cause::Healing,
+        _ => Cause::Unspecified,
     };
     let ids = |nodes: &[NodeId]| -> Vec<i32> { nodes.iter().map(|node| node.get() as i32).collect() };
     let partition = described.partition.as_ref();

@@ -67,8 +67,11 @@ impl Cluster for Api {
             let own = health_to_wire(self.broker.health(&context).await?);
             let Some(why) = self.broker.quarantined() else { return Ok::<_, admin::Error>(own) };
             // A quarantined node knows nothing about the cluster.
-            let line = format!("node {}: {why}", self.broker.node());
-            Ok(self.transport.peer_health().await.map_or(own, |health| with_quarantine(health, line)))
+            Ok(self
+                .transport
+                .peer_health()
+                .await
+                .map_or(own, |health| with_quarantine(health, self.broker.node().get() as i32, why)))
         };
         self.calls.unary("GetHealth", &context, Changes::Nothing, work).await
     }
@@ -305,6 +308,7 @@ fn reset_to_wire(reset: admin::LogTimeReset) -> v1::ResetLogTimeResponse {
     v1::ResetLogTimeResponse {
         cluster_time: Some(convert::timestamp_to_wire(reset.cluster_time)),
         logs: reset.logs.into_iter().map(log).collect(),
+        missing_nodes: reset.missing_nodes.iter().map(|node| node.get() as i32).collect(),
     }
 }
 
@@ -424,10 +428,12 @@ fn gone(topic: &TopicRoute) -> v1::metadata::TopicRoute {
 }
 
 /// Adds this node's quarantine to a peer's report, which lacks it if this node is not a member.
-fn with_quarantine(mut health: v1::Health, line: String) -> v1::Health {
+fn with_quarantine(mut health: v1::Health, node: i32, why: &str) -> v1::Health {
+    let line = format!("node {node}: {why}");
     let degraded = v1::health::Status::Degraded;
     let check = health.checks.iter_mut().find(|check| check.name == "quarantine");
-    if let Some(check) = check.filter(|check| !check.detail.contains(&line)) {
+    if let Some(check) = check.filter(|check| !check.nodes.contains(&node)) {
+        check.nodes.push(node);
         let is_first = check.status() == v1::health::Status::Healthy;
         check.detail = if is_first { line } else { format!("{}; {line}", check.detail) };
         check.set_status(degraded);
@@ -448,6 +454,7 @@ pub(crate) fn health_to_wire(health: Health) -> v1::Health {
         name: check.name.to_owned(),
         status: status(check.status),
         detail: check.detail,
+        nodes: check.nodes.iter().map(|node| node.get() as i32).collect(),
         partitions: check
             .partitions
             .into_iter()

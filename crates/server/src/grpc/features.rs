@@ -28,6 +28,7 @@ pub(super) fn to_wire(features: Features) -> v1::Features {
         UpgradeState::Waiting => State::Waiting,
         UpgradeState::Scheduled => State::Scheduled,
         UpgradeState::Held => State::Held,
+        _ => State::Unspecified,
     };
     let node = |node: &NodeSupport| v1::features::NodeLevels {
         node_id: node.node.get() as i32,

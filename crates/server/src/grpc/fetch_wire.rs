@@ -8,12 +8,7 @@ use flotilla_proto::v1;
 use flotilla_types::Term;
 use std::time::Duration;
 
-pub(super) fn isolation(number: i32) -> Result<fetch::Isolation, Invalid> {
-    Ok(match convert::log::isolation_from_wire(number)? {
-        convert::log::Isolation::ReadCommitted => fetch::Isolation::ReadCommitted,
-        convert::log::Isolation::ReadUncommitted => fetch::Isolation::ReadUncommitted,
-    })
-}
+pub(super) use convert::log::isolation_from_wire as isolation;
 
 pub(super) fn partition_from_wire(wire: v1::FetchPartition) -> Result<fetch::FetchPartition, Invalid> {
     let epoch = wire.current_leader_epoch.map(|epoch| count("current_leader_epoch", epoch).map(Term));

@@ -80,13 +80,17 @@ impl Groups for Api {
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let (context, (list, types)) = self.calls.accept("ListGroups", request, wire::list)?;
         let work = async {
-            let GroupList { groups, next_page_token } =
+            let GroupList { groups, next_page_token, is_partial } =
                 self.broker.list_groups_by_type(&context, &types, list).await?;
             let groups = groups.into_iter().map(|group| match group {
                 ListedGroup::Consumer(group) => wire::group_to_wire(group),
                 ListedGroup::Queue(group) => queue::groups::listed_to_wire(group),
             });
-            Ok::<_, groups::Error>(v1::ListGroupsResponse { groups: groups.collect(), next_page_token })
+            Ok::<_, groups::Error>(v1::ListGroupsResponse {
+                groups: groups.collect(),
+                next_page_token,
+                partial: is_partial,
+            })
         };
         self.calls.unary("ListGroups", &context, Changes::Nothing, work).await.map(size::fit_response)
     }

@@ -49,12 +49,13 @@ fn description_to_wire(node: NodeDescription) -> v1::NodeDescription {
         NodeStatus::Drained => State::Drained,
         NodeStatus::Removing => State::Removing,
         NodeStatus::Removed => State::Removed,
+        _ => State::Unspecified,
     };
     let role = match node.controller {
-        None => WireRole::Unspecified,
         Some(ControllerRole::Leader) => WireRole::Leader,
         Some(ControllerRole::Voter) => WireRole::Voter,
         Some(ControllerRole::Learner) => WireRole::Learner,
+        _ => WireRole::Unspecified,
     };
     v1::NodeDescription {
         node: Some(v1::Node {

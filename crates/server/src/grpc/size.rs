@@ -182,7 +182,7 @@ mod tests {
                 "AddToTransaction",
                 fit(v1::AddToTransactionResponse { errors: errors(), results: Vec::new() }).encoded_len(),
             ),
-            ("TrimTopic", fit(v1::TrimTopicResponse { errors: errors() }).encoded_len()),
+            ("TrimTopic", fit(v1::TrimTopicResponse { errors: errors(), warnings: None }).encoded_len()),
             ("Settle", fit(v1::SettleResponse { results }).encoded_len()),
         ] {
             assert!(bytes <= RESPONSE_MAX_BYTES, "{call}: {bytes}");

@@ -43,8 +43,10 @@ fn service(call: &str) -> &'static str {
         "Receive" | "Pull" | "Settle" | "ListDeadLetters" | "ReplayDeadLetters" | "PurgeDeadLetters"
         | "Stats" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
-        | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess" | "CreateToken"
-        | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas" => "flotilla.v1.Admin",
+        | "CheckTopicUsage" | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess"
+        | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas" => {
+            "flotilla.v1.Admin"
+        }
         "RegisterSchema" | "GetSchema" | "ListSchemas" | "CheckCompatibility" | "GetSubject"
         | "ListSubjects" | "UpdateSubject" | "DeleteSchema" => "flotilla.v1.Schemas",
         _ => "flotilla.v1.Cluster",

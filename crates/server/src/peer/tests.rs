@@ -5,6 +5,7 @@ use crate::grpc;
 use crate::identity::{Identity, KnownStores};
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::store::NodeLevel;
+use flotilla_test_util::eventually;
 use flotilla_tls::Port;
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
@@ -136,16 +137,6 @@ async fn listen(address: &str) -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..1000 {
-        if condition() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("not within ten seconds: {what}");
-}
-
 fn frame(call: u64, lane: Lane, bytes: usize) -> Frame {
     let payloads = if bytes == 0 { Vec::new() } else { vec![Bytes::from(vec![7; bytes])] };
     Frame {
@@ -173,7 +164,7 @@ async fn frames_arrive_as_they_were_and_in_order_per_lane() {
     one.start();
     two.start();
     let _serving = (one.serve(one_listener), two.serve(two_listener));
-    until("up", || {
+    eventually("up", || {
         one.transport.state(TWO) == PeerState::Up && two.transport.state(NodeId(1)) == PeerState::Up
     })
     .await;
@@ -184,7 +175,8 @@ async fn frames_arrive_as_they_were_and_in_order_per_lane() {
         one.transport.send(TWO, frame(call, lane, (call as usize % 7) * 10_000)).await.unwrap();
     }
     two.transport.send(NodeId(1), frame(1, Lane::Control, 0)).await.unwrap();
-    until("all arrived", || two.ear.frames.lock().len() == 500 && one.ear.frames.lock().len() == 1).await;
+    eventually("all arrived", || two.ear.frames.lock().len() == 500 && one.ear.frames.lock().len() == 1)
+        .await;
     let frames = two.ear.frames.lock().clone();
     for lane in [Lane::Control, Lane::Data] {
         let calls: Vec<u64> = frames.iter().filter(|(_, f)| f.lane == lane).map(|(_, f)| f.call).collect();
@@ -218,7 +210,7 @@ async fn who_connects_to_a_node_is_connected_to_at_once() {
     let _two = two.serve(two_listener);
     two.transport.learn(NodeId(1), &one_at.to_string());
     two.start();
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -230,11 +222,11 @@ async fn a_lost_peer_is_reported_and_found_again() {
     one.transport.learn(TWO, &at.to_string());
     one.start();
     let (phases, served) = two.serve(listener);
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
 
     phases.reach(Phase::Closing);
     served.await.unwrap();
-    until("gone", || one.transport.state(TWO) == PeerState::Refused).await;
+    eventually("gone", || one.transport.state(TWO) == PeerState::Refused).await;
     for lane in [Lane::Control, Lane::Data] {
         // One lane may be lost a moment before the other.
         while one.transport.send(TWO, frame(1, lane, 10)).await.is_ok() {
@@ -253,11 +245,11 @@ async fn a_lost_peer_is_reported_and_found_again() {
 
     let (listener, _) = listen(&at.to_string()).await;
     let _serving = two.serve(listener);
-    until("up again", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up again", || one.transport.state(TWO) == PeerState::Up).await;
     one.transport.send(TWO, frame(2, Lane::Data, 10)).await.unwrap();
-    until("arrived", || two.ear.frames.lock().len() == 1).await;
+    eventually("arrived", || two.ear.frames.lock().len() == 1).await;
     assert_eq!(two.ear.frames.lock()[0].1.call, 2, "what was sent while it was away is forgotten");
-    until("reported", || one.ear.states.lock().last() == Some(&(TWO, PeerState::Up))).await;
+    eventually("reported", || one.ear.states.lock().last() == Some(&(TWO, PeerState::Up))).await;
     let mut states: Vec<PeerState> = one.ear.states.lock().iter().map(|(_, state)| *state).collect();
     assert!(states.windows(2).all(|pair| pair[0] != pair[1]), "only changes are reported: {states:?}");
     states.retain(|state| *state != PeerState::Down);
@@ -269,7 +261,7 @@ async fn a_lost_peer_is_reported_and_found_again() {
 async fn await_failed_attempts(from: &End, to: NodeId) {
     let link = Arc::clone(&from.transport.links.read()[&to]);
     let [control, data] = *link.failed_attempts.lock();
-    until("failed attempts", || {
+    eventually("failed attempts", || {
         let now = *link.failed_attempts.lock();
         now[0] >= control + 2 && now[1] >= data + 2
     })
@@ -294,13 +286,13 @@ async fn a_peer_that_closes_its_listener_last_is_found_gone_without_a_pause() {
         let mut far = tokio::net::TcpStream::connect(at).await.unwrap();
         lanes.spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
     }
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
 
     lanes.shutdown().await;
     let first_tries = (relay.accept().await.unwrap(), relay.accept().await.unwrap());
     drop(relay);
     drop(first_tries);
-    until("gone", || one.transport.state(TWO) == PeerState::Refused).await;
+    eventually("gone", || one.transport.state(TWO) == PeerState::Refused).await;
 }
 
 /// All nodes of a cluster have new addresses: what each has stored of the others is old, and their configurations are right.
@@ -314,7 +306,7 @@ async fn a_peer_is_found_where_the_configuration_says_though_stored_state_says_o
     one.transport.configure(TWO, &at.to_string());
     one.transport.learn(TWO, "127.0.0.1:1");
     one.start();
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
     let answer = one.transport.call(TWO, Bytes::from_static(b"hello"), None).await.unwrap();
     assert_eq!(answer, "1: hello");
 }
@@ -331,17 +323,17 @@ async fn a_peer_that_still_sends_is_not_gone_though_it_refuses_connections() {
     two.start();
     let _serving = one.serve(one_listener);
     let (phases, served) = two.serve(two_listener);
-    until("up", || {
+    eventually("up", || {
         one.transport.state(TWO) == PeerState::Up && two.transport.state(NodeId(1)) == PeerState::Up
     })
     .await;
     phases.reach(Phase::Closing);
     served.await.unwrap();
-    until("down", || one.transport.state(TWO) == PeerState::Down).await;
+    eventually("down", || one.transport.state(TWO) == PeerState::Down).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(one.transport.state(TWO), PeerState::Down);
     two.transport.stop();
-    until("gone", || one.transport.state(TWO) == PeerState::Refused).await;
+    eventually("gone", || one.transport.state(TWO) == PeerState::Refused).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -370,7 +362,7 @@ async fn a_node_that_is_not_who_it_should_be_is_refused() {
         stranger.transport.learn(NodeId(target), &at.to_string());
         stranger.start();
         let refused = two.metrics.peer_refused.get();
-        until("refused", || two.metrics.peer_refused.get() >= refused + 2).await;
+        eventually("refused", || two.metrics.peer_refused.get() >= refused + 2).await;
         assert_eq!(stranger.transport.state(NodeId(target)), PeerState::Down);
         let error = stranger.transport.call(NodeId(target), Bytes::new(), None).await.unwrap_err();
         assert!(matches!(error, ForwardError::Unreachable { .. }), "definite: {error:?}");
@@ -393,7 +385,7 @@ async fn a_peer_that_does_not_read_makes_senders_wait_and_memory_stays_bounded()
     let one = end_with(1, 1, small);
     one.transport.learn(TWO, &at.to_string());
     one.start();
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
 
     // The queue holds 7 frames, and the socket takes at least one more. Until then, a timeout is a stall of the machine
     // and not backpressure, so the limit is only there to end a test that fails.
@@ -409,7 +401,7 @@ async fn a_peer_that_does_not_read_makes_senders_wait_and_memory_stays_bounded()
     assert!(behind.calls.lock().is_empty());
     behind.has_room.send_replace(true);
     one.transport.send(TWO, frame(sent, Lane::Data, 10)).await.unwrap();
-    until("all arrived", || *behind.calls.lock() == (0..=sent).collect::<Vec<_>>()).await;
+    eventually("all arrived", || *behind.calls.lock() == (0..=sent).collect::<Vec<_>>()).await;
 }
 
 /// The disk is behind: entries wait at their sender, and heartbeats and votes arrive.
@@ -424,15 +416,15 @@ async fn a_node_without_room_for_entries_hears_everything_else() {
     let one = end(1);
     one.transport.learn(TWO, &at.to_string());
     one.start();
-    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
 
     one.transport.send(TWO, frame(1, Lane::Data, 10)).await.unwrap();
     one.transport.send(TWO, frame(2, Lane::Control, 0)).await.unwrap();
-    until("heard", || behind.calls.lock().contains(&2)).await;
+    eventually("heard", || behind.calls.lock().contains(&2)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(*behind.calls.lock(), [2]);
     behind.has_room.send_replace(true);
-    until("all arrived", || *behind.calls.lock() == [2, 1]).await;
+    eventually("all arrived", || *behind.calls.lock() == [2, 1]).await;
 }
 
 /// Has no room for entries until it is told so.

@@ -10,6 +10,9 @@ use tokio::net::TcpListener;
 
 #[test]
 fn errors_are_described_by_their_cause() {
+    const CLOSED: &str = "the connection was closed";
+    let closed = ConnectError::Tcp(io::Error::other(cause::Cause::Closed));
+    assert_eq!(cause::Cause::of(&closed), cause::Cause::Closed);
     for (text, cause) in [
         ("Connection refused (os error 111)", "connection refused"),
         ("Connection reset by peer (os error 104)", CLOSED),

@@ -99,6 +99,17 @@ def test_a_consumer_reports_a_deleted_topic(client: fc.Client, caplog: pytest.Lo
         wait_for(lambda: "topic deleted was deleted" in caplog.text)
 
 
+def test_the_warnings_of_the_node_are_logged(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
+    client.create_topic("warned", retention=3, dedup_window=3600)
+    assert "dedup_window 1h is longer than retention 3s" in caplog.text
+    client.update_topic("warned", dedup_window=60)
+    assert "dedup_window 1m is longer" in caplog.text
+    client.producer().send("warned", "x", delay=60).result()
+    assert "not within the retention of 3s" in caplog.text or "did not complete" in caplog.text
+    client.reader("warned", filter='route("a,b")').close()
+    assert "is one pattern" in caplog.text
+
+
 def test_topic_administration(client: fc.Client) -> None:
     topic = client.create_topic("admin", partitions=1, retention=60, dedup_window=5, labels={"team": "a"})
     assert (topic.retention, topic.dedup_window, topic.labels) == (60, 5, {"team": "a"})

@@ -3,7 +3,7 @@
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "./check.js";
 import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
-import { Admin, type Topic as WireTopic, TopicConfig_Cleanup } from "./generated/flotilla/v1/admin_pb.js";
+import { Admin, type Topic as WireTopic, TopicConfig_Cleanup, type Warnings } from "./generated/flotilla/v1/admin_pb.js";
 import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
@@ -21,6 +21,7 @@ const CLEANUPS: Record<Topic["cleanup"], TopicConfig_Cleanup> = {
   compact: TopicConfig_Cleanup.COMPACT,
   "compact+delete": TopicConfig_Cleanup.COMPACT_DELETE,
 };
+const USAGE_TIMEOUT_MS = 2000;
 const CLEANUP_NAMES = Object.keys(CLEANUPS) as Topic["cleanup"][];
 
 const RULES: check.Rules<TopicOptions> = {
@@ -62,6 +63,7 @@ export async function create(session: Session, topic: string, options: CreateTop
       attemptTimeoutMs: existOk ? undefined : Infinity,
     });
     session.routes.forget(topic);
+    logWarnings(session, created.warnings);
     return fromWire(created);
   } catch (error) {
     if (existOk && error instanceof AlreadyExistsError) return describe(session, topic, { signal });
@@ -90,7 +92,8 @@ export async function list({ transport }: Session, options: CallOptions): Promis
 }
 
 /** @internal */
-export async function update({ transport, routes }: Session, topic: string, options: TopicOptions): Promise<Topic> {
+export async function update(session: Session, topic: string, options: TopicOptions): Promise<Topic> {
+  const { transport, routes } = session;
   check.options(options, RULES);
   const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
     options[key as keyof TopicOptions] === undefined ? [] : [path],
@@ -102,6 +105,7 @@ export async function update({ transport, routes }: Session, topic: string, opti
     signal,
     shouldRetry: isTransient,
   });
+  logWarnings(session, updated.warnings);
   if (routes.partitionCount(topic) > 0) await routes.lookup(topic, { partition: updated.partitionCount - 1, signal });
   return fromWire(updated);
 }
@@ -126,6 +130,26 @@ export async function remove(
     if (!(options.missingOk && error instanceof NotFoundError)) throw error;
   }
   routes.forget(topic);
+}
+
+/**
+ * Logs the node's warnings about a filter, or about records with a delivery or expiry time. Never rejects.
+ * @internal
+ */
+export async function checkUsage(
+  session: Session,
+  topic: string | undefined,
+  { filter, delayMs }: { filter?: string | undefined; delayMs?: number },
+): Promise<void> {
+  if (!filter && delayMs === undefined) return;
+  const { transport } = session;
+  const request = { topic, filter, deliverAfter: delayMs === undefined ? undefined : durationFromMs(delayMs) };
+  const response = transport.call(transport.preferred, Admin.method.checkTopicUsage, request, USAGE_TIMEOUT_MS);
+  logWarnings(session, await response.catch(() => undefined));
+}
+
+function logWarnings(session: Session, warnings: Warnings | undefined): void {
+  for (const message of warnings?.messages ?? []) session.warn(message);
 }
 
 /** Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */

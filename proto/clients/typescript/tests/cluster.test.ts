@@ -120,6 +120,21 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
     while (!warnings.join().includes("topic deleted was deleted")) await setTimeout(20, null, { signal: t.signal });
   });
 
+  test("the warnings of the node are logged", async () => {
+    const { endpoints, cafile, token } = cluster;
+    const warnings: string[] = [];
+    const logger = { warn: (message: string) => warnings.push(message) };
+    await using own = await flotilla.connect(endpoints, { cafile, token, logger });
+    await own.createTopic("warned", { retentionMs: 3000, dedupWindowMs: 3_600_000 });
+    await own.updateTopic("warned", { dedupWindowMs: 60_000 });
+    const producer = own.producer();
+    await producer.send("warned", "x", { delayMs: 60_000 });
+    await producer.flush();
+    await own.reader("warned", { filter: 'route("a,b")' });
+    assert.match(warnings.join(), /window 1h is longer.*window 1m is longer.*is one pattern/);
+    assert.match(warnings.join(), /not within the retention of 3s|did not complete/);
+  });
+
   test("a certificate for another address is rejected", async (t) => {
     await cluster.cli("cert node other flotilla.invalid --dir .");
     const [cert, key] = ["other.crt", "other.key"].map((name) => readFileSync(join(cluster.directory, name)));

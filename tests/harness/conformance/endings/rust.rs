@@ -1,10 +1,10 @@
 //! The endings of an application that uses the Rust library.
 
 use super::{INPUT, JOBS, RECORDS, REFUSED, REFUSED_LIMIT};
-use crate::wait::{PROGRESS, until};
 use flotilla_client::{
     Client, ConsumedRecord, Error, GroupConsumer, Producer, ProducerOptions, Record, Result,
 };
+use flotilla_test_util::{PROGRESS, until};
 use flotilla_types::{Compression, Reason};
 use std::sync::Arc;
 use std::time::Duration;

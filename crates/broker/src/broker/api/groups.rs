@@ -50,19 +50,20 @@ impl Broker {
         types: &[GroupType],
         list: ListGroups,
     ) -> Result<GroupList, Error> {
-        let (mut pages, size) = (Vec::new(), list.size() as usize);
+        let (mut pages, size, mut is_partial) = (Vec::new(), list.size() as usize, false);
         if types.contains(&GroupType::Consumer) {
             let page = self.list_groups(context, list.clone()).await?;
             let groups = page.groups.into_iter().map(ListedGroup::Consumer).collect();
-            pages.push(GroupList { groups, next_page_token: page.next_page_token });
+            pages.push(GroupList { groups, next_page_token: page.next_page_token, is_partial });
         }
         if types.contains(&GroupType::Queue) {
             let page = self
                 .list_queue_groups(context, list)
                 .await
                 .map_err(|error| Error::remote(error.describe()))?;
+            is_partial = !page.unchecked.is_empty();
             let groups = page.groups.into_iter().map(ListedGroup::Queue).collect();
-            pages.push(GroupList { groups, next_page_token: page.next_page_token });
+            pages.push(GroupList { groups, next_page_token: page.next_page_token, is_partial });
         }
         Ok(GroupList::merge(pages, size))
     }
@@ -85,7 +86,7 @@ impl Broker {
 
     /// Whether a queue group has this name, according to the partition leaders that respond in time.
     pub(crate) async fn is_queue_group(&self, id: &GroupId) -> bool {
-        self.groups.find_queue(id).await.is_some()
+        matches!(self.groups.find_queue(id).await, Ok(Some(_)))
     }
 
     /// For requests that only consumer groups support: replaces `NOT_FOUND` with a type mismatch if `id` is a queue group.

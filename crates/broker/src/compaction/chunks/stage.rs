@@ -8,11 +8,10 @@ use super::transfer::{Rate, describe, pull_at};
 use super::{ChunkReplicator, with_files};
 use crate::core::damage::Change;
 use crate::core::{Core, control};
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_types::{Chunk, ChunkId, NodeId, ReplicaId, ShardId};
 use futures::StreamExt;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,12 +127,10 @@ impl ChunkReplicator {
         if chunks.is_empty() {
             return;
         }
-        let mut requests = Vec::new();
-        for replica in shard.membership().replicas() {
-            let request = DiscardChunks { shard: shard.id(), chunks: chunks.to_vec() };
-            requests.push(self.send_within(replica.node, request, REQUEST_TIMEOUT));
-        }
-        for error in join_all(requests).await.into_iter().filter_map(Result::err) {
+        let request = DiscardChunks { shard: shard.id(), chunks: chunks.to_vec() };
+        let requests: Vec<_> =
+            shard.membership().replicas().map(|replica| (replica.node, request.clone())).collect();
+        if let Err(error) = self.core.gather(self, REQUEST_TIMEOUT, requests).await.complete() {
             tracing::debug!(shard = %shard.id(), %error, "cannot discard chunks");
         }
     }

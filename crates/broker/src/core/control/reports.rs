@@ -6,17 +6,16 @@ use crate::core::control::shard_state::{Compacted, ReplicaDto, Role, StateDto};
 use crate::core::damage::is_damage;
 use crate::core::disk::DiskState;
 use crate::core::notices::{Unconfirmed, Usage};
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{Wire, declare_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A node that takes longer to report counts as unresponsive.
-const GATHER_WAIT: Duration = Duration::from_secs(2);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node's report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -230,17 +229,15 @@ impl Core {
         })
     }
 
-    /// Requests the reports of the nodes concurrently. Nodes that do not respond in time are omitted.
-    pub(crate) async fn gather(
+    /// Requests the reports of the nodes concurrently. The caller must treat a node without a report as unknown.
+    pub(crate) async fn reports(
         &self,
         nodes: impl IntoIterator<Item = NodeId>,
         shards: Option<&BTreeSet<ShardId>>,
     ) -> BTreeMap<NodeId, NodeReport> {
-        let requests = nodes.into_iter().map(|node| {
-            let report = self.send(node, GetReport { shards: shards.cloned() });
-            async move { Some((node, tokio::time::timeout(GATHER_WAIT, report).await.ok()?.ok()?)) }
-        });
-        let reports: BTreeMap<NodeId, NodeReport> = join_all(requests).await.into_iter().flatten().collect();
+        let requests: Vec<_> =
+            nodes.into_iter().map(|node| (node, GetReport { shards: shards.cloned() })).collect();
+        let (reports, _) = self.gather(self, REPORT_TIMEOUT, requests).await.partial();
         let limits = reports.values().filter_map(|report| Some((report.node, report.replicas_max?)));
         self.replica_limits.lock().extend(limits);
         reports

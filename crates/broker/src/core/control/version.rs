@@ -5,7 +5,6 @@ use crate::core::Core;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::Controller;
 use flotilla_types::{LogIndex, NodeId, ShardId};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,15 +80,8 @@ impl Core {
 
     /// Waits until the nodes have applied the controller's log up to `version`. Returns those that did not confirm it.
     pub(crate) async fn spread(&self, version: LogIndex) -> Vec<NodeId> {
-        let nodes: Vec<(NodeId, bool)> =
-            self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
-        let requests = nodes.into_iter().map(|(node, is_online)| async move {
-            let request = async { self.send(node, AwaitVersion { version }).await.is_ok() };
-            let is_confirmed =
-                is_online && tokio::time::timeout(SPREAD_TIMEOUT, request).await.unwrap_or(false);
-            (!is_confirmed).then_some(node)
-        });
-        join_all(requests).await.into_iter().flatten().collect()
+        let (_, missing) = self.gather_all(self, SPREAD_TIMEOUT, AwaitVersion { version }).await.partial();
+        missing.into_keys().collect()
     }
 
     pub(crate) async fn version_here(&self) -> Result<Version, Error> {

@@ -62,7 +62,7 @@ impl ReplicaPlanner {
 
     /// One round with the nodes' loads. Returns whether another one should follow without delay.
     async fn balance(&mut self, manager: &MembershipManager) -> Result<bool, Error> {
-        let loads = manager.gather_loads().await;
+        let loads = manager.loads().await;
         let _decision = manager.placement_decision.lock().await;
         // An operator may have switched the balancer off or cancelled a move while the loads were collected.
         let status = manager.balancer_status();

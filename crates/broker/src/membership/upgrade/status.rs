@@ -2,6 +2,7 @@
 
 use crate::core::control::Error;
 use crate::forward::RequestError;
+pub use flotilla_types::api::UpgradeState;
 use flotilla_types::{FeatureLevel, LevelTooLow, NodeId, NodeSupport, duration};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -18,19 +19,6 @@ pub struct Features {
     pub finalize_in: Option<Duration>,
     /// All nodes, by id.
     pub nodes: Vec<NodeSupport>,
-}
-
-/// The progress of an upgrade.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UpgradeState {
-    /// No connected node supports a higher level.
-    Finalized,
-    /// Some nodes support a higher level; others are older or offline.
-    Waiting,
-    /// All nodes support a higher level, and the delay is running.
-    Scheduled,
-    /// The level rises only on request.
-    Held,
 }
 
 /// A request to change how the level rises.

@@ -172,7 +172,7 @@ impl QueueManager {
         let (place, shard) = self.confirmed_place(id).await?;
         let (letters_group, now) = (letters_group()?, self.clock.wall());
         let progress = shard.progress();
-        let end = Isolation::ReadCommitted.bound(&progress);
+        let end = crate::fetch::bound(Isolation::ReadCommitted, &progress);
         let below = list.below.unwrap_or(end).min(end);
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         // The first offset at or after `from` that has not been replayed or purged.

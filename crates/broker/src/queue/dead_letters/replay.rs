@@ -15,6 +15,7 @@ use crate::queue::error::Error;
 use crate::queue::names::letters_group;
 use crate::queue::read::ReadRecords;
 use bytes::Bytes;
+pub use flotilla_types::api::ReplayTo;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Monotonic, Offset, Operation, Rate, Reason, Resource, ShardId, TopicName};
 use std::collections::BTreeMap;
@@ -56,15 +57,6 @@ impl LetterSelection {
         let write = (to == Some(ReplayTo::Topic)).then(|| topic(Operation::Write));
         [(on_group, Resource::group(self.group.as_str())), topic(Operation::Read)].into_iter().chain(write)
     }
-}
-
-/// The destination of a replay.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplayTo {
-    /// Redelivers the record only to the group that dead-lettered it.
-    Group,
-    /// Appends the record to its source topic, so that every group receives it.
-    Topic,
 }
 
 /// The progress of a replay or purge.

@@ -1,12 +1,13 @@
 //! Every reader of stored batches handles Kafka batches, in every encoding, from memory and from the store.
 
 use super::dead_letters::{finish, reject_all, selection};
-use super::spans::{CONTEXT, Recorded, traced_node};
+use super::spans::{CONTEXT, traced_node};
 use super::*;
 use crate::fetch::kafka::tests::{flush, produce_kafka, produce_kafka_to};
 use crate::testing::fetch_request;
 use crate::{browse, fetch};
 use flotilla_filter::Filter;
+use flotilla_test_util::RecordedSpans;
 use flotilla_types::position::Point;
 use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, TRACEPARENT, Value};
@@ -131,7 +132,7 @@ async fn a_dead_letter_that_fills_a_response_starts_a_new_page() {
     assert_eq!((page.letters.len(), page.next), (1, Some(Offset(1))));
 }
 
-async fn read_values(reader: Reader, node: &Node, spans: &Recorded) -> Vec<u8> {
+async fn read_values(reader: Reader, node: &Node, spans: &RecordedSpans) -> Vec<u8> {
     let broker = &node.broker;
     let request = fetch_request(&[(&topic(), 0, 0)]);
     match reader {

@@ -2,35 +2,15 @@
 
 use super::*;
 use flotilla_store::MemoryStore;
+use flotilla_test_util::RecordedSpans;
 use flotilla_types::Clock;
-use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, Origin, Span, SpanSink, TRACEPARENT, Value};
+use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, Span, SpanSink, TRACEPARENT, Value};
 
 pub(super) const CONTEXT: &[u8] = b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 const HOUR_MS: i64 = 3_600_000;
 
-#[derive(Debug, Default)]
-pub(super) struct Recorded(Mutex<Vec<Span>>);
-
-impl SpanSink for Recorded {
-    fn admits(&self, _: Origin) -> bool {
-        true
-    }
-
-    fn record(&self, span: Span) {
-        self.0.lock().push(span);
-    }
-
-    fn malformed(&self) {}
-}
-
-impl Recorded {
-    pub(super) fn named(&self, name: &str) -> Vec<Span> {
-        self.0.lock().iter().filter(|span| span.name == name).cloned().collect()
-    }
-}
-
-pub(super) async fn traced_node(store: MemoryStore) -> (Node, Arc<Recorded>) {
-    let recorded = Arc::new(Recorded::default());
+pub(super) async fn traced_node(store: MemoryStore) -> (Node, Arc<RecordedSpans>) {
+    let recorded = Arc::new(RecordedSpans::default());
     let sink: Arc<dyn SpanSink> = recorded.clone();
     (Node::start_traced(config(), store, Some(sink)).await, recorded)
 }

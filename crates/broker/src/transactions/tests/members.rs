@@ -40,13 +40,10 @@ async fn stored(node: &Node, require_stable: bool) -> (Option<i64>, Option<Reaso
 }
 
 async fn until_stored(node: &Node, expected: Option<i64>) {
-    let decided = async {
-        while stored(node, true).await != (expected, None) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(20), decided).await;
-    assert!(waited.is_ok(), "{:?}, expected {expected:?}", stored(node, true).await);
+    flotilla_test_util::until(&format!("the offset {expected:?}"), async || {
+        stored(node, true).await == (expected, None)
+    })
+    .await;
 }
 
 /// A member's offsets come in under its epoch, wait for the decision, and count with it although the member has

@@ -4,6 +4,7 @@ use crate::error::{Error, Result};
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::subject::Compatibility as Level;
+pub use flotilla_types::api::Compatibility;
 use flotilla_types::{Reason, TimestampMs};
 use std::collections::BTreeMap;
 
@@ -47,66 +48,19 @@ impl SchemaFormat {
     }
 }
 
-/// What a new version must guarantee.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Compatibility {
-    /// Every change is allowed.
-    None,
-    /// The new version can read values of the latest one.
-    Backward,
-    /// The new version can read values of all earlier ones.
-    BackwardTransitive,
-    /// The latest version can read values of the new one.
-    Forward,
-    /// All earlier versions can read values of the new one.
-    ForwardTransitive,
-    /// Both `Backward` and `Forward`.
-    Full,
-    /// Both `BackwardTransitive` and `ForwardTransitive`.
-    FullTransitive,
-}
-
-impl Compatibility {
-    /// Every level.
-    pub const ALL: &[Self] = &[
-        Self::None,
-        Self::Backward,
-        Self::BackwardTransitive,
-        Self::Forward,
-        Self::ForwardTransitive,
-        Self::Full,
-        Self::FullTransitive,
-    ];
-
-    /// Returns the name, such as `full-transitive`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Backward => "backward",
-            Self::BackwardTransitive => "backward-transitive",
-            Self::Forward => "forward",
-            Self::ForwardTransitive => "forward-transitive",
-            Self::Full => "full",
-            Self::FullTransitive => "full-transitive",
-        }
-    }
-
-    fn from_wire(level: i32, transitive: bool) -> Result<Self> {
-        let wire = (level, transitive && level != i32::from(Level::None));
-        Self::ALL.iter().copied().find(|known| level_to_wire(Some(*known)) == wire).ok_or_else(|| {
-            Error::fatal(
-                Reason::UnsupportedVersion,
-                format!("unknown compatibility level {level}; upgrade this client"),
-            )
-        })
-    }
+fn level_from_wire(level: i32, transitive: bool) -> Result<Compatibility> {
+    let wire = (level, transitive && level != i32::from(Level::None));
+    Compatibility::ALL.iter().copied().find(|known| level_to_wire(Some(*known)) == wire).ok_or_else(|| {
+        Error::fatal(
+            Reason::UnsupportedVersion,
+            format!("unknown compatibility level {level}; upgrade this client"),
+        )
+    })
 }
 
 /// The fields `compatibility` and `transitive`.
 pub(super) fn level_to_wire(level: Option<Compatibility>) -> (i32, bool) {
     let (level, transitive) = match level {
-        None => (Level::Unspecified, false),
         Some(Compatibility::None) => (Level::None, false),
         Some(Compatibility::Backward) => (Level::Backward, false),
         Some(Compatibility::BackwardTransitive) => (Level::Backward, true),
@@ -114,6 +68,7 @@ pub(super) fn level_to_wire(level: Option<Compatibility>) -> (i32, bool) {
         Some(Compatibility::ForwardTransitive) => (Level::Forward, true),
         Some(Compatibility::Full) => (Level::Full, false),
         Some(Compatibility::FullTransitive) => (Level::Full, true),
+        _ => (Level::Unspecified, false),
     };
     (level.into(), transitive)
 }
@@ -266,7 +221,7 @@ impl Subject {
     pub(super) fn from_wire(wire: v1::Subject) -> Result<Self> {
         let has_version = wire.latest_version > 0;
         Ok(Self {
-            compatibility: Compatibility::from_wire(wire.effective_compatibility, wire.effective_transitive)?,
+            compatibility: level_from_wire(wire.effective_compatibility, wire.effective_transitive)?,
             inherits_compatibility: wire.compatibility() == Level::Unspecified,
             format: has_version.then_some(SchemaFormat::from_wire(wire.format())),
             subject: wire.subject,
@@ -383,7 +338,7 @@ impl CompatibilityReport {
         };
         Ok(Self {
             breaking_changes: wire.breaking_changes.into_iter().map(change).collect(),
-            compatibility: Compatibility::from_wire(wire.compatibility, wire.transitive)?,
+            compatibility: level_from_wire(wire.compatibility, wire.transitive)?,
             latest_version: (wire.latest_version > 0).then_some(wire.latest_version),
         })
     }

@@ -5,6 +5,7 @@ use super::{offset_from_wire, partition_from_wire};
 use crate::error::{Error, Result};
 use flotilla_proto::convert::queue::rate_from_wire;
 use flotilla_proto::v1;
+pub use flotilla_types::api::GroupType;
 use flotilla_types::{NodeId, Offset, PartitionId, Rate, Share, TimestampMs};
 use std::time::Duration;
 
@@ -23,15 +24,6 @@ pub enum GroupState {
     Stable,
     /// The group is being deleted.
     Dead,
-}
-
-/// How a group shares partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupType {
-    /// Each partition is assigned to one member, and progress is tracked by committed offsets.
-    Consumer,
-    /// Workers share partitions and lease individual records. See [`crate::queue`].
-    Queue,
 }
 
 /// A member's state, as reported by the coordinator.
@@ -217,18 +209,8 @@ impl GroupState {
     }
 }
 
-impl GroupType {
-    /// Returns the API name, such as `QUEUE`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Consumer => "CONSUMER",
-            Self::Queue => "QUEUE",
-        }
-    }
-
-    pub(crate) fn from_number(number: i32) -> Self {
-        if number == v1::GroupType::Queue as i32 { Self::Queue } else { Self::Consumer }
-    }
+fn group_type(number: i32) -> GroupType {
+    if number == v1::GroupType::Queue as i32 { GroupType::Queue } else { GroupType::Consumer }
 }
 
 impl MemberState {
@@ -270,7 +252,7 @@ impl Group {
         let members: Vec<Member> = wire.members.into_iter().map(Member::from_wire).collect();
         Self {
             group_id: wire.group_id,
-            group_type: GroupType::from_number(wire.group_type),
+            group_type: group_type(wire.group_type),
             state: GroupState::from_number(wire.state),
             group_epoch: wire.group_epoch,
             assignment_epoch: wire.assignment_epoch,

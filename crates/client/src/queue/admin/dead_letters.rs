@@ -8,6 +8,7 @@ use crate::record::{Record, RecordTimes};
 use flotilla_proto::convert::queue::rate_to_wire;
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
+pub use flotilla_types::api::ReplayTo;
 use flotilla_types::rate::whole_per_second;
 use flotilla_types::{Offset, PartitionId, Rate, Reason, TimestampMs};
 use tonic::Streaming;
@@ -178,16 +179,6 @@ impl Chosen {
             _ => Ok(()),
         }
     }
-}
-
-/// The destination of a replayed dead letter.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReplayTo {
-    /// Redeliver it only to the group that dead-lettered it.
-    #[default]
-    Group,
-    /// Append it to the source topic, where every group receives it as a new record.
-    Topic,
 }
 
 /// The progress of a replay or purge.

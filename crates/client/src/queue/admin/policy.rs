@@ -4,7 +4,6 @@ use super::settings::{QueueChanges, QueueSettings};
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
-use crate::groups::admin::GroupType;
 use crate::groups::coordinator::groups;
 use flotilla_proto::convert::duration_to_wire;
 use flotilla_proto::v1;
@@ -128,7 +127,7 @@ impl QueueGroup {
 
     fn from_wire(wire: v1::Group) -> Result<Self> {
         let group = wire.group_id;
-        if GroupType::from_number(wire.group_type) != GroupType::Queue {
+        if wire.group_type != v1::GroupType::Queue as i32 {
             let message = format!("group {group} is a consumer group, not a queue group");
             return Err(Error::fatal(Reason::GroupTypeMismatch, message).with("group_id", group));
         }

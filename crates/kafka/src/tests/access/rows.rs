@@ -23,8 +23,10 @@ const GROUP: &str = "billing";
 pub(super) async fn populate() -> (Node, Client) {
     let (node, mut client) = groups::start().await;
     node.topic("secret", 1, Default::default()).await;
-    crate::tests::until(|| node.broker.routes().coordinators.iter().all(|shard| shard.leader.is_some()))
-        .await;
+    flotilla_test_util::eventually("the expected state", || {
+        node.broker.routes().coordinators.iter().all(|shard| shard.leader.is_some())
+    })
+    .await;
     for group in [GROUP, "secret"] {
         let mut commit = groups::commit(group, 0);
         commit.topics[1].name = name("secret");

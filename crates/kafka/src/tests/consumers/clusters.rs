@@ -1,9 +1,10 @@
 //! Coordinator failover and feature levels.
 
 use super::*;
-use crate::tests::{service, until};
+use crate::tests::service;
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::Cluster;
+use flotilla_test_util::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 use kafka_protocol::messages::ApiVersionsRequest;
 
@@ -14,7 +15,10 @@ async fn connect(cluster: &Cluster, node: NodeId) -> Client {
 #[tokio::test(start_paused = true)]
 async fn a_new_coordinator_requests_the_owned_partitions_and_completes_the_rebalance() {
     let cluster = Cluster::start(3, |config| config.groups.coordinators = 1).await;
-    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_ASSIGNMENT))).await;
+    eventually("the expected state", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_ASSIGNMENT))
+    })
+    .await;
     let topic = CreateTopic { partition_count: 3, replication_factor: 3, ..testing::create(TOPIC) };
     cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap();
     for broker in cluster.brokers() {
@@ -40,7 +44,10 @@ async fn a_new_coordinator_requests_the_owned_partitions_and_completes_the_rebal
 async fn the_apis_are_unavailable_while_a_node_runs_an_older_build() {
     let (old, new) = (Some(LevelRange::up_to(FeatureLevel::KAFKA_TRANSACTIONS)), Some(LevelRange::SUPPORTED));
     let cluster = Cluster::start_builds(&[new, new, old], |_| {}).await;
-    until(|| cluster.broker(NodeId(1)).has_level(FeatureLevel::KAFKA_TRANSACTIONS)).await;
+    eventually("the expected state", || {
+        cluster.broker(NodeId(1)).has_level(FeatureLevel::KAFKA_TRANSACTIONS)
+    })
+    .await;
     let mut client = connect(&cluster, NodeId(1)).await;
     let advertised = client.call(4, &ApiVersionsRequest::default()).await.api_keys;
     assert!(!advertised.iter().any(|api| matches!(api.api_key, 68 | 69)));

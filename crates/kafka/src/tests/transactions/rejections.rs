@@ -2,9 +2,10 @@
 
 use super::{ID, Producer, TIMEOUT_MS, add_codes, offset_codes, read, start};
 use crate::groups::text;
-use crate::tests::{Client, TOPIC, service, until};
+use crate::tests::{Client, TOPIC, service};
 use flotilla_broker::routes::Routes;
 use flotilla_broker::testing::{self, Cluster};
+use flotilla_test_util::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, TransactionalId};
 use kafka_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, ListTransactionsRequest, ProducerId,
@@ -116,11 +117,14 @@ async fn invalid_ids_and_timeouts_are_rejected() {
 #[tokio::test(start_paused = true)]
 async fn only_the_coordinator_serves_a_transactional_id() {
     let cluster = Cluster::start(3, |_| {}).await;
-    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS))).await;
+    eventually("the expected state", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS))
+    })
+    .await;
     let has_leaders = |routes: &Routes| {
         !routes.coordinators.is_empty() && routes.coordinators.iter().all(|shard| shard.leader.is_some())
     };
-    until(|| cluster.brokers().all(|broker| has_leaders(&broker.routes()))).await;
+    eventually("the expected state", || cluster.brokers().all(|broker| has_leaders(&broker.routes()))).await;
     let leader = cluster.transaction_coordinator(&TransactionalId::new(ID).unwrap()).await;
     let follower = cluster.brokers().find(|broker| broker.node() != leader).unwrap();
     let mut coordinator = Client::connect(service(cluster.broker(leader)).await, testing::context());
@@ -142,7 +146,10 @@ async fn only_the_coordinator_serves_a_transactional_id() {
 async fn the_apis_are_unavailable_below_their_feature_level() {
     let cluster =
         Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA_GROUPS)); 3], |_| {}).await;
-    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_GROUPS))).await;
+    eventually("the expected state", || {
+        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_GROUPS))
+    })
+    .await;
     let mut client = Client::connect(service(cluster.broker(NodeId(1))).await, testing::context());
     let advertised = client.call(4, &ApiVersionsRequest::default()).await.api_keys;
     assert!(!advertised.iter().any(|api| matches!(api.api_key, 24..=26 | 28 | 61 | 65 | 66)));

@@ -144,7 +144,7 @@ fn reference(wire: v1::SchemaReference) -> Result<SchemaReference, Invalid> {
 
 fn level(number: i32, transitive: bool) -> Result<Option<Compatibility>, Invalid> {
     v1::subject::Compatibility::try_from(number).map_err(|_| Invalid::unknown("compatibility", number))?;
-    match Compatibility::ALL.into_iter().find(|level| responses::level(*level) == (number, transitive)) {
+    match Compatibility::ALL.iter().copied().find(|level| responses::level(*level) == (number, transitive)) {
         None if transitive => {
             Err(Invalid::new("transitive", "requires backward, forward or full compatibility"))
         }

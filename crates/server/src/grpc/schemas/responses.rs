@@ -96,6 +96,7 @@ pub(super) fn level(level: Compatibility) -> (i32, bool) {
         Compatibility::Backward | Compatibility::BackwardTransitive => WireLevel::Backward,
         Compatibility::Forward | Compatibility::ForwardTransitive => WireLevel::Forward,
         Compatibility::Full | Compatibility::FullTransitive => WireLevel::Full,
+        _ => WireLevel::Unspecified,
     };
     (wire.into(), level.is_transitive())
 }

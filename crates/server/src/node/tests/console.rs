@@ -21,3 +21,4 @@ mod topics;
 mod trace_data;
 mod traces;
 mod transactions;
+mod warnings;

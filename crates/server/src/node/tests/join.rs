@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::Certificates;
 use flotilla_broker::membership::{ChangeNodes, NodeAction};
+use flotilla_test_util::until;
 use flotilla_tls::Require;
 use flotilla_types::ClusterId;
 use std::path::Path;
@@ -31,15 +32,6 @@ pub(super) async fn start_ready(config: &Config, startup: Startup) -> Node {
     let node = tokio::time::timeout(PROGRESS, Node::start(config.clone(), startup)).await.unwrap().unwrap();
     assert!(node.wait_ready(PROGRESS).await, "ready");
     node
-}
-
-pub(super) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(PROGRESS, wait).await.expect(what);
 }
 
 /// Retries while the controller or the coordinators change their replicas.

@@ -16,7 +16,7 @@ async fn a_rising_level_closes_the_connections_to_an_older_build() {
     old.start();
     let _serving = (new.serve(new_listener), old.serve(old_listener));
     let states = || [new.transport.state(TWO), old.transport.state(ONE)];
-    until("up", || states() == [PeerState::Up; 2]).await;
+    eventually("up", || states() == [PeerState::Up; 2]).await;
     assert_eq!(new.transport.levels(TWO), Some(LevelRange::BASE));
     assert_eq!(old.transport.levels(ONE), Some(LevelRange::SUPPORTED));
 
@@ -31,6 +31,6 @@ async fn a_rising_level_closes_the_connections_to_an_older_build() {
         );
     }
     old.transport.send(ONE, frame(2, Lane::Control, 0)).await.unwrap();
-    until("down", || states() == [PeerState::Down; 2]).await;
+    eventually("down", || states() == [PeerState::Down; 2]).await;
     assert!(new.ear.frames.lock().is_empty() && old.ear.frames.lock().is_empty());
 }

@@ -30,8 +30,10 @@ async fn an_unknown_node_is_accepted_until_a_removal_after_its_join() {
     let _serving = one.serve(listener);
     let (old, _old_serving) = joined(10, one_at).await;
     let reported = || one.ear.states.lock().last().copied();
-    until("up", || reported() == Some((TWO, PeerState::Up)) && old.transport.state(ONE) == PeerState::Up)
-        .await;
+    eventually("up", || {
+        reported() == Some((TWO, PeerState::Up)) && old.transport.state(ONE) == PeerState::Up
+    })
+    .await;
 
     let at = LogIndex(20);
     one.transport.update_members(|members| members.remove(TWO, at));
@@ -43,7 +45,7 @@ async fn an_unknown_node_is_accepted_until_a_removal_after_its_join() {
     assert!(one.ear.frames.lock().is_empty());
 
     let (new, _new_serving) = joined(30, one_at).await;
-    until("up again", || one.transport.state(TWO) == PeerState::Up).await;
+    eventually("up again", || one.transport.state(TWO) == PeerState::Up).await;
     // Both nodes replay the earlier removal.
     for end in [&one, &new] {
         end.transport.update_members(|members| members.remove(TWO, at));

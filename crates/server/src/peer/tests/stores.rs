@@ -15,7 +15,7 @@ async fn a_process_whose_store_is_superseded_is_disconnected_and_excluded() {
     replaced.start();
     let _serving = (peer.serve(peer_listener), replaced.serve(replaced_listener));
     let states = || [peer.transport.state(TWO), replaced.transport.state(ONE)];
-    until("up", || states() == [PeerState::Up; 2]).await;
+    eventually("up", || states() == [PeerState::Up; 2]).await;
 
     let successor = KnownStore { id: StoreId(Uuid::from_u128(7)), epoch: LogIndex(40) };
     assert_eq!(peer.transport.registry().meet(TWO, successor), Ok(successor));
@@ -23,6 +23,6 @@ async fn a_process_whose_store_is_superseded_is_disconnected_and_excluded() {
     for lane in [Lane::Control, Lane::Data] {
         replaced.transport.send(ONE, frame(2, lane, 0)).await.unwrap();
     }
-    until("down", || states() == [PeerState::Down; 2]).await;
+    eventually("down", || states() == [PeerState::Down; 2]).await;
     assert!(peer.ear.frames.lock().is_empty());
 }

@@ -18,7 +18,7 @@ async fn meet(one: &End, two: &End) {
     one.start();
     two.start();
     let _serving = (one.serve(one_listener), two.serve(two_listener));
-    until("up", || {
+    eventually("up", || {
         one.transport.state(TWO) == PeerState::Up && two.transport.state(NodeId(1)) == PeerState::Up
     })
     .await;
@@ -67,7 +67,8 @@ async fn a_node_without_a_certificate_that_is_trusted_is_refused() {
         stranger.transport.learn(TWO, &at.to_string());
         stranger.start();
         let refused = two.metrics.handshakes_failed.get_or_create(&label).get();
-        until("refused", || two.metrics.handshakes_failed.get_or_create(&label).get() >= refused + 2).await;
+        eventually("refused", || two.metrics.handshakes_failed.get_or_create(&label).get() >= refused + 2)
+            .await;
         assert_eq!(stranger.transport.state(TWO), PeerState::Down);
         let error = stranger.transport.call(TWO, Bytes::new(), None).await.unwrap_err();
         assert!(format!("{error:?}").contains(why), "{error:?}");

@@ -27,7 +27,7 @@ pub(super) async fn put_config(request: &Request<'_>) -> Result<Reply, Error> {
     }
     let name = name.unwrap_or_default();
     let level: Compatibility = name.parse().map_err(|_| {
-        let names = Compatibility::ALL.map(level_name).join(", ");
+        let names = Compatibility::ALL.iter().copied().map(level_name).collect::<Vec<_>>().join(", ");
         Error::new(Code::InvalidLevel, format!("compatibility is \"{name:.80}\", expected one of {names}"))
     })?;
     update(request, vec![SubjectSetting::Compatibility(Some(level.name().to_owned()))], Precondition::None)

@@ -1,13 +1,16 @@
 """Topic administration. Runs on the I/O thread."""
 
+import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 
 from google.protobuf.field_mask_pb2 import FieldMask
 
 from . import _check
-from ._errors import AlreadyExistsError, NotFoundError
+from ._errors import AlreadyExistsError, FlotillaError, NotFoundError
 from ._options import TopicOptions
 from ._proto import admin_pb2 as pb
+from ._runtime import log
 from ._session import Session
 from ._types import Cleanup, Topic
 
@@ -19,6 +22,7 @@ _CLEANUPS: dict[Cleanup, pb.TopicConfig.Cleanup] = {
     "compact+delete": pb.TopicConfig.CLEANUP_COMPACT_DELETE,
 }
 _CLEANUP_NAMES = {number: name for name, number in _CLEANUPS.items()}
+_USAGE_TIMEOUT = 2
 
 
 async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
@@ -31,6 +35,7 @@ async def create(session: Session, name: str, exist_ok: bool, options: TopicOpti
             raise
         return await describe(session, name)
     session.routes.forget(name)
+    _log_warnings(created.warnings)
     return _from_wire(created)
 
 
@@ -55,7 +60,9 @@ async def update(session: Session, name: str, options: TopicOptions) -> Topic:
         raise TypeError("update_topic requires at least one setting, such as partitions=6")
     mask = FieldMask(paths=[_PATHS.get(option, f"config.{option}") for option in options])
     request = pb.UpdateTopicRequest(topic=_to_wire(name, options), update_mask=mask)
-    topic = _from_wire(await session.transport.call_any("Admin/UpdateTopic", request, pb.Topic))
+    updated = await session.transport.call_any("Admin/UpdateTopic", request, pb.Topic)
+    _log_warnings(updated.warnings)
+    topic = _from_wire(updated)
     if name in session.routes.topics:
         await session.routes.lookup(name, topic.partitions - 1)
     return topic
@@ -71,6 +78,23 @@ async def delete(session: Session, name: str, missing_ok: bool) -> None:
         if not missing_ok:
             raise
     session.routes.forget(name)
+
+
+async def check_usage(session: Session, name: str, expression: str | None = None, delay_ms: int | None = None) -> None:
+    """Logs the node's warnings about a filter, or about records with a delivery or expiry time. Never fails."""
+    if not expression and delay_ms is None:
+        return
+    request = pb.CheckTopicUsageRequest(topic=name, filter=expression)
+    if delay_ms is not None:
+        request.deliver_after.FromMilliseconds(delay_ms)
+    with suppress(FlotillaError, TimeoutError):
+        async with asyncio.timeout(_USAGE_TIMEOUT):
+            _log_warnings(await session.transport.call_any("Admin/CheckTopicUsage", request, pb.Warnings))
+
+
+def _log_warnings(warnings: pb.Warnings) -> None:
+    for message in warnings.messages:
+        log.warning("%s", message)
 
 
 def _to_wire(name: str, options: TopicOptions) -> pb.Topic:

@@ -15,6 +15,7 @@ import {
   type TopicPartitionOffset,
 } from "../records.js";
 import { CLOSE_TIMEOUT_MS, type Session } from "../session.js";
+import { checkUsage } from "../topics.js";
 import { now, sleep } from "../waiting.js";
 import { FETCH_RULES, FetchBuffer } from "./buffer.js";
 import { Committer, type Progress } from "./commits.js";
@@ -81,6 +82,7 @@ export class Consumer extends Poller {
     const consumer = new Consumer(session, names, { ...options });
     try {
       await consumer.#join(names);
+      await checkUsage(session, names[0], { filter: options.filter });
     } catch (error) {
       await consumer.close();
       throw error;

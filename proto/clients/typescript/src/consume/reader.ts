@@ -6,6 +6,7 @@ import { closed, invalid } from "../errors.js";
 import type { ReaderOptions } from "../options.js";
 import { type ConsumedRecord, nameOf, type Position } from "../records.js";
 import type { Session } from "../session.js";
+import { checkUsage } from "../topics.js";
 import { now } from "../waiting.js";
 import { FETCH_RULES, FetchBuffer } from "./buffer.js";
 import { checkPosition, resolveOffset } from "./offsets.js";
@@ -44,6 +45,7 @@ export class Reader extends Poller {
     const reader = new Reader(session, topic, options);
     try {
       await reader.#start(options);
+      await checkUsage(session, topic, { filter: options.filter });
     } catch (error) {
       await reader.close();
       throw error;

@@ -14,6 +14,7 @@ import type {
 } from "../options.js";
 import type { Data, Receipt } from "../records.js";
 import type { Session } from "../session.js";
+import { checkUsage } from "../topics.js";
 import { Condition, now, sharedController } from "../waiting.js";
 import { Delivery, type Outcome } from "./delivery.js";
 import { Failures } from "./outcomes.js";
@@ -63,6 +64,8 @@ export class Producer {
   readonly #pending = new Map<number, Delivery>();
   /** The failures whose promises were ignored. */
   readonly #failures = new Failures();
+  /** The requests for warnings about delivery and expiry times, by topic. */
+  readonly #timeChecks = new Map<string, Promise<void>>();
   #calls = 0;
   #pendingBytes = 0;
   #warnedAt = -Infinity;
@@ -130,6 +133,7 @@ export class Producer {
   async flush(options: CallOptions = {}): Promise<void> {
     const last = this.#calls;
     await this.#until(() => (this.#pending.keys().next().value ?? Infinity) > last, options);
+    if (this.#timeChecks.size > 0) await Promise.all(this.#timeChecks.values());
     const error = this.#failures.report();
     this.#unregisterIfIdle();
     if (error) throw error;
@@ -161,6 +165,13 @@ export class Producer {
     if (!isMet() && !(await this.#progressed.until(isMet, Infinity, options.signal))) options.signal?.throwIfAborted();
   }
 
+  #checkTimes(topic: string, records: Prepared[]): void {
+    const timed = records.find(({ wire }) => wire.deliverAtMs ?? wire.expireAtMs);
+    if (!timed || this.#timeChecks.has(topic)) return;
+    const seconds = Math.max(0, Math.round((Number(timed.wire.deliverAtMs ?? 0) - Date.now()) / 1000));
+    this.#timeChecks.set(topic, checkUsage(this.#session, topic, { delayMs: 1000 * seconds }));
+  }
+
   #enqueue(
     topic: string,
     records: Prepared[],
@@ -175,6 +186,7 @@ export class Producer {
         `the batch has about ${size} bytes and the limit is ${BATCH_MAX_BYTES}: split it`,
       );
     }
+    this.#checkTimes(topic, records);
     const delivery = new Delivery(topic);
     const number = ++this.#calls;
     this.#pending.set(number, delivery);

@@ -9,6 +9,7 @@ import type { CallOptions, WorkerOptions } from "../options.js";
 import { HandlerSends } from "../produce/outcomes.js";
 import { nameOf } from "../records.js";
 import type { Session } from "../session.js";
+import { checkUsage } from "../topics.js";
 import { Condition, now, onAbort, sleep, TIME_SLICE_MS } from "../waiting.js";
 import { Job, Reject, Release, Retry } from "./job.js";
 import {
@@ -89,6 +90,7 @@ export class Worker {
     if (handleSignals) subscriptions.push(onTermination(() => stages.shift()?.abort()));
     this.session.receivers.add(this);
     try {
+      void checkUsage(this.session, this.#settings.topics[0], { filter: this.#settings.filter });
       this.#port = await thread.dispatch(this.#settings);
       this.#port.on("message", (notices: Notice[]) => this.#receive(notices));
       this.#port.on("close", () => {

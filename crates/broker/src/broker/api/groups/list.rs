@@ -2,15 +2,7 @@
 
 use crate::groups::Group;
 use crate::queue::{ListedQueue, QueueGroup};
-
-/// The type of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GroupType {
-    /// Partitions are assigned to members.
-    Consumer,
-    /// Records are leased to workers.
-    Queue,
-}
+pub use flotilla_types::api::GroupType;
 
 /// An entry of a [`GroupList`].
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +20,8 @@ pub struct GroupList {
     pub groups: Vec<ListedGroup>,
     /// Empty on the last page.
     pub next_page_token: String,
+    /// Whether queue groups may be missing, because a partition has no leader that responds.
+    pub is_partial: bool,
 }
 
 impl ListedGroup {
@@ -48,6 +42,7 @@ impl GroupList {
     pub(super) fn merge(pages: Vec<Self>, size: usize) -> Self {
         let tokens = pages.iter().map(|page| &page.next_page_token).filter(|token| !token.is_empty());
         let mut token = tokens.min().cloned().unwrap_or_default();
+        let is_partial = pages.iter().any(|page| page.is_partial);
         let mut groups: Vec<_> = pages.into_iter().flat_map(|page| page.groups).collect();
         groups.retain(|group| token.is_empty() || group.name() <= token.as_str());
         groups.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
@@ -57,7 +52,7 @@ impl GroupList {
             groups.truncate(end);
             groups[end - 1].name().clone_into(&mut token);
         }
-        Self { groups, next_page_token: token }
+        Self { groups, next_page_token: token, is_partial }
     }
 }
 
@@ -114,7 +109,11 @@ mod tests {
                 }),
             }
         };
-        GroupList { groups: groups.iter().map(group).collect(), next_page_token: next_page_token.to_owned() }
+        GroupList {
+            groups: groups.iter().map(group).collect(),
+            next_page_token: next_page_token.to_owned(),
+            is_partial: false,
+        }
     }
 
     #[test]

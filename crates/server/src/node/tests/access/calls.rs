@@ -110,6 +110,12 @@ fn admin() -> Vec<Row> {
             &[("delete", "topic:no")],
             Code::NotFound,
         ),
+        row(
+            "Admin/CheckTopicUsage",
+            v1::CheckTopicUsageRequest { topic: t(), ..Default::default() },
+            &[("describe", "topic:t")],
+            Code::Ok,
+        ),
         row("Admin/GetTopic", v1::GetTopicRequest { topic: t() }, &[("describe", "topic:t")], Code::Ok),
         row("Admin/ListAcls", v1::ListAclsRequest::default(), ADMIN, Code::Ok),
         row("Admin/ListQuotas", v1::ListQuotasRequest::default(), ADMIN, Code::Ok),

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 
-from .. import _check, _runtime
+from .. import _check, _runtime, _topics
 from .._errors import FlotillaError, NotFoundError, UnavailableError
 from .._modes import IO
 from .._net import routes
@@ -229,6 +229,7 @@ class ConsumerCore(Poller):
         for topic in self._topics:
             await self.session.routes.lookup(topic)
         if not self._has_started:
+            await _topics.check_usage(self.session, self._topics[0], self._buffer.settings.filter)
             self._has_started = True
             self._tasks.spawn(self._member.run())
             self._tasks.spawn(self._report_deleted_topics())

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from .. import _check
+from .. import _check, _topics
 from .._options import ReaderOptions
 from .._session import Session
 from .._types import Position, TopicPartition
@@ -49,6 +49,7 @@ class ReaderCore(Poller):
 
     async def _open(self) -> None:
         leaders = await self.session.routes.lookup(self._topic, max([0, *self._partitions, *self._starts]), fresh=True)
+        await _topics.check_usage(self.session, self._topic, self._buffer.settings.filter)
         starts = {
             partition: self._starts.get(partition, self._default) for partition in self._partitions or range(len(leaders))
         }

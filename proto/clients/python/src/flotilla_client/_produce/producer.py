@@ -48,6 +48,7 @@ class ProducerCore(Resource):
         self._tasks = Tasks()
         self._drained = Signal()
         self._dedup_checked: set[str] = set()
+        self._times_checked: set[str] = set()
         # Guards the following fields. It is reentrant so that a signal handler that sends does not deadlock.
         self._lock = threading.RLock()
         self._partitions: dict[tuple[str, int], _Partition] = {}
@@ -231,6 +232,7 @@ class ProducerCore(Resource):
                 batch.sealed = True
             try:
                 await self._check_deduplication(batch)
+                await self._check_times(batch)
                 await partition.sender.send(batch)
             except Exception as error:
                 partition.sender.next_epoch()
@@ -245,6 +247,15 @@ class ProducerCore(Resource):
                 async with asyncio.timeout(min(_SETTINGS_TIMEOUT, self._timeout / 4)):
                     if not (await _topics.describe(self.session, topic)).dedup_window:
                         log.warning("topic %s has no dedup_window, so message IDs do not prevent duplicates", topic)
+
+    async def _check_times(self, batch: Batch) -> None:
+        topic = batch.target.topic
+        if topic not in self._times_checked and any(r.deliver_at_ms or r.expire_at_ms for r in batch.records):
+            self._times_checked.add(topic)
+            seconds = max(record.deliver_at_ms for record in batch.records) / 1000 - time.time()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._timeout / 4):
+                    await _topics.check_usage(self.session, topic, delay_ms=1000 * max(0, round(seconds)))
 
     def _finish(self, partition: _Partition) -> None:
         batch = partition.batches[0]

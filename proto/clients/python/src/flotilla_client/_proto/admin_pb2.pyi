@@ -14,7 +14,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Topic(_message.Message):
-    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions")
+    __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -30,6 +30,7 @@ class Topic(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: str
     partition_count: int
@@ -38,7 +39,26 @@ class Topic(_message.Message):
     labels: _containers.ScalarMap[str, str]
     create_time: _timestamp_pb2.Timestamp
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ...) -> None: ...
+    warnings: Warnings
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ...) -> None: ...
+
+class Warnings(_message.Message):
+    __slots__ = ("messages",)
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    messages: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, messages: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class CheckTopicUsageRequest(_message.Message):
+    __slots__ = ("topic", "trim", "deliver_after", "filter")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TRIM_FIELD_NUMBER: _ClassVar[int]
+    DELIVER_AFTER_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    trim: bool
+    deliver_after: _duration_pb2.Duration
+    filter: str
+    def __init__(self, topic: _Optional[str] = ..., trim: _Optional[bool] = ..., deliver_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
     __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message")
@@ -235,10 +255,12 @@ class TrimTopicRequest(_message.Message):
     def __init__(self, trims: _Optional[_Iterable[_Union[TrimTopicRequest.Trim, _Mapping]]] = ...) -> None: ...
 
 class TrimTopicResponse(_message.Message):
-    __slots__ = ("errors",)
+    __slots__ = ("errors", "warnings")
     ERRORS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.PartitionError]
-    def __init__(self, errors: _Optional[_Iterable[_Union[_errors_pb2.PartitionError, _Mapping]]] = ...) -> None: ...
+    warnings: Warnings
+    def __init__(self, errors: _Optional[_Iterable[_Union[_errors_pb2.PartitionError, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ...) -> None: ...
 
 class CompactTopicRequest(_message.Message):
     __slots__ = ("topic", "page_token")

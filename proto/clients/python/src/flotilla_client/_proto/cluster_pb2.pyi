@@ -79,16 +79,18 @@ class Health(_message.Message):
     STATUS_DEGRADED: Health.Status
     STATUS_UNHEALTHY: Health.Status
     class Check(_message.Message):
-        __slots__ = ("name", "status", "detail", "partitions")
+        __slots__ = ("name", "status", "detail", "partitions", "nodes")
         NAME_FIELD_NUMBER: _ClassVar[int]
         STATUS_FIELD_NUMBER: _ClassVar[int]
         DETAIL_FIELD_NUMBER: _ClassVar[int]
         PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+        NODES_FIELD_NUMBER: _ClassVar[int]
         name: str
         status: Health.Status
         detail: str
         partitions: _containers.RepeatedCompositeFieldContainer[_records_pb2.TopicPartition]
-        def __init__(self, name: _Optional[str] = ..., status: _Optional[_Union[Health.Status, str]] = ..., detail: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ...) -> None: ...
+        nodes: _containers.RepeatedScalarFieldContainer[int]
+        def __init__(self, name: _Optional[str] = ..., status: _Optional[_Union[Health.Status, str]] = ..., detail: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., nodes: _Optional[_Iterable[int]] = ...) -> None: ...
     STATUS_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     status: Health.Status
@@ -638,7 +640,7 @@ class ResetLogTimeRequest(_message.Message):
     def __init__(self, validate_only: _Optional[bool] = ...) -> None: ...
 
 class ResetLogTimeResponse(_message.Message):
-    __slots__ = ("cluster_time", "logs")
+    __slots__ = ("cluster_time", "logs", "missing_nodes")
     class Log(_message.Message):
         __slots__ = ("name", "ahead")
         NAME_FIELD_NUMBER: _ClassVar[int]
@@ -648,6 +650,8 @@ class ResetLogTimeResponse(_message.Message):
         def __init__(self, name: _Optional[str] = ..., ahead: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
     CLUSTER_TIME_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_NODES_FIELD_NUMBER: _ClassVar[int]
     cluster_time: _timestamp_pb2.Timestamp
     logs: _containers.RepeatedCompositeFieldContainer[ResetLogTimeResponse.Log]
-    def __init__(self, cluster_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., logs: _Optional[_Iterable[_Union[ResetLogTimeResponse.Log, _Mapping]]] = ...) -> None: ...
+    missing_nodes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, cluster_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., logs: _Optional[_Iterable[_Union[ResetLogTimeResponse.Log, _Mapping]]] = ..., missing_nodes: _Optional[_Iterable[int]] = ...) -> None: ...

@@ -8,7 +8,7 @@ import uuid
 from collections import deque
 from collections.abc import Callable
 
-from .. import _check
+from .. import _check, _topics
 from .._errors import FlotillaError
 from .._modes import IO, Signal
 from .._options import WorkerOptions
@@ -48,6 +48,7 @@ class Dispatcher:
         )
         if expression := _check.optional_text("filter", options.get("filter")):
             self._template.filter.expression = expression
+        self._unchecked_filter = expression
         self.is_stopping = False
         self.available = Signal()
         self._session = session
@@ -118,6 +119,8 @@ class Dispatcher:
     async def _follow_partitions(self, topic: str) -> None:
         tasks: list[asyncio.Task[None]] = []
         count = len(await self._session.routes.lookup(topic))
+        expression, self._unchecked_filter = self._unchecked_filter, None
+        await _topics.check_usage(self._session, topic, expression)
         while True:
             for partition in range(len(tasks), count):
                 leases = Leases(TopicPartition(topic, partition), self._template.group_id, self._lease, self._report)

@@ -1,8 +1,8 @@
 //! The routes of nodes.
 
 use super::{Kind, Row, Section};
+use crate::node::tests::access;
 use crate::node::tests::console::site::Site;
-use crate::node::tests::{access, join};
 use flotilla_broker::membership::{ChangeNodes, NodeAction};
 use flotilla_types::NodeId;
 
@@ -15,7 +15,7 @@ async fn prepare(site: &Site) {
     access::topic(site.broker(), "orders").await;
     site.add_node().await;
     let drain = ChangeNodes { nodes: [NodeId(2)].into(), action: NodeAction::Drain, validate_only: false };
-    join::until("the drain", async || {
+    flotilla_test_util::until("the drain", async || {
         site.broker().change_nodes(&site.context(), drain.clone()).await.is_ok()
     })
     .await;

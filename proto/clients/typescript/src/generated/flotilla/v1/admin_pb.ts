@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/admin.proto.
  */
 export const file_flotilla_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEiyAIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIvYHCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkiZwoHQ2xlYW51cBIXChNDTEVBTlVQX1VOU1BFQ0lGSUVEEAASEgoOQ0xFQU5VUF9ERUxFVEUQARITCg9DTEVBTlVQX0NPTVBBQ1QQAhIaChZDTEVBTlVQX0NPTVBBQ1RfREVMRVRFEAMiSAoFRmx1c2gSFQoRRkxVU0hfVU5TUEVDSUZJRUQQABIUChBGTFVTSF9CRUZPUkVfQUNLEAESEgoORkxVU0hfUEVSSU9ESUMQAiJXCgtTY2hlbWFDaGVjaxIcChhTQ0hFTUFfQ0hFQ0tfVU5TUEVDSUZJRUQQABITCg9TQ0hFTUFfQ0hFQ0tfSUQQARIVChFTQ0hFTUFfQ0hFQ0tfQk9EWRACImQKDVNjaGVtYUZyYW1pbmcSHgoaU0NIRU1BX0ZSQU1JTkdfVU5TUEVDSUZJRUQQABIZChVTQ0hFTUFfRlJBTUlOR19QUkVGSVgQARIYChRTQ0hFTUFfRlJBTUlOR19CQVRDSBACIroECg5QYXJ0aXRpb25TdGF0ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoObGVhZGVyX25vZGVfaWQYAyABKAUSFAoMbGVhZGVyX2Vwb2NoGAQgASgDEjUKCHJlcGxpY2FzGAUgAygLMiMuZmxvdGlsbGEudjEuUGFydGl0aW9uU3RhdGUuUmVwbGljYRIYChBsb2dfc3RhcnRfb2Zmc2V0GAYgASgDEhoKEmxhc3Rfc3RhYmxlX29mZnNldBgHIAEoAxIWCg5oaWdoX3dhdGVybWFyaxgIIAEoAxIWCg5sb2dfZW5kX29mZnNldBgJIAEoAxISCgpzaXplX2J5dGVzGAogASgDEjEKCmNvbXBhY3Rpb24YCyABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzGvMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAUSNgoEcm9sZRgCIAEoDjIoLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2EuUm9sZRITCgttYXRjaF9pbmRleBgDIAEoAxImCgNsYWcYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGb25saW5lGAUgASgIIlIKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhAKDFJPTEVfTEVBUk5FUhADIloKEENvbXBhY3Rpb25TdGF0dXMSGAoQY29tcGFjdGVkX29mZnNldBgBIAEoAxITCgtjaHVua19jb3VudBgCIAEoBRIXCg9jb21wYWN0ZWRfYnl0ZXMYAyABKAMiTgoSQ3JlYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSFQoNdmFsaWRhdGVfb25seRgCIAEoCCIgCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkiSgoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb3BpY3NSZXNwb25zZRIiCgZ0b3BpY3MYASADKAsyEi5mbG90aWxsYS52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSVXBkYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiIwoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UihgEKEFRyaW1Ub3BpY1JlcXVlc3QSMQoFdHJpbXMYASADKAsyIi5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0LlRyaW0aPwoEVHJpbRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJAChFUcmltVG9waWNSZXNwb25zZRIrCgZlcnJvcnMYASADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25FcnJvciI4ChNDb21wYWN0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAki4gEKFENvbXBhY3RUb3BpY1Jlc3BvbnNlEj8KCnBhcnRpdGlvbnMYASADKAsyKy5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXNwb25zZS5QYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJGnAKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSLQoGc3RhdHVzGAIgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yIowBCgVRdW90YRIRCglwcmluY2lwYWwYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEiAKGHByb2R1Y2VfYnl0ZXNfcGVyX3NlY29uZBgDIAEoAxIeChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYBSABKAUiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIuZmxvdGlsbGEudjEuUXVvdGEiOgoRTGlzdFF1b3Rhc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkiUQoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLmZsb3RpbGxhLnYxLlF1b3RhEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSLOAgoDQWNsEg4KBmFjbF9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSNAoNcmVzb3VyY2VfdHlwZRgDIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYBCABKAkSEgoKb3BlcmF0aW9ucxgFIAMoCRIMCgRkZW55GAYgASgIIrkBCgxSZXNvdXJjZVR5cGUSHQoZUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhkKFVJFU09VUkNFX1RZUEVfQ0xVU1RFUhABEhcKE1JFU09VUkNFX1RZUEVfVE9QSUMQAhIXChNSRVNPVVJDRV9UWVBFX0dST1VQEAMSIgoeUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAQSGQoVUkVTT1VSQ0VfVFlQRV9TVUJKRUNUEAUiMQoQQ3JlYXRlQWNsUmVxdWVzdBIdCgNhY2wYASABKAsyEC5mbG90aWxsYS52MS5BY2wiSAoPTGlzdEFjbHNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJLChBMaXN0QWNsc1Jlc3BvbnNlEh4KBGFjbHMYASADKAsyEC5mbG90aWxsYS52MS5BY2wSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjYKEERlbGV0ZUFjbFJlcXVlc3QSDgoGYWNsX2lkGAEgASgJEhIKCm9wZXJhdGlvbnMYAiADKAkiLwoRRGVsZXRlQWNsUmVzcG9uc2USGgoSdW5yZWFjaGVkX25vZGVfaWRzGAEgAygFIoIBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEjQKDXJlc291cmNlX3R5cGUYAiABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAMgASgJEhEKCW9wZXJhdGlvbhgEIAEoCSJFChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSHQoDYWNsGAIgASgLMhAuZmxvdGlsbGEudjEuQWNsIr8BCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC2V4cGlyZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtyZXZva2VfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiVAoSQ3JlYXRlVG9rZW5SZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIrCghsaWZldGltZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJIChNDcmVhdGVUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIkoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9rZW5zUmVzcG9uc2USIgoGdG9rZW5zGAEgAygLMhIuZmxvdGlsbGEudjEuVG9rZW4SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElJvdGF0ZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCRIqCgdvdmVybGFwGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGxpZmV0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSJUChNSZXZva2VUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SGgoSdW5yZWFjaGVkX25vZGVfaWRzGAIgAygFMoYKCgVBZG1pbhJCCgtDcmVhdGVUb3BpYxIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBoSLmZsb3RpbGxhLnYxLlRvcGljEjwKCEdldFRvcGljEhwuZmxvdGlsbGEudjEuR2V0VG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSTQoKTGlzdFRvcGljcxIeLmZsb3RpbGxhLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRvcGljc1Jlc3BvbnNlEkIKC1VwZGF0ZVRvcGljEh8uZmxvdGlsbGEudjEuVXBkYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSUAoLRGVsZXRlVG9waWMSHy5mbG90aWxsYS52MS5EZWxldGVUb3BpY1JlcXVlc3QaIC5mbG90aWxsYS52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEkoKCVRyaW1Ub3BpYxIdLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1JlcXVlc3QaHi5mbG90aWxsYS52MS5UcmltVG9waWNSZXNwb25zZRJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2ViBnByb3RvMw", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEi8QIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRInCgh3YXJuaW5ncxgJIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiHAoIV2FybmluZ3MSEAoIbWVzc2FnZXMYASADKAkidwoWQ2hlY2tUb3BpY1VzYWdlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgR0cmltGAIgASgIEjAKDWRlbGl2ZXJfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGZmlsdGVyGAQgASgJIvYHCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkiZwoHQ2xlYW51cBIXChNDTEVBTlVQX1VOU1BFQ0lGSUVEEAASEgoOQ0xFQU5VUF9ERUxFVEUQARITCg9DTEVBTlVQX0NPTVBBQ1QQAhIaChZDTEVBTlVQX0NPTVBBQ1RfREVMRVRFEAMiSAoFRmx1c2gSFQoRRkxVU0hfVU5TUEVDSUZJRUQQABIUChBGTFVTSF9CRUZPUkVfQUNLEAESEgoORkxVU0hfUEVSSU9ESUMQAiJXCgtTY2hlbWFDaGVjaxIcChhTQ0hFTUFfQ0hFQ0tfVU5TUEVDSUZJRUQQABITCg9TQ0hFTUFfQ0hFQ0tfSUQQARIVChFTQ0hFTUFfQ0hFQ0tfQk9EWRACImQKDVNjaGVtYUZyYW1pbmcSHgoaU0NIRU1BX0ZSQU1JTkdfVU5TUEVDSUZJRUQQABIZChVTQ0hFTUFfRlJBTUlOR19QUkVGSVgQARIYChRTQ0hFTUFfRlJBTUlOR19CQVRDSBACIroECg5QYXJ0aXRpb25TdGF0ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoObGVhZGVyX25vZGVfaWQYAyABKAUSFAoMbGVhZGVyX2Vwb2NoGAQgASgDEjUKCHJlcGxpY2FzGAUgAygLMiMuZmxvdGlsbGEudjEuUGFydGl0aW9uU3RhdGUuUmVwbGljYRIYChBsb2dfc3RhcnRfb2Zmc2V0GAYgASgDEhoKEmxhc3Rfc3RhYmxlX29mZnNldBgHIAEoAxIWCg5oaWdoX3dhdGVybWFyaxgIIAEoAxIWCg5sb2dfZW5kX29mZnNldBgJIAEoAxISCgpzaXplX2J5dGVzGAogASgDEjEKCmNvbXBhY3Rpb24YCyABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzGvMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAUSNgoEcm9sZRgCIAEoDjIoLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2EuUm9sZRITCgttYXRjaF9pbmRleBgDIAEoAxImCgNsYWcYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGb25saW5lGAUgASgIIlIKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhAKDFJPTEVfTEVBUk5FUhADIloKEENvbXBhY3Rpb25TdGF0dXMSGAoQY29tcGFjdGVkX29mZnNldBgBIAEoAxITCgtjaHVua19jb3VudBgCIAEoBRIXCg9jb21wYWN0ZWRfYnl0ZXMYAyABKAMiTgoSQ3JlYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSFQoNdmFsaWRhdGVfb25seRgCIAEoCCIgCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkiSgoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb3BpY3NSZXNwb25zZRIiCgZ0b3BpY3MYASADKAsyEi5mbG90aWxsYS52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSVXBkYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiIwoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UihgEKEFRyaW1Ub3BpY1JlcXVlc3QSMQoFdHJpbXMYASADKAsyIi5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0LlRyaW0aPwoEVHJpbRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJpChFUcmltVG9waWNSZXNwb25zZRIrCgZlcnJvcnMYASADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25FcnJvchInCgh3YXJuaW5ncxgCIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzIjgKE0NvbXBhY3RUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFnZV90b2tlbhgCIAEoCSLiAQoUQ29tcGFjdFRvcGljUmVzcG9uc2USPwoKcGFydGl0aW9ucxgBIAMoCzIrLmZsb3RpbGxhLnYxLkNvbXBhY3RUb3BpY1Jlc3BvbnNlLlBhcnRpdGlvbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkacAoJUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRItCgZzdGF0dXMYAiABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzEiEKBWVycm9yGAMgASgLMhIuZmxvdGlsbGEudjEuRXJyb3IijAEKBVF1b3RhEhEKCXByaW5jaXBhbBgBIAEoCRIRCgljbGllbnRfaWQYAiABKAkSIAoYcHJvZHVjZV9ieXRlc19wZXJfc2Vjb25kGAMgASgDEh4KFmZldGNoX2J5dGVzX3Blcl9zZWNvbmQYBCABKAMSGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgFIAEoBSI0Cg9TZXRRdW90YVJlcXVlc3QSIQoFcXVvdGEYASABKAsyEi5mbG90aWxsYS52MS5RdW90YSI6ChFMaXN0UXVvdGFzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCSJRChJMaXN0UXVvdGFzUmVzcG9uc2USIgoGcXVvdGFzGAEgAygLMhIuZmxvdGlsbGEudjEuUXVvdGESFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIs4CCgNBY2wSDgoGYWNsX2lkGAEgASgJEhEKCXByaW5jaXBhbBgCIAEoCRI0Cg1yZXNvdXJjZV90eXBlGAMgASgOMh0uZmxvdGlsbGEudjEuQWNsLlJlc291cmNlVHlwZRIQCghyZXNvdXJjZRgEIAEoCRISCgpvcGVyYXRpb25zGAUgAygJEgwKBGRlbnkYBiABKAgiuQEKDFJlc291cmNlVHlwZRIdChlSRVNPVVJDRV9UWVBFX1VOU1BFQ0lGSUVEEAASGQoVUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAESFwoTUkVTT1VSQ0VfVFlQRV9UT1BJQxACEhcKE1JFU09VUkNFX1RZUEVfR1JPVVAQAxIiCh5SRVNPVVJDRV9UWVBFX1RSQU5TQUNUSU9OQUxfSUQQBBIZChVSRVNPVVJDRV9UWVBFX1NVQkpFQ1QQBSIxChBDcmVhdGVBY2xSZXF1ZXN0Eh0KA2FjbBgBIAEoCzIQLmZsb3RpbGxhLnYxLkFjbCJICg9MaXN0QWNsc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIksKEExpc3RBY2xzUmVzcG9uc2USHgoEYWNscxgBIAMoCzIQLmZsb3RpbGxhLnYxLkFjbBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiNgoQRGVsZXRlQWNsUmVxdWVzdBIOCgZhY2xfaWQYASABKAkSEgoKb3BlcmF0aW9ucxgCIAMoCSIvChFEZWxldGVBY2xSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiggEKEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSNAoNcmVzb3VyY2VfdHlwZRgCIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYAyABKAkSEQoJb3BlcmF0aW9uGAQgASgJIkUKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBIdCgNhY2wYAiABKAsyEC5mbG90aWxsYS52MS5BY2wivwEKBVRva2VuEhAKCHRva2VuX2lkGAEgASgJEhEKCXByaW5jaXBhbBgCIAEoCRIvCgtjcmVhdGVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLwoLZXhwaXJlX3RpbWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC3Jldm9rZV90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJUChJDcmVhdGVUb2tlblJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEisKCGxpZmV0aW1lGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkgKE0NyZWF0ZVRva2VuUmVzcG9uc2USIQoFdG9rZW4YASABKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIOCgZzZWNyZXQYAiABKAkiSgoRTGlzdFRva2Vuc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb2tlbnNSZXNwb25zZRIiCgZ0b2tlbnMYASADKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSUm90YXRlVG9rZW5SZXF1ZXN0EhAKCHRva2VuX2lkGAEgASgJEioKB292ZXJsYXAYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKwoIbGlmZXRpbWUYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iJgoSUmV2b2tlVG9rZW5SZXF1ZXN0EhAKCHRva2VuX2lkGAEgASgJIlQKE1Jldm9rZVRva2VuUmVzcG9uc2USIQoFdG9rZW4YASABKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYAiADKAUy1QoKBUFkbWluEkIKC0NyZWF0ZVRvcGljEh8uZmxvdGlsbGEudjEuQ3JlYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSPAoIR2V0VG9waWMSHC5mbG90aWxsYS52MS5HZXRUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJNCgpMaXN0VG9waWNzEh4uZmxvdGlsbGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVzcG9uc2USQgoLVXBkYXRlVG9waWMSHy5mbG90aWxsYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJQCgtEZWxldGVUb3BpYxIfLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBogLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USSgoJVHJpbVRvcGljEh0uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlEk0KD0NoZWNrVG9waWNVc2FnZRIjLmZsb3RpbGxhLnYxLkNoZWNrVG9waWNVc2FnZVJlcXVlc3QaFS5mbG90aWxsYS52MS5XYXJuaW5ncxJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2ViBnByb3RvMw", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
 
 /**
  * @generated from message flotilla.v1.Topic
@@ -66,6 +66,13 @@ export type Topic = Message<"flotilla.v1.Topic"> & {
    * @generated from field: repeated flotilla.v1.PartitionState partitions = 8;
    */
   partitions: PartitionState[];
+
+  /**
+   * Set only by CreateTopic and UpdateTopic, also with validate_only. Older nodes do not set it.
+   *
+   * @generated from field: flotilla.v1.Warnings warnings = 9;
+   */
+  warnings?: Warnings | undefined;
 };
 
 /**
@@ -74,6 +81,66 @@ export type Topic = Message<"flotilla.v1.Topic"> & {
  */
 export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
   messageDesc(file_flotilla_v1_admin, 0);
+
+/**
+ * Settings or requests that are accepted, but lose data or have no effect. Show them to the user.
+ *
+ * @generated from message flotilla.v1.Warnings
+ */
+export type Warnings = Message<"flotilla.v1.Warnings"> & {
+  /**
+   * Human-readable descriptions. A check that could not complete is reported too.
+   *
+   * @generated from field: repeated string messages = 1;
+   */
+  messages: string[];
+};
+
+/**
+ * Describes the message flotilla.v1.Warnings.
+ * Use `create(WarningsSchema)` to create a new message.
+ */
+export const WarningsSchema: GenMessage<Warnings> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 1);
+
+/**
+ * @generated from message flotilla.v1.CheckTopicUsageRequest
+ */
+export type CheckTopicUsageRequest = Message<"flotilla.v1.CheckTopicUsageRequest"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The caller is about to trim the topic.
+   *
+   * @generated from field: bool trim = 2;
+   */
+  trim: boolean;
+
+  /**
+   * Set if the caller produces records with a delivery or expiry time: the delay of the delivery,
+   * or zero.
+   *
+   * @generated from field: google.protobuf.Duration deliver_after = 3;
+   */
+  deliverAfter?: Duration | undefined;
+
+  /**
+   * The expression of a filter that the caller reads with.
+   *
+   * @generated from field: string filter = 4;
+   */
+  filter: string;
+};
+
+/**
+ * Describes the message flotilla.v1.CheckTopicUsageRequest.
+ * Use `create(CheckTopicUsageRequestSchema)` to create a new message.
+ */
+export const CheckTopicUsageRequestSchema: GenMessage<CheckTopicUsageRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 2);
 
 /**
  * @generated from message flotilla.v1.TopicConfig
@@ -190,7 +257,7 @@ export type TopicConfig = Message<"flotilla.v1.TopicConfig"> & {
  * Use `create(TopicConfigSchema)` to create a new message.
  */
 export const TopicConfigSchema: GenMessage<TopicConfig> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 1);
+  messageDesc(file_flotilla_v1_admin, 3);
 
 /**
  * @generated from enum flotilla.v1.TopicConfig.Cleanup
@@ -228,7 +295,7 @@ export enum TopicConfig_Cleanup {
  * Describes the enum flotilla.v1.TopicConfig.Cleanup.
  */
 export const TopicConfig_CleanupSchema: GenEnum<TopicConfig_Cleanup> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 1, 0);
+  enumDesc(file_flotilla_v1_admin, 3, 0);
 
 /**
  * @generated from enum flotilla.v1.TopicConfig.Flush
@@ -259,7 +326,7 @@ export enum TopicConfig_Flush {
  * Describes the enum flotilla.v1.TopicConfig.Flush.
  */
 export const TopicConfig_FlushSchema: GenEnum<TopicConfig_Flush> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 1, 1);
+  enumDesc(file_flotilla_v1_admin, 3, 1);
 
 /**
  * @generated from enum flotilla.v1.TopicConfig.SchemaCheck
@@ -291,7 +358,7 @@ export enum TopicConfig_SchemaCheck {
  * Describes the enum flotilla.v1.TopicConfig.SchemaCheck.
  */
 export const TopicConfig_SchemaCheckSchema: GenEnum<TopicConfig_SchemaCheck> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 1, 2);
+  enumDesc(file_flotilla_v1_admin, 3, 2);
 
 /**
  * @generated from enum flotilla.v1.TopicConfig.SchemaFraming
@@ -323,7 +390,7 @@ export enum TopicConfig_SchemaFraming {
  * Describes the enum flotilla.v1.TopicConfig.SchemaFraming.
  */
 export const TopicConfig_SchemaFramingSchema: GenEnum<TopicConfig_SchemaFraming> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 1, 3);
+  enumDesc(file_flotilla_v1_admin, 3, 3);
 
 /**
  * @generated from message flotilla.v1.PartitionState
@@ -392,7 +459,7 @@ export type PartitionState = Message<"flotilla.v1.PartitionState"> & {
  * Use `create(PartitionStateSchema)` to create a new message.
  */
 export const PartitionStateSchema: GenMessage<PartitionState> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 2);
+  messageDesc(file_flotilla_v1_admin, 4);
 
 /**
  * @generated from message flotilla.v1.PartitionState.Replica
@@ -429,7 +496,7 @@ export type PartitionState_Replica = Message<"flotilla.v1.PartitionState.Replica
  * Use `create(PartitionState_ReplicaSchema)` to create a new message.
  */
 export const PartitionState_ReplicaSchema: GenMessage<PartitionState_Replica> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 2, 0);
+  messageDesc(file_flotilla_v1_admin, 4, 0);
 
 /**
  * @generated from enum flotilla.v1.PartitionState.Replica.Role
@@ -460,7 +527,7 @@ export enum PartitionState_Replica_Role {
  * Describes the enum flotilla.v1.PartitionState.Replica.Role.
  */
 export const PartitionState_Replica_RoleSchema: GenEnum<PartitionState_Replica_Role> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 2, 0, 0);
+  enumDesc(file_flotilla_v1_admin, 4, 0, 0);
 
 /**
  * @generated from message flotilla.v1.CompactionStatus
@@ -493,7 +560,7 @@ export type CompactionStatus = Message<"flotilla.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 3);
+  messageDesc(file_flotilla_v1_admin, 5);
 
 /**
  * @generated from message flotilla.v1.CreateTopicRequest
@@ -515,7 +582,7 @@ export type CreateTopicRequest = Message<"flotilla.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 4);
+  messageDesc(file_flotilla_v1_admin, 6);
 
 /**
  * @generated from message flotilla.v1.GetTopicRequest
@@ -532,7 +599,7 @@ export type GetTopicRequest = Message<"flotilla.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 5);
+  messageDesc(file_flotilla_v1_admin, 7);
 
 /**
  * @generated from message flotilla.v1.ListTopicsRequest
@@ -559,7 +626,7 @@ export type ListTopicsRequest = Message<"flotilla.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 6);
+  messageDesc(file_flotilla_v1_admin, 8);
 
 /**
  * @generated from message flotilla.v1.ListTopicsResponse
@@ -581,7 +648,7 @@ export type ListTopicsResponse = Message<"flotilla.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 7);
+  messageDesc(file_flotilla_v1_admin, 9);
 
 /**
  * @generated from message flotilla.v1.UpdateTopicRequest
@@ -611,7 +678,7 @@ export type UpdateTopicRequest = Message<"flotilla.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 8);
+  messageDesc(file_flotilla_v1_admin, 10);
 
 /**
  * @generated from message flotilla.v1.DeleteTopicRequest
@@ -628,7 +695,7 @@ export type DeleteTopicRequest = Message<"flotilla.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 9);
+  messageDesc(file_flotilla_v1_admin, 11);
 
 /**
  * @generated from message flotilla.v1.DeleteTopicResponse
@@ -641,7 +708,7 @@ export type DeleteTopicResponse = Message<"flotilla.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 10);
+  messageDesc(file_flotilla_v1_admin, 12);
 
 /**
  * @generated from message flotilla.v1.TrimTopicRequest
@@ -658,7 +725,7 @@ export type TrimTopicRequest = Message<"flotilla.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 11);
+  messageDesc(file_flotilla_v1_admin, 13);
 
 /**
  * @generated from message flotilla.v1.TrimTopicRequest.Trim
@@ -685,7 +752,7 @@ export type TrimTopicRequest_Trim = Message<"flotilla.v1.TrimTopicRequest.Trim">
  * Use `create(TrimTopicRequest_TrimSchema)` to create a new message.
  */
 export const TrimTopicRequest_TrimSchema: GenMessage<TrimTopicRequest_Trim> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 11, 0);
+  messageDesc(file_flotilla_v1_admin, 13, 0);
 
 /**
  * @generated from message flotilla.v1.TrimTopicResponse
@@ -695,6 +762,13 @@ export type TrimTopicResponse = Message<"flotilla.v1.TrimTopicResponse"> & {
    * @generated from field: repeated flotilla.v1.PartitionError errors = 1;
    */
   errors: PartitionError[];
+
+  /**
+   * The queue groups that had unsettled records before the trim.
+   *
+   * @generated from field: flotilla.v1.Warnings warnings = 2;
+   */
+  warnings?: Warnings | undefined;
 };
 
 /**
@@ -702,7 +776,7 @@ export type TrimTopicResponse = Message<"flotilla.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 12);
+  messageDesc(file_flotilla_v1_admin, 14);
 
 /**
  * @generated from message flotilla.v1.CompactTopicRequest
@@ -727,7 +801,7 @@ export type CompactTopicRequest = Message<"flotilla.v1.CompactTopicRequest"> & {
  * Use `create(CompactTopicRequestSchema)` to create a new message.
  */
 export const CompactTopicRequestSchema: GenMessage<CompactTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 13);
+  messageDesc(file_flotilla_v1_admin, 15);
 
 /**
  * @generated from message flotilla.v1.CompactTopicResponse
@@ -753,7 +827,7 @@ export type CompactTopicResponse = Message<"flotilla.v1.CompactTopicResponse"> &
  * Use `create(CompactTopicResponseSchema)` to create a new message.
  */
 export const CompactTopicResponseSchema: GenMessage<CompactTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 14);
+  messageDesc(file_flotilla_v1_admin, 16);
 
 /**
  * @generated from message flotilla.v1.CompactTopicResponse.Partition
@@ -782,7 +856,7 @@ export type CompactTopicResponse_Partition = Message<"flotilla.v1.CompactTopicRe
  * Use `create(CompactTopicResponse_PartitionSchema)` to create a new message.
  */
 export const CompactTopicResponse_PartitionSchema: GenMessage<CompactTopicResponse_Partition> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 14, 0);
+  messageDesc(file_flotilla_v1_admin, 16, 0);
 
 /**
  * @generated from message flotilla.v1.Quota
@@ -827,7 +901,7 @@ export type Quota = Message<"flotilla.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 15);
+  messageDesc(file_flotilla_v1_admin, 17);
 
 /**
  * @generated from message flotilla.v1.SetQuotaRequest
@@ -844,7 +918,7 @@ export type SetQuotaRequest = Message<"flotilla.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 16);
+  messageDesc(file_flotilla_v1_admin, 18);
 
 /**
  * @generated from message flotilla.v1.ListQuotasRequest
@@ -866,7 +940,7 @@ export type ListQuotasRequest = Message<"flotilla.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 17);
+  messageDesc(file_flotilla_v1_admin, 19);
 
 /**
  * @generated from message flotilla.v1.ListQuotasResponse
@@ -888,7 +962,7 @@ export type ListQuotasResponse = Message<"flotilla.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 18);
+  messageDesc(file_flotilla_v1_admin, 20);
 
 /**
  * @generated from message flotilla.v1.Acl
@@ -940,7 +1014,7 @@ export type Acl = Message<"flotilla.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 19);
+  messageDesc(file_flotilla_v1_admin, 21);
 
 /**
  * @generated from enum flotilla.v1.Acl.ResourceType
@@ -981,7 +1055,7 @@ export enum Acl_ResourceType {
  * Describes the enum flotilla.v1.Acl.ResourceType.
  */
 export const Acl_ResourceTypeSchema: GenEnum<Acl_ResourceType> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 19, 0);
+  enumDesc(file_flotilla_v1_admin, 21, 0);
 
 /**
  * @generated from message flotilla.v1.CreateAclRequest
@@ -998,7 +1072,7 @@ export type CreateAclRequest = Message<"flotilla.v1.CreateAclRequest"> & {
  * Use `create(CreateAclRequestSchema)` to create a new message.
  */
 export const CreateAclRequestSchema: GenMessage<CreateAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 20);
+  messageDesc(file_flotilla_v1_admin, 22);
 
 /**
  * @generated from message flotilla.v1.ListAclsRequest
@@ -1027,7 +1101,7 @@ export type ListAclsRequest = Message<"flotilla.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 21);
+  messageDesc(file_flotilla_v1_admin, 23);
 
 /**
  * @generated from message flotilla.v1.ListAclsResponse
@@ -1049,7 +1123,7 @@ export type ListAclsResponse = Message<"flotilla.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 22);
+  messageDesc(file_flotilla_v1_admin, 24);
 
 /**
  * @generated from message flotilla.v1.DeleteAclRequest
@@ -1073,7 +1147,7 @@ export type DeleteAclRequest = Message<"flotilla.v1.DeleteAclRequest"> & {
  * Use `create(DeleteAclRequestSchema)` to create a new message.
  */
 export const DeleteAclRequestSchema: GenMessage<DeleteAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 23);
+  messageDesc(file_flotilla_v1_admin, 25);
 
 /**
  * @generated from message flotilla.v1.DeleteAclResponse
@@ -1092,7 +1166,7 @@ export type DeleteAclResponse = Message<"flotilla.v1.DeleteAclResponse"> & {
  * Use `create(DeleteAclResponseSchema)` to create a new message.
  */
 export const DeleteAclResponseSchema: GenMessage<DeleteAclResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 24);
+  messageDesc(file_flotilla_v1_admin, 26);
 
 /**
  * @generated from message flotilla.v1.CheckAccessRequest
@@ -1126,7 +1200,7 @@ export type CheckAccessRequest = Message<"flotilla.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 25);
+  messageDesc(file_flotilla_v1_admin, 27);
 
 /**
  * @generated from message flotilla.v1.CheckAccessResponse
@@ -1150,7 +1224,7 @@ export type CheckAccessResponse = Message<"flotilla.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 26);
+  messageDesc(file_flotilla_v1_admin, 28);
 
 /**
  * @generated from message flotilla.v1.Token
@@ -1191,7 +1265,7 @@ export type Token = Message<"flotilla.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 27);
+  messageDesc(file_flotilla_v1_admin, 29);
 
 /**
  * @generated from message flotilla.v1.CreateTokenRequest
@@ -1215,7 +1289,7 @@ export type CreateTokenRequest = Message<"flotilla.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 28);
+  messageDesc(file_flotilla_v1_admin, 30);
 
 /**
  * @generated from message flotilla.v1.CreateTokenResponse
@@ -1239,7 +1313,7 @@ export type CreateTokenResponse = Message<"flotilla.v1.CreateTokenResponse"> & {
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 29);
+  messageDesc(file_flotilla_v1_admin, 31);
 
 /**
  * @generated from message flotilla.v1.ListTokensRequest
@@ -1268,7 +1342,7 @@ export type ListTokensRequest = Message<"flotilla.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 30);
+  messageDesc(file_flotilla_v1_admin, 32);
 
 /**
  * @generated from message flotilla.v1.ListTokensResponse
@@ -1290,7 +1364,7 @@ export type ListTokensResponse = Message<"flotilla.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 31);
+  messageDesc(file_flotilla_v1_admin, 33);
 
 /**
  * @generated from message flotilla.v1.RotateTokenRequest
@@ -1321,7 +1395,7 @@ export type RotateTokenRequest = Message<"flotilla.v1.RotateTokenRequest"> & {
  * Use `create(RotateTokenRequestSchema)` to create a new message.
  */
 export const RotateTokenRequestSchema: GenMessage<RotateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 32);
+  messageDesc(file_flotilla_v1_admin, 34);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenRequest
@@ -1338,7 +1412,7 @@ export type RevokeTokenRequest = Message<"flotilla.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 33);
+  messageDesc(file_flotilla_v1_admin, 35);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenResponse
@@ -1362,7 +1436,7 @@ export type RevokeTokenResponse = Message<"flotilla.v1.RevokeTokenResponse"> & {
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 34);
+  messageDesc(file_flotilla_v1_admin, 36);
 
 /**
  * @generated from service flotilla.v1.Admin
@@ -1427,6 +1501,16 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof TrimTopicRequestSchema;
     output: typeof TrimTopicResponseSchema;
+  },
+  /**
+   * Returns the warnings about an intended use of a topic. Changes nothing.
+   *
+   * @generated from rpc flotilla.v1.Admin.CheckTopicUsage
+   */
+  checkTopicUsage: {
+    methodKind: "unary";
+    input: typeof CheckTopicUsageRequestSchema;
+    output: typeof WarningsSchema;
   },
   /**
    * Starts a compaction pass on each partition of a compacted topic, or waits for those passes.

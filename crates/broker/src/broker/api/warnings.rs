@@ -1,0 +1,158 @@
+//! Warnings about topics, for every front end. They never fail a request, and a check that cannot complete is itself a
+//! warning.
+
+use crate::admin::{self, Topic, Trim, UpdateTopic};
+use crate::broker::Broker;
+use crate::broker::needs::topic;
+use crate::context::Context;
+use crate::groups::ListGroups;
+use crate::monitor::NODE_TIMEOUT;
+use crate::queue::ListedQueue;
+use crate::queue::warnings::{Facts, warnings};
+use flotilla_filter::Filter;
+use flotilla_types::topic::warnings as text;
+use flotilla_types::{Operation, Resource, TopicName, duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const BACKOFF: Duration = Duration::from_millis(50);
+
+/// An intended use of a topic.
+#[derive(Clone, Debug, Default)]
+pub struct TopicUsage {
+    /// The caller is about to trim the topic.
+    pub trim: bool,
+    /// The delay of records with a delivery or expiry time.
+    pub deliver_after: Option<Duration>,
+    /// The expression of a filter. An invalid one is rejected where it is used.
+    pub filter: String,
+}
+
+impl Broker {
+    /// The warnings about a topic that a creation or an `update` has returned, also in a dry run.
+    #[crate::boxed]
+    pub async fn topic_warnings(
+        &self,
+        context: &Context,
+        topic: &Topic,
+        update: Option<&UpdateTopic>,
+    ) -> Vec<String> {
+        let sets_only_cleanup =
+            update.is_some_and(|update| update.lists("config.cleanup") && update.config.retention.is_none());
+        let mut found = text::of_settings(&topic.config, sets_only_cleanup);
+        let changed = Facts {
+            name: topic.name.clone(),
+            resolved: topic.config.resolved(),
+            partitions: topic.partition_count as usize,
+            replicas: topic.replication_factor as usize,
+        };
+        let check = async {
+            let (groups, routes) = (self.queue_groups_for(context, &topic.name).await?, self.core.routes());
+            let facts = |name: &TopicName| {
+                if *name == changed.name { Some(changed.clone()) } else { Facts::of(&routes, name) }
+            };
+            let mut conflicts = Vec::new();
+            for listed in groups {
+                conflicts.extend(
+                    listed.policy().map(|policy| warnings(facts, &listed.group, &policy, &listed.topics)),
+                );
+            }
+            Ok(conflicts
+                .concat()
+                .into_iter()
+                .filter(|found| found.topic == topic.name)
+                .map(|found| found.message)
+                .collect())
+        };
+        found.extend(bounded("conflicts with queue groups", check).await);
+        found
+    }
+
+    /// The warnings about an intended use of a topic.
+    #[crate::boxed]
+    pub async fn usage_warnings(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        usage: TopicUsage,
+    ) -> Result<Vec<String>, admin::Error> {
+        self.core.permit(context, [topic(Operation::Describe, name)])?;
+        let mut found = Filter::parse(&usage.filter).map(|filter| filter.warnings()).unwrap_or_default();
+        if usage.trim {
+            found.extend(bounded("unsettled records", self.unsettled_warnings(context, name)).await);
+        }
+        if let Some((delay, route)) = usage.deliver_after.zip(Facts::of(&self.core.routes(), name)) {
+            let check = async {
+                // A producer usually may not describe the groups, and the warning names none.
+                let groups = self.queue_groups_for(&Context::internal(), name).await?;
+                let has_group = groups.iter().any(|group| group.topics.contains(name));
+                Ok(Vec::from_iter(
+                    (!has_group)
+                        .then(|| text::without_queue_group(name.as_str(), delay, route.resolved.retention)),
+                ))
+            };
+            found.extend(bounded("a queue group that applies delivery and expiry times", check).await);
+        }
+        Ok(found)
+    }
+
+    /// The warnings about a trim. Call it before the trim.
+    #[crate::boxed]
+    pub async fn trim_warnings(&self, context: &Context, trims: &[Trim]) -> Vec<String> {
+        let check = async {
+            let mut found = Vec::new();
+            for name in trims.iter().map(|trim| &trim.topic).collect::<BTreeSet<_>>() {
+                if self.core.may(context, Operation::Delete, &Resource::topic(name.as_str())) {
+                    found.extend(self.unsettled_warnings(context, name).await?);
+                }
+            }
+            Ok(found)
+        };
+        bounded("unsettled records", check).await
+    }
+
+    async fn unsettled_warnings(&self, context: &Context, name: &TopicName) -> Result<Vec<String>, String> {
+        let mut found = Vec::new();
+        for listed in self.queue_groups_for(context, name).await? {
+            if !listed.topics.contains(name) {
+                continue;
+            }
+            let mut unsettled = 0;
+            let stats = self.queues.queue_stats(context, &listed.group, Some(name)).await;
+            for partition in stats.map_err(|error| error.to_string())? {
+                unsettled += partition.summary.map_err(|failure| failure.message)?.depth.total();
+            }
+            found.extend(text::of_trim(listed.group.as_str(), name.as_str(), unsettled));
+        }
+        Ok(found)
+    }
+
+    /// The queue groups that the caller may describe. Retries while one of `topic` may be missing.
+    async fn queue_groups_for(
+        &self,
+        context: &Context,
+        topic: &TopicName,
+    ) -> Result<Vec<ListedQueue>, String> {
+        let (mut groups, mut list) = (Vec::new(), ListGroups::default());
+        loop {
+            let page =
+                self.list_queue_groups(context, list.clone()).await.map_err(|error| error.to_string())?;
+            if page.unchecked.contains(topic) {
+                tokio::time::sleep(BACKOFF).await;
+                continue;
+            }
+            groups.extend(page.groups);
+            if page.next_page_token.is_empty() {
+                return Ok(groups);
+            }
+            list.page_token = page.next_page_token;
+        }
+    }
+}
+
+async fn bounded(subject: &str, check: impl Future<Output = Result<Vec<String>, String>>) -> Vec<String> {
+    let result = tokio::time::timeout(NODE_TIMEOUT, check).await;
+    let result =
+        result.unwrap_or_else(|_| Err(format!("no response within {}", duration::format(NODE_TIMEOUT))));
+    result.unwrap_or_else(|cause| vec![text::incomplete(subject, &cause)])
+}

@@ -1,0 +1,77 @@
+//! The console and the gRPC API return the same warnings. The CLI and the libraries show those of the API.
+
+use super::queue_data;
+use super::site::Site;
+use super::topics::fill;
+use flotilla_proto::v1;
+use flotilla_proto::v1::admin_client::AdminClient;
+use std::time::Duration;
+
+fn authorized<T>(site: &Site, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    let bearer = format!("Bearer {}", site.admin_token.reveal());
+    request.metadata_mut().insert("authorization", bearer.parse().unwrap());
+    request
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
+    let site = Site::start().await;
+    let (mut browser, mut api) = (site.admin().await, AdminClient::new(site.dev.channel.clone()));
+    queue_data::create(&site, queue_data::policy()).await;
+    queue_data::produce(&site, 2).await;
+    let topic = queue_data::topic().to_string();
+    let seconds = |count| Some(Duration::from_secs(count).try_into().unwrap());
+    let (update, empty) = (format!("/console/topics/update?topic={topic}"), v1::TopicConfig::default);
+    for (field, text, config, expected) in [
+        ("retention_bytes", "1GiB", v1::TopicConfig { retention_bytes: 1 << 30, ..empty() }, "even if group"),
+        (
+            "retention",
+            "1m",
+            v1::TopicConfig { retention: seconds(60), ..empty() },
+            "is longer than retention 1m",
+        ),
+    ] {
+        let config = v1::TopicConfig { dedup_window: seconds(3600), ..config };
+        let request = v1::UpdateTopicRequest {
+            topic: Some(v1::Topic { topic: topic.clone(), config: Some(config), ..Default::default() }),
+            update_mask: Some(prost_types::FieldMask {
+                paths: vec![format!("config.{field}"), "config.dedup_window".to_owned()],
+            }),
+            validate_only: true,
+        };
+        // A check that a slow machine does not complete in time is reported instead.
+        let warning = flotilla_test_util::until(expected, async || {
+            let topic = api.update_topic(authorized(&site, request.clone())).await.unwrap().into_inner();
+            topic.warnings.unwrap().messages.into_iter().find(|message| message.contains(expected))
+        })
+        .await;
+        let changes = [(field, text), ("dedup_window", "1h")];
+        flotilla_test_util::until(&warning, async || {
+            fill(&mut browser, &update, &changes).await.shows(&warning)
+        })
+        .await;
+    }
+
+    let request = v1::CheckTopicUsageRequest {
+        topic: topic.clone(),
+        trim: true,
+        deliver_after: seconds(60),
+        filter: "route('a,b')".to_owned(),
+    };
+    let unsettled = format!("queue group {} has 2 unsettled records in {topic}", queue_data::group());
+    flotilla_test_util::until(&unsettled, async || {
+        let warnings = api.check_topic_usage(authorized(&site, request.clone())).await.unwrap().into_inner();
+        matches!(&warnings.messages[..], [filter, trim] if filter.contains("one pattern") && trim.contains(&unsettled))
+    })
+    .await;
+    let trim = format!("/console/topics/trim?topic={topic}");
+    flotilla_test_util::until(&unsettled, async || {
+        fill(&mut browser, &trim, &[("before", "end")]).await.shows(&unsettled)
+    })
+    .await;
+
+    let fields = [("name", "new"), ("dedup_window", "1h"), ("retention", "1m")];
+    fill(&mut browser, "/console/topics/create", &fields).await.expect(200, "is longer than retention 1m");
+    site.stop().await;
+}
