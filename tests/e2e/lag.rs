@@ -7,7 +7,7 @@ use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
 use flotilla_tests::samples::of_page;
 use flotilla_tests::wire::Wire;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "billing";

@@ -246,6 +246,8 @@ impl Host {
                 Some(Ok(result)) => Answer::Append(result.map_err(Into::into)),
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
+            // If the disks of a majority are behind, the leader's lease expires and it rejects writes as overloaded.
+            shard.log.wait_for_sync().await;
             links.answer(from, shard.id(), call, answer).await;
         });
     }

@@ -24,6 +24,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::sync::oneshot;
 
 /// A shard's log. Clones are readers of the same log.
@@ -43,6 +44,7 @@ struct Inner {
     spans: Arc<Spans>,
     read_max_bytes: usize,
     state: Mutex<State>,
+    append_completed: Notify,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ struct State {
     restored: Option<u64>,
     /// Index rows below this offset point to entries up to this index.
     index_floor: Option<(u64, Offset)>,
+    /// The number of appends that were submitted to the store, and of those that it has completed.
+    appends: (u64, u64),
 }
 
 /// Limits of the cache and of one read.
@@ -93,10 +97,20 @@ impl LogStore {
             committed: None,
             restored: marks.applied.map(|applied| applied.id.index.0),
             index_floor: None,
+            appends: (0, 0),
         };
         let read_max_bytes = limits.read_max_bytes;
         let state = Mutex::new(state);
-        let inner = Arc::new(Inner { shard, own, store, health, spans, read_max_bytes, state });
+        let inner = Arc::new(Inner {
+            shard,
+            own,
+            store,
+            health,
+            spans,
+            read_max_bytes,
+            state,
+            append_completed: Notify::new(),
+        });
         Ok(Self { inner, replicated_from: None })
     }
 
@@ -135,6 +149,18 @@ impl LogStore {
 
     pub fn vote(&self) -> Option<Vote> {
         self.inner.state.lock().vote
+    }
+
+    /// Waits until the store has completed all earlier appends.
+    pub async fn wait_for_sync(&self) {
+        let (submitted, _) = self.inner.state.lock().appends;
+        loop {
+            let completed = self.inner.append_completed.notified();
+            if self.inner.state.lock().appends.1 >= submitted {
+                return;
+            }
+            completed.await;
+        }
     }
 
     /// Bytes of the newest `entries`; `None` if they are too many to know.
@@ -376,6 +402,7 @@ impl RaftLogStorage<Types> for LogStore {
             let mut state = self.inner.state.lock();
             entries.into_iter().for_each(|entry| state.recent.push(entry));
             state.last = Some(last);
+            state.appends.0 += 1;
         }
         let log = self.clone();
         let mut callback = Some(callback);
@@ -397,6 +424,8 @@ impl RaftLogStorage<Types> for LogStore {
                         state.recent.synced(last.index);
                     }
                 }
+                log.inner.state.lock().appends.1 += 1;
+                log.inner.append_completed.notify_waiters();
                 let is_superseded = result.as_ref().is_ok_and(|written| written.superseded);
                 match callback {
                     // Consensus keeps the newest only, and sleeps for a millisecond if it finds two in a row.

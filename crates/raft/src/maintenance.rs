@@ -6,10 +6,13 @@ use crate::metrics::CauseLabel;
 use crate::shard::Shard;
 use crate::status::Leadership;
 use crate::transport::{Frame, PeerState};
+use crate::types::Types;
 use crate::wire::{self, Answer, LeaderClaim, QuiesceOffer};
 use flotilla_machine::Command;
 use flotilla_types::{NodeId, ShardId};
+use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -295,10 +298,11 @@ impl Host {
         self.runtime.spawn(async move {
             loop {
                 let Some(this) = host.upgrade() else { return };
+                let seen = server.borrow_watched().clone();
                 this.refresh(&shard).await;
                 drop(this);
                 let is_over = tokio::select! {
-                    changed = server.changed() => changed.is_err(),
+                    is_open = role_changed(&mut server, &seen) => !is_open,
                     () = shard.replica.changed.notified() => shard.is_stopped(),
                 };
                 if is_over {
@@ -383,4 +387,22 @@ impl Host {
             self.observer().fatal(shard.id(), &why);
         }
     }
+}
+
+/// Waits until the metrics differ from `seen` in more than the time of the last contact with the leader, which changes with
+/// every append. Returns false once openraft has stopped.
+async fn role_changed(
+    metrics: &mut WatchReceiverOf<Types, RaftServerMetrics<Types>>,
+    seen: &RaftServerMetrics<Types>,
+) -> bool {
+    while metrics.changed().await.is_ok() {
+        let now = metrics.borrow_watched();
+        if (now.vote, now.state, now.current_leader) != (seen.vote, seen.state, seen.current_leader)
+            || now.membership_config.log_id() != seen.membership_config.log_id()
+            || now.committed_membership_config.log_id() != seen.committed_membership_config.log_id()
+        {
+            return true;
+        }
+    }
+    false
 }

@@ -133,7 +133,8 @@ async fn a_change_of_voters_that_is_half_done_is_seen_and_finished_by_the_next_l
     cluster.converge(SHARD).await;
 
     stuck.store(true, Ordering::Release);
-    let voters: BTreeSet<NodeId> = [1, 2, 3, 4].map(NodeId).into();
+    // A majority of these voters need not overlap with one of the old voters, so the change takes two steps.
+    let voters: BTreeSet<NodeId> = [2, 3, 4].map(NodeId).into();
     let (leader, goal) = (cluster.shard(LEADER, SHARD), voters.clone());
     let changing = tokio::spawn(async move { change(&leader, SetVoters(first(goal))).await });
     eventually("the first step", || {

@@ -198,9 +198,10 @@ async fn replicas_start_although_each_has_a_damaged_entry_that_the_start_reads()
     // After a power loss the last entry is not applied, and must be replayed.
     for loses_power in [false, true] {
         let mut fixture = Fixture::start(false).await;
-        // Raft reads the first and the last entry of the log.
+        // Raft reads the first entry of the log, and searches for the start of each term.
         let last = fixture.cluster.store(NodeId(1)).shard_marks(fixture.shard).unwrap().last.unwrap().index;
-        let damage = [LogIndex(0), last, last].map(Damage::Entry);
+        let other = if loses_power { last } else { LogIndex(1) };
+        let damage = [LogIndex(0), other, other].map(Damage::Entry);
         for (node, damage) in NODES.into_iter().zip(damage) {
             fixture.damage(node, damage);
             fixture.cluster.kill(node);

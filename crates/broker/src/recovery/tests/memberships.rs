@@ -35,7 +35,7 @@ async fn an_unapplied_membership_and_its_learners_are_overridden() {
     let membership = |shard: ShardId| survivor.core.shard(shard).unwrap().membership();
     for shard in [orders, ShardId::CONTROLLER] {
         let replica = leader.core.led(shard).unwrap();
-        let (from, change) = (replica.membership(), SetVoters(first(&[1, 3])));
+        let (from, change) = (replica.membership(), SetVoters(first(&[3])));
         // It cannot be committed without node 3.
         let _ = tokio::time::timeout(Duration::from_secs(1), replica.change_membership(&from, &change)).await;
         let pending = membership(shard);

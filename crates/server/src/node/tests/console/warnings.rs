@@ -65,11 +65,7 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
         matches!(&warnings.messages[..], [filter, trim] if filter.contains("one pattern") && trim.contains(&unsettled))
     })
     .await;
-    let trim = format!("/console/topics/trim?topic={topic}");
-    flotilla_test_util::until(&unsettled, async || {
-        fill(&mut browser, &trim, &[("before", "end")]).await.shows(&unsettled)
-    })
-    .await;
+    browser.until_shown(&format!("/console/topics/trim?topic={topic}&before=end"), &[&unsettled]).await;
 
     let fields = [("name", "new"), ("dedup_window", "1h"), ("retention", "1m")];
     fill(&mut browser, "/console/topics/create", &fields).await.expect(200, "is longer than retention 1m");
