@@ -2,7 +2,7 @@
 //! the node has everything that was acknowledged.
 
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;

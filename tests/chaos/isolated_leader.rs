@@ -3,7 +3,7 @@
 
 use crate::capabilities;
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::{Cluster, Place};
 use flotilla_tests::command::{Going, run, run_at};
 use flotilla_tests::history::machine_time;

@@ -5,7 +5,7 @@
 //! `FLOTILLA_TEST_PAIR` runs only one, `FLOTILLA_TEST_FIGURES` names a file that gets a line for each pair.
 
 use crate::capabilities;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::dice::Dice;
 use flotilla_tests::disk::Format;
 use flotilla_tests::group::{Watcher, all_done, settled};

@@ -7,7 +7,7 @@ mod compaction;
 
 use crate::capabilities;
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::binaries;
 use flotilla_tests::checkers;
 use flotilla_tests::cluster::Cluster;

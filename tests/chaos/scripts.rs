@@ -1,7 +1,7 @@
 //! The worst cases that others had, as scripts: timed combinations that chance would hardly find.
 
 use crate::capabilities;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::disk::Format;
 use flotilla_tests::nemesis::Arena;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};

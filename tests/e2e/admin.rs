@@ -1,7 +1,7 @@
 //! Topics are made, described, listed, changed and deleted, by any node.
 
 use flotilla_proto::v1;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::{self, Wire, told};
 use tonic::Code;

@@ -1,7 +1,7 @@
 //! The balancer gives a new node its share of the replicas under load, controlled from the command line.
 
 use crate::mixed_load::MixedLoad;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::{Cluster, Identity};
 use flotilla_tests::command::flotilla;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! A default of the command line or the library does not override a setting of the cluster or of another member.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Going, flotilla};
 

@@ -1,6 +1,6 @@
 //! Real nodes with wrong wall clocks.
 
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;

@@ -6,7 +6,7 @@ mod prompts;
 mod shell;
 mod shutdown;
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::node::CLIENT_PORT;
 use futures::{FutureExt, StreamExt};
 use rustix::process::Signal;

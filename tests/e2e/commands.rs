@@ -1,7 +1,7 @@
 //! The command line in scripts and terminals: records in and out, answers that are "none", waits that say what for.
 
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, Going, run};
 use flotilla_tests::wire::Wire;

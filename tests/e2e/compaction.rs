@@ -1,6 +1,6 @@
 //! A compacted topic from the command line, on a real node.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 

@@ -3,7 +3,7 @@
 
 use flotilla_client::{Client, Delivery, ProducerOptions, Record, types};
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{client, encode};

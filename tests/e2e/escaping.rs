@@ -1,6 +1,6 @@
 //! Hostile text on a real node: on a terminal, in pipes, in errors and in the audit log.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended};

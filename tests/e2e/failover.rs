@@ -1,6 +1,6 @@
 //! How long nothing is acknowledged when a leader goes: on request, by SIGKILL, and when it only falls silent.
 
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, NEVER, Running, judge, scan, silences};

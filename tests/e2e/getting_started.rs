@@ -5,7 +5,7 @@
 //! `<!-- test: skip -->` before a block excludes it, and `<!-- test: jaeger -->` runs it only if Jaeger is available.
 //! A step that starts with `python` runs only if Python is available, and uses the package in this checkout.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::own_network;
 use flotilla_tests::jaeger::Jaeger;
 use flotilla_tests::{binaries, child, provided};

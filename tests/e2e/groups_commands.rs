@@ -22,7 +22,7 @@ async fn until(cluster: &Cluster, arguments: &[&str], what: &str, holds: impl Fn
         let ended = run(cluster, arguments, "");
         (ended.code == Some(0)).then(|| ended.json()).filter(&holds).ok_or(format!("{ended:?}"))
     };
-    flotilla_test_util::until(what, check).await
+    flotilla_testkit::until(what, check).await
 }
 
 fn describe() -> [&'static str; 5] {
@@ -160,7 +160,7 @@ async fn a_group_is_described_explained_moved_paused_and_deleted_while_it_reads(
 
     // A topic that does not exist is waited for, and that is said.
     let typo = Going::start(&cluster, "typo", &["consume", "ordres", "-g", "typo"]);
-    flotilla_test_util::until("the reason of a wait", async || {
+    flotilla_testkit::until("the reason of a wait", async || {
         let errors = typo.errors();
         if errors.contains("topic ordres does not exist") { Ok(()) } else { Err(errors) }
     })

@@ -1,7 +1,7 @@
 //! The coordinator's node is killed at each step of a rebalance: nothing is lost of it, and no partition gets a
 //! second owner. Then the same blow at any moment, with members that read.
 
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::group::{Watcher, all_done, describe, owners, settled};
 use flotilla_tests::history::{History, Operation, machine_time};

@@ -6,7 +6,7 @@
 use flotilla_proto::v1::groups_client::GroupsClient;
 use flotilla_proto::v1::heartbeat_request::Subscription;
 use flotilla_proto::v1::{self, HeartbeatRequest, TopicPartition, TopicPartitions};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use flotilla_client::transactions::{ProcessError, Transaction};
 use flotilla_client::{Client, ConsumedRecord, Filter, Options};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use std::time::Duration;

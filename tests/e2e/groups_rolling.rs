@@ -1,6 +1,6 @@
 //! New versions of everything, one process after the other: of static members, and of nodes.
 
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::group::{Watcher, all_done, owners, settled};
 use flotilla_tests::history::{History, Operation};

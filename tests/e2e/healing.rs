@@ -3,7 +3,7 @@
 use crate::identity::{assert_recovers, cluster_with_record, copy, not_ready, produce, replace};
 use crate::mixed_load::MixedLoad;
 use flotilla_proto::v1;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::strikes;

@@ -3,7 +3,7 @@
 use crate::groups_join::percentile;
 use flotilla_client::{ProducerOptions, Record, types};
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::digest::Digest;
 use flotilla_tests::history::{Event, History, Operation, Stage};

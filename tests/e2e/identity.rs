@@ -1,7 +1,7 @@
 //! Nodes that start from an old copy or an empty directory stay out of consensus, and every node reports why.
 
 use flotilla_proto::v1;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
 use flotilla_tests::wire::Wire;

@@ -23,7 +23,7 @@ async fn until(cluster: &Cluster, series: &str, what: &str, holds: impl Fn(f64) 
         let value = shown(cluster, series);
         value.filter(|value| holds(*value)).ok_or(format!("{series} is {value:?}"))
     };
-    flotilla_test_util::until(what, check).await
+    flotilla_testkit::until(what, check).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

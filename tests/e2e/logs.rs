@@ -3,7 +3,7 @@
 
 use flotilla_client::{Client, Options, ProducerOptions, Record};
 use flotilla_proto::v1;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command;
 use flotilla_tests::node::{LOOK, Node};

@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "it measures with the machine's own clock")]
 
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::collector::{Collector, Round};
 use flotilla_tests::samples::{Samples, of_metrics, of_page};

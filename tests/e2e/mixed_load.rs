@@ -3,7 +3,7 @@
 use crate::txn_killed::{self, INPUT, OUTPUT, PARTITIONS, WORKER};
 use flotilla_client::{Client, Isolation};
 use flotilla_proto::v1;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::digest::{Digest, Outcome};
 use flotilla_tests::exactly_once::Written;

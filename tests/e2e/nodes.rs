@@ -4,7 +4,7 @@ use crate::healing::healed;
 use crate::identity::{assert_recovers, cluster_with_record, not_ready, produce};
 use crate::mixed_load::{GROUP, MixedLoad};
 use crate::txn_killed::INPUT;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::{Cluster, Identity};
 use flotilla_tests::command::{flotilla, run};
 use flotilla_tests::strikes;

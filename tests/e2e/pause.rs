@@ -1,6 +1,6 @@
 //! A leader whose process stood still comes back to a cluster that went on without it.
 
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::{Operation, Stage};
 use flotilla_tests::wire::{self, Wire};

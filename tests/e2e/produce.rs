@@ -1,6 +1,6 @@
 //! Acknowledged records are there, once and in order, whichever node dies.
 
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};

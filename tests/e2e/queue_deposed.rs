@@ -2,7 +2,7 @@
 
 use flotilla_proto::v1::queue_client::QueueClient;
 use flotilla_proto::v1::{PullRequest, TopicConfig};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{run, run_at};
 use flotilla_tests::wire::{Wire, told};

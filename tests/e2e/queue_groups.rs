@@ -1,7 +1,7 @@
 //! Every `flotilla group` command and every `Groups` call works for a queue group, or names the command to use instead.
 
 use flotilla_proto::v1;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::wire::{Wire, told};

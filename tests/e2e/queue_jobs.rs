@@ -2,8 +2,8 @@
 
 use crate::mock::{Mock, TOPIC};
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_test_util::eventually;
-use flotilla_test_util::until;
+use flotilla_testkit::eventually;
+use flotilla_testkit::until;
 use flotilla_tests::command::run_at;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process_group};

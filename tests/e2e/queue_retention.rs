@@ -1,6 +1,6 @@
 //! Queues and retention on real nodes, from the command line.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, flotilla};
 

@@ -1,6 +1,6 @@
 //! The fields of a record on a real node: they survive a copy, and those without an effect cause a warning.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 

@@ -2,7 +2,7 @@
 
 use crate::healing::healed;
 use crate::identity::{assert_recovers, cluster_with_record, not_ready, produce};
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use serde_json::{Value, json};

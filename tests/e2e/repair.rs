@@ -1,7 +1,7 @@
 //! Bits that flip in segment files are repaired from the other nodes.
 
 use crate::identity::{assert_recovers, produce};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use std::fs::{self, File};

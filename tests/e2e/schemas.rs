@@ -2,7 +2,7 @@
 
 use flotilla_client::admin::{NewSchema, SchemaFormat};
 use flotilla_client::{ProducerOptions, Record};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::workload::client;

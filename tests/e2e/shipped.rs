@@ -1,6 +1,6 @@
 //! What is shipped starts in the environment that it is given, and leaves no unexpected files behind.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process};

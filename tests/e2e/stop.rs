@@ -1,7 +1,7 @@
 //! A node that is told twice to stop does not wait for anything.
 
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::Wire;
 use flotilla_types::time::{Clock, SystemClock};

@@ -2,7 +2,7 @@
 
 use crate::connections::PREFACE;
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::wire::{Wire, batch, request};
 use tokio::io::AsyncWriteExt;

@@ -2,7 +2,7 @@
 
 use flotilla_client::{Client, Options, ProducerOptions, Record, Tls, Token};
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::{Cluster, Identity, Place};
 use flotilla_tests::command::{Ended, ended, run, run_at};

@@ -1,6 +1,6 @@
 //! Commands that read a topic while it gets more partitions.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Going, run};
 use flotilla_tests::workload::client;

@@ -2,7 +2,7 @@
 
 use flotilla_machine::{Command, controller};
 use flotilla_proto::convert::admin::{config_from_wire, config_to_wire};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{flotilla, run_at};
 use flotilla_types::TopicId;

@@ -22,7 +22,7 @@ fn services(spans: &[&Value]) -> BTreeSet<String> {
 
 /// Spans come a moment after the answer: those of a follower that is later than the quorum, and the delivery's.
 async fn until(cluster: &Cluster, arguments: &[&str], holds: impl Fn(&Ended) -> bool) -> Ended {
-    flotilla_test_util::until("the expected trace", async || {
+    flotilla_testkit::until("the expected trace", async || {
         let ended = run(cluster, arguments, "");
         if holds(&ended) { Ok(ended) } else { Err(format!("{ended:?}")) }
     })

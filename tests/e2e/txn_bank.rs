@@ -7,7 +7,7 @@ use flotilla_client::{
     types,
 };
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_tests::bank::{Books, Change};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::dice::Dice;

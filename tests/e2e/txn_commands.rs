@@ -18,7 +18,7 @@ fn shown(cluster: &Cluster, metric: &str, with: &str) -> f64 {
 }
 
 async fn until_shown(cluster: &Cluster, metric: &str, with: &str, value: f64) {
-    flotilla_test_util::until(&format!("{metric} with {with:?} to reach {value}"), async || {
+    flotilla_testkit::until(&format!("{metric} with {with:?} to reach {value}"), async || {
         shown(cluster, metric, with) >= value
     })
     .await;

@@ -193,7 +193,7 @@ impl Run {
 
 /// Waits until who reads along has got so many results.
 async fn until(along: &Along, results: u64, what: &str) {
-    flotilla_test_util::eventually(what, || along.results.load(Ordering::Relaxed) >= results).await;
+    flotilla_testkit::eventually(what, || along.results.load(Ordering::Relaxed) >= results).await;
 }
 
 /// Checks everything; how many aborted records there are.

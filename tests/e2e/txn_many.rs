@@ -3,7 +3,7 @@
 
 use flotilla_client::types::{BatchHeader, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use flotilla_proto::v1::{self, TopicConfig};
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::machine_time;
 use flotilla_tests::strikes;

@@ -6,7 +6,7 @@ mod invoice_once;
 
 use flotilla_client::Record;
 use flotilla_proto::v1;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
 use flotilla_tests::strikes;

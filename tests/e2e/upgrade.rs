@@ -1,7 +1,7 @@
 //! A rolling upgrade from the previous release, under load.
 
 use flotilla_proto::v1::TopicConfig;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::binaries::{self, Binaries};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{ended, flotilla};

@@ -2,7 +2,7 @@
 
 use crate::node::{CLIENT_PORT, Node};
 use crate::wire::Wire;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use parking_lot::{Mutex, MutexGuard};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};

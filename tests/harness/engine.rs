@@ -4,7 +4,7 @@
 use crate::child;
 use crate::command::{Ended, ended};
 use crate::provided;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::os::fd::AsFd;

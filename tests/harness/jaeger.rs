@@ -5,7 +5,7 @@ use crate::cluster::own_network;
 use crate::collector::{Seen, Trace};
 use crate::node::{LOOK, http_get};
 use crate::provided;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value as Plain};
 use opentelemetry_proto::tonic::trace::v1::{Span, Status, span::Event, span::Link};
 use serde_json::Value;
@@ -142,7 +142,7 @@ async fn until<T>(ask: impl Fn() -> Trace, find: impl Fn(&Trace) -> Option<T>) -
         let trace = ask();
         find(&trace).ok_or_else(|| format!("it has:\n{}", trace.drawn()))
     };
-    flotilla_test_util::until("a matching trace in Jaeger", check).await
+    flotilla_testkit::until("a matching trace in Jaeger", check).await
 }
 
 fn list(value: &Value) -> &[Value] {

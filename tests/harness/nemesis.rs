@@ -15,7 +15,7 @@ use crate::dice::Dice;
 use crate::disk::{Disk, Format};
 use crate::history::History;
 use crate::network::Network;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use std::time::Duration;
 use tempfile::TempDir;
 

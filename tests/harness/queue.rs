@@ -8,7 +8,7 @@ use crate::workload::{decode, encode};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Client, Error, Options, ProducerOptions, QueueOptions, Record};
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_types::PartitionId;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::wire::Wire;
 use flotilla_proto::v1;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use std::time::Duration;
 
 /// Whom a blow is for.

@@ -9,7 +9,7 @@ use flotilla_proto::v1::groups_client::GroupsClient;
 use flotilla_proto::v1::log_client::LogClient;
 use flotilla_proto::v1::transactions_client::TransactionsClient;
 use flotilla_proto::v1::{self, record_batch::Body};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_types::{Batch, BatchHeader, Compression, compression};
 use prost::Message;
 use std::time::Duration;

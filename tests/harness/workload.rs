@@ -7,7 +7,7 @@ use bytes::Bytes;
 use flotilla_client::{
     Client, ConsumerOptions, Delivery, Options, Position, Producer, ProducerOptions, Record,
 };
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_types::PartitionId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

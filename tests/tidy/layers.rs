@@ -57,7 +57,8 @@ pub fn check(repository: &Repository) -> Vec<String> {
             dependencies(manifest)
                 .iter()
                 .filter_map(|used| used.strip_prefix("flotilla-"))
-                .filter(|used| !allowed.contains(used))
+                // The tests of every crate may use the test kit.
+                .filter(|used| !allowed.contains(used) && *used != "testkit")
                 .map(|used| format!("crate {name} uses {used}, which the picture does not allow")),
         );
     }

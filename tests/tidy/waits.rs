@@ -1,10 +1,10 @@
-//! Tests wait with the helpers in `tests/util`, instead of loops of their own.
+//! Tests wait with the helpers in `tests/testkit`, instead of loops of their own.
 
 use crate::repository::Repository;
 
 const NAMES: [&str; 4] = ["until", "eventually", "wait_for", "wait_until"];
 /// The helpers themselves, and the harnesses that a library cannot share them with or that have their own clock.
-const EXEMPT: [&str; 4] = ["tests/util/", "tests/sim/", "tests/tidy/", "crates/broker/src/testing/"];
+const EXEMPT: [&str; 4] = ["tests/testkit/", "tests/sim/", "tests/tidy/", "crates/broker/src/testing/"];
 
 /// Names each asynchronous wait helper in test code that sleeps.
 pub fn check(repository: &Repository) -> Vec<String> {
@@ -14,7 +14,7 @@ pub fn check(repository: &Repository) -> Vec<String> {
         if is_test && !EXEMPT.iter().any(|prefix| path.starts_with(prefix)) {
             found.extend(
                 helpers(text)
-                    .map(|name| format!("{path}: use flotilla_test_util instead of the loop in `{name}`")),
+                    .map(|name| format!("{path}: use flotilla_testkit instead of the loop in `{name}`")),
             );
         }
     }

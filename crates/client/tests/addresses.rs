@@ -3,7 +3,7 @@
 use crate::mock::{Mock, PROGRESS, TOPIC};
 use flotilla_client::types::PartitionId;
 use flotilla_client::{Class, Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

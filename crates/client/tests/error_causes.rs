@@ -3,7 +3,7 @@
 use crate::mock::{Fault, Mock, Partition, TOPIC};
 use flotilla_client::types::{Failure, Offset, PartitionId, Reason, limits};
 use flotilla_client::{Client, ConsumerOptions, Options, OutOfRange, Position, ProducerOptions, Record};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use std::time::Duration;
 
 const P0: PartitionId = PartitionId(0);

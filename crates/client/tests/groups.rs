@@ -9,7 +9,7 @@ use flotilla_client::groups::{
 };
 use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
 use flotilla_client::{Class, Client, Options, Position, ProducerOptions, Record};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, TOPIC_PATTERN_MAX_LEN};
 use futures::StreamExt;
 use futures::future::BoxFuture;

@@ -19,7 +19,7 @@ async fn send(producer: &Producer, value: &str) {
 /// Waits until one of the nodes has served a metadata watch.
 async fn wait_for_watch(mock: &Mock, nodes: &[usize]) {
     let is_watched = || mock.cluster.metadata_watches.lock().iter().any(|node| nodes.contains(node));
-    flotilla_test_util::eventually("a metadata watch", is_watched).await;
+    flotilla_testkit::eventually("a metadata watch", is_watched).await;
 }
 
 /// Starts two nodes, of which only the first is a member.

@@ -6,7 +6,7 @@ use crate::mock::{Fault, Mock, PROGRESS, TOPIC};
 use flotilla_client::groups::{Event, GroupHandle, Listener, TopicPartition};
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;

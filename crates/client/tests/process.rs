@@ -8,7 +8,7 @@ use flotilla_client::transactions::{ProcessError, Processor, Step, Transaction, 
 use flotilla_client::types::random::Seeded;
 use flotilla_client::types::{Failure, PartitionId, Random, Reason};
 use flotilla_client::{Client, ConsumedRecord, Options, ProducerOptions, Record};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::time::{Duration, Instant};
 
 const OUT: PartitionId = PartitionId(2);

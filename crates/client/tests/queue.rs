@@ -8,7 +8,7 @@ use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_client::types::{Offset, PartitionId, Reason};
 use flotilla_client::{Class, Client, Options, ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -8,7 +8,7 @@ use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedR
 use flotilla_client::types::{Offset, TopicName};
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;

@@ -12,7 +12,7 @@ use crate::mock::{Mock, TOPIC};
 use crate::queue::{connect, fill};
 use flotilla_client::{ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::sync::Arc;
 
 fn done(mock: &Mock) -> usize {

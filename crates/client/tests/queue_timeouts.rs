@@ -4,7 +4,7 @@ use crate::mock::queue::QueueFault;
 use crate::mock::{Mock, PROGRESS, TOPIC};
 use crate::queue::{connect, fill, next};
 use flotilla_client::queue::admin::QueuePolicy;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);

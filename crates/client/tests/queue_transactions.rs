@@ -9,7 +9,7 @@ use flotilla_client::queue::{HandlerError, LeasedRecord, QueueConsumer};
 use flotilla_client::transactions::Ended;
 use flotilla_client::types::{Failure, Reason};
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use flotilla_client::queue::LeasedRecord;
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, Delivery, GroupConsumer, Producer, ProducerOptions, Record};
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::sync::Arc;
 use std::time::Duration;
 

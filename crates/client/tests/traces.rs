@@ -6,7 +6,7 @@ use flotilla_client::traces::{Span, SpanSink, TraceContext, TraceId, Traces};
 use flotilla_client::types::trace::{SpanId, SpanKind, Value};
 use flotilla_client::types::{Failure, PartitionId, Reason};
 use flotilla_client::{Client, ConsumerOptions, Options, Position, ProducerOptions, Record};
-use flotilla_test_util::RecordedSpans;
+use flotilla_testkit::RecordedSpans;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -8,7 +8,7 @@ use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
 use flotilla_client::{
     Client, ConsumerOptions, Isolation, Options, Position, ProducerOptions, Record, TransactionalProducer,
 };
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use std::time::{Duration, Instant};
 
 const P0: PartitionId = PartitionId(0);

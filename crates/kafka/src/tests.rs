@@ -20,7 +20,7 @@ use crate::{Authenticator, ConnectionError, Metrics, Options, Service};
 use bytes::{BufMut, Bytes};
 use flotilla_broker::testing::{self, Node, TestClock};
 use flotilla_broker::{Broker, Config, Context};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::Tracer;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;

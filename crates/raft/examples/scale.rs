@@ -14,7 +14,7 @@ mod harness;
 use bytes::Bytes;
 use flotilla_raft::store::{Expected, OpenMode, Opened, RocksStore, Store};
 use flotilla_raft::{Config, Shard};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::time::SystemClock;
 use flotilla_types::{ClusterId, NodeId, ShardId};
 use futures::StreamExt;

@@ -4,7 +4,7 @@ use crate::harness::{Cluster, SHARD, command, config, identity, offset, offset_o
 use bytes::Bytes;
 use flotilla_raft::store::{MemoryStore, Store};
 use flotilla_raft::{Config, Inbound, ProposeError};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::NodeId;
 use futures::FutureExt;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use crate::replicas::propose;
 use flotilla_machine::partitions::Seal;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::store::Store;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{Chunk, ChunkId, FeatureLevel, NodeId, Offset};
 use std::collections::BTreeSet;
 use std::time::Duration;

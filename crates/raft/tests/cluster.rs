@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, command, config, offset, offset_of};
 use bytes::Bytes;
 use flotilla_raft::ProposeError;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{NodeId, ShardId};
 use futures::future::join_all;
 use std::sync::atomic::Ordering;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flotilla_raft::metrics::{Cause, CauseLabel};
 use flotilla_raft::store::Store;
 use flotilla_raft::{Config, Inbound, PeerState, Shard};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{NodeId, Offset, ShardId, Term};
 use std::collections::BTreeMap;
 use std::sync::Arc;

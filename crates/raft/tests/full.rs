@@ -6,7 +6,7 @@ use flotilla_machine::controller::{Command as Intent, NodeSpec};
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::Error;
 use flotilla_raft::store::Store;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{ClusterId, NodeId, Offset, ShardId};
 use std::time::Duration;
 

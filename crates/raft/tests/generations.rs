@@ -5,7 +5,7 @@ use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, RemoveLearners, SetVoters};
 use flotilla_raft::store::{MemoryStore, ReplicaRecord, Store};
 use flotilla_raft::{Error, Shard};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{FeatureLevel, Generation, NodeId, ReplicaId};
 use std::sync::Arc;
 use std::time::Duration;

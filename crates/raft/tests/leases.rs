@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, change, command, config, first, offset};
 use bytes::Bytes;
 use flotilla_raft::{Config, MembershipChange};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, SHARD, command, config, offset, offset_of};
 use bytes::Bytes;
 use flotilla_raft::Config;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{NodeId, ShardId};
 use std::time::Duration;
 use tokio::time::Instant;

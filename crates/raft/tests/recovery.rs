@@ -4,7 +4,7 @@ use crate::harness::{Cluster, SHARD, command, config, first, offset};
 use bytes::Bytes;
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Error, Override};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{LogId, LogIndex, NodeId, Offset, ShardId, Term};
 use std::time::Duration;
 

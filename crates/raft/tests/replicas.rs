@@ -6,7 +6,7 @@ use flotilla_machine::{Command, Kind, Outcome};
 use flotilla_raft::Config;
 use flotilla_raft::MembershipChange::{AddLearners, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{NodeId, Offset};
 use std::collections::BTreeSet;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flotilla_machine::Kind;
 use flotilla_raft::MembershipChange::{AddLearners, LeaveJoint, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

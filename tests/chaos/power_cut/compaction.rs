@@ -3,7 +3,7 @@
 use super::Powered;
 use crate::capabilities;
 use flotilla_client::Isolation;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::compaction::workload::{TOPIC, Workload, read};
 use flotilla_tests::disk::Format;

@@ -1,6 +1,6 @@
 //! A node with sample data, and shell command lines that run against it.
 
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended};
 use flotilla_tests::{binaries, child};

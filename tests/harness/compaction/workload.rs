@@ -4,7 +4,7 @@ use super::{Fate, History, ID_HEADER, Read, Update, Write};
 use crate::dice::Dice;
 use crate::history::machine_time;
 use flotilla_client::{Client, ConsumerOptions, Delivery, Isolation, Position, ProducerOptions, Record};
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_types::PartitionId;
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use Effect::{Committed, DeadLettered, Stored};
 use Exit::{Failure, Success};
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_client::{Client, Isolation, NewTopic, OffsetQuery, ProducerOptions, Record};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_types::PartitionId;
 use std::path::Path;
 

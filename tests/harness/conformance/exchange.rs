@@ -8,7 +8,7 @@ use crate::workload::{client, encode};
 use bytes::Bytes;
 use flotilla_client::{Client, ConsumedRecord, ConsumerOptions, Header, Position, ProducerOptions, Record};
 use flotilla_proto::v1;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_types::{Compression, PartitionId};
 use serde::{Deserialize, Serialize};
 use std::process::Command;

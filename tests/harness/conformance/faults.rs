@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::node::Node;
 use crate::wire::Wire;
 use crate::{settings, strikes};
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use serde::Deserialize;
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::workload::client;
 use flotilla_client::Client;
 use flotilla_client::queue::admin::QueuePolicy;
 use flotilla_proto::v1;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::binaries;
 use crate::command::flotilla;
 use crate::dice::Dice;
 use crate::history::History;
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use crate::binaries;
 use crate::dice::Dice;
 use crate::disk::run;
 use crate::history::History;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::dice::Dice;
 use crate::history::History;
 use crate::wire::Wire;
 use flotilla_proto::v1::TransferLeadershipRequest;
-use flotilla_test_util::PROGRESS;
+use flotilla_testkit::PROGRESS;
 use std::time::Duration;
 
 /// An orderly stop takes no longer.

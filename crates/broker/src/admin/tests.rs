@@ -5,7 +5,7 @@ use crate::health::Status;
 use crate::partitions::{ListPartitions, Role};
 use crate::retention::retain_once;
 use crate::testing::{Cluster, Node, batch, config, context, create};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{NodeId, PartitionId, Reason};
 use std::collections::BTreeMap;

@@ -43,7 +43,7 @@ async fn memory_and_disk_give_the_same() {
 async fn wait_until_stored(node: &Node, end: u64) {
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
     let shard = node.broker.core.shard(shard).unwrap();
-    flotilla_test_util::eventually("the index rows", || shard.stored_to() >= Offset(end)).await;
+    flotilla_testkit::eventually("the index rows", || shard.stored_to() >= Offset(end)).await;
 }
 
 #[tokio::test(start_paused = true)]

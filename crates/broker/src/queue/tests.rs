@@ -34,7 +34,7 @@ use crate::groups::CommitOffsets;
 use crate::testing::{Node, batch, batch_of, body, config, context, offset_commit};
 use flotilla_machine::Command as Entry;
 use flotilla_machine::queue::Command;
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Compression, GroupId, MemberId, Offset, PartitionId, Reason, TopicName, record};

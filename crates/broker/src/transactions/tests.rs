@@ -109,8 +109,7 @@ async fn until_seen(cluster: &Cluster, partition: u32, records: u32, end: u64) {
         let now = seen(cluster, partition, Isolation::ReadCommitted).await;
         (now == (records, end)).then_some(()).ok_or(format!("it shows {now:?}"))
     };
-    flotilla_test_util::until(&format!("{records} records up to {end} in partition {partition}"), check)
-        .await;
+    flotilla_testkit::until(&format!("{records} records up to {end} in partition {partition}"), check).await;
 }
 
 fn reason<T: std::fmt::Debug, E: Describe + std::fmt::Debug>(answer: Result<T, E>) -> Reason {

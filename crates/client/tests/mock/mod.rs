@@ -228,7 +228,7 @@ impl Mock {
 
     /// Returns the node of the watch with this number, counted from 1.
     pub async fn wait_for_watch(&self, count: usize) -> usize {
-        flotilla_test_util::eventually("a metadata watch", || {
+        flotilla_testkit::eventually("a metadata watch", || {
             self.cluster.metadata_watches.lock().get(count - 1).copied()
         })
         .await

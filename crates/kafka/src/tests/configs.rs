@@ -5,7 +5,7 @@ use super::metadata::connect_to_cluster;
 use super::{Client, TOPIC, batch, produce_request, service, start};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
 use flotilla_types::{FeatureLevel, LevelRange};
 use futures::future::join_all;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::metrics::RequestLabels;
 use flotilla_broker::testing::Cluster;
-use flotilla_test_util::RecordedSpans;
+use flotilla_testkit::RecordedSpans;
 use flotilla_types::trace::Value;
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flotilla_broker::Context;
 use flotilla_broker::admin::{Rule, Trim};
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, TopicName};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;

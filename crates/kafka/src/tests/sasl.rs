@@ -9,7 +9,7 @@ use flotilla_broker::access::{Bearer, Denied};
 use flotilla_broker::admin::NewToken;
 use flotilla_broker::testing::{self, Node, Used, administrator};
 use flotilla_broker::{Broker, Context, ShownToken};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{Quota, TokenHash, TokenId};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{

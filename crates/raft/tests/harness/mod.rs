@@ -11,7 +11,7 @@ use flotilla_raft::store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_raft::{
     AppliedEntry, Config, Host, Leadership, MembershipChange, Observer, PeerState, ProposeError, Shard,
 };
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::random::Seeded;
 use flotilla_types::{
     BatchHeader, Clock, ClusterId, FeatureLevel, LevelRange, Monotonic, NodeId, ProducerEpoch, ProducerId,

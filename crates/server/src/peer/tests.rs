@@ -5,7 +5,7 @@ use crate::grpc;
 use crate::identity::{Identity, KnownStores};
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::store::NodeLevel;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_tls::Port;
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;

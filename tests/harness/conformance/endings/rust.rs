@@ -4,7 +4,7 @@ use super::{INPUT, JOBS, RECORDS, REFUSED, REFUSED_LIMIT};
 use flotilla_client::{
     Client, ConsumedRecord, Error, GroupConsumer, Producer, ProducerOptions, Record, Result,
 };
-use flotilla_test_util::{PROGRESS, until};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_types::{Compression, Reason};
 use std::sync::Arc;
 use std::time::Duration;

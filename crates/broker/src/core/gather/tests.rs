@@ -69,7 +69,7 @@ async fn silent_nodes_never_yield_a_complete_result() {
         ("lag", "LagReport"),
         ("open transactions", "TransactionReport"),
     ] {
-        flotilla_test_util::until(operation, async || is_complete(&broker, operation).await).await;
+        flotilla_testkit::until(operation, async || is_complete(&broker, operation).await).await;
         tokio::time::sleep(crate::monitor::MAX_AGE).await;
         let script = Script { from: VIEWER, name: request.to_owned(), replies: vec![None], attempts: 0 };
         cluster.replace_script(Some(script));
@@ -81,6 +81,6 @@ async fn silent_nodes_never_yield_a_complete_result() {
     assert_eq!(broker.reset_log_time(&context(), true).await.unwrap().missing_nodes, [NodeId(3)]);
     // Once its partitions have new leaders, a node that is down hides nothing.
     for operation in ["list groups", "check a name", "warn before a trim"] {
-        flotilla_test_util::until(operation, async || is_complete(&broker, operation).await).await;
+        flotilla_testkit::until(operation, async || is_complete(&broker, operation).await).await;
     }
 }

@@ -7,7 +7,7 @@ use crate::fetch::kafka::tests::{flush, produce_kafka, produce_kafka_to};
 use crate::testing::fetch_request;
 use crate::{browse, fetch};
 use flotilla_filter::Filter;
-use flotilla_test_util::RecordedSpans;
+use flotilla_testkit::RecordedSpans;
 use flotilla_types::position::Point;
 use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, TRACEPARENT, Value};

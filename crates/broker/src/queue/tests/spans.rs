@@ -2,7 +2,7 @@
 
 use super::*;
 use flotilla_store::MemoryStore;
-use flotilla_test_util::RecordedSpans;
+use flotilla_testkit::RecordedSpans;
 use flotilla_types::Clock;
 use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, Span, SpanSink, TRACEPARENT, Value};
 

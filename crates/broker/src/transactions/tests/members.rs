@@ -40,7 +40,7 @@ async fn stored(node: &Node, require_stable: bool) -> (Option<i64>, Option<Reaso
 }
 
 async fn until_stored(node: &Node, expected: Option<i64>) {
-    flotilla_test_util::until(&format!("the offset {expected:?}"), async || {
+    flotilla_testkit::until(&format!("the offset {expected:?}"), async || {
         stored(node, true).await == (expected, None)
     })
     .await;

@@ -23,7 +23,7 @@ const GROUP: &str = "billing";
 pub(super) async fn populate() -> (Node, Client) {
     let (node, mut client) = groups::start().await;
     node.topic("secret", 1, Default::default()).await;
-    flotilla_test_util::eventually("the expected state", || {
+    flotilla_testkit::eventually("the expected state", || {
         node.broker.routes().coordinators.iter().all(|shard| shard.leader.is_some())
     })
     .await;

@@ -4,7 +4,7 @@ use super::*;
 use crate::tests::service;
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::Cluster;
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 use kafka_protocol::messages::ApiVersionsRequest;
 

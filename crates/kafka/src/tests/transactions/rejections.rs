@@ -5,7 +5,7 @@ use crate::groups::text;
 use crate::tests::{Client, TOPIC, service};
 use flotilla_broker::routes::Routes;
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_test_util::eventually;
+use flotilla_testkit::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, TransactionalId};
 use kafka_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, ListTransactionsRequest, ProducerId,

@@ -150,7 +150,7 @@ pub(super) async fn throttled<T>(broker: &Broker, principal: &str, request: impl
     tokio::select! {
         biased;
         _ = &mut request => panic!("the request was not throttled"),
-        () = flotilla_test_util::until("throttling", async || waits.get() > before) => {}
+        () = flotilla_testkit::until("throttling", async || waits.get() > before) => {}
     }
     set_quota(0).await;
     request.await

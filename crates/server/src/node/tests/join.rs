@@ -3,7 +3,7 @@
 use super::*;
 use crate::testing::Certificates;
 use flotilla_broker::membership::{ChangeNodes, NodeAction};
-use flotilla_test_util::until;
+use flotilla_testkit::until;
 use flotilla_tls::Require;
 use flotilla_types::ClusterId;
 use std::path::Path;

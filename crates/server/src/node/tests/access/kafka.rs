@@ -78,7 +78,7 @@ async fn kafka_clients_get_the_same_principals_as_grpc_clients() {
         }
         let shop = token(broker, "shop", None).await;
         super::caught_up(broker).await;
-        flotilla_test_util::until("the Kafka address", async || broker.kafka_ready().is_ok()).await;
+        flotilla_testkit::until("the Kafka address", async || broker.kafka_ready().is_ok()).await;
         for (tls, token, expected) in [
             (&unnamed, None, [ALL, ALL, "closed"]),
             (&unnamed, Some(bootstrap.reveal()), [ALL, ALL, ALL]),

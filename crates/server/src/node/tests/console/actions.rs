@@ -31,7 +31,7 @@ async fn a_move_is_cancelled_only_after_its_dry_run_and_confirmation() {
         let nodes = broker.list_nodes(&context).await.unwrap_or_default();
         nodes.iter().filter(|node| node.controller == Some(ControllerRole::Voter)).count() == 2
     };
-    flotilla_test_util::until("three voters", can_stop).await;
+    flotilla_testkit::until("three voters", can_stop).await;
     // A move to a stopped node never completes.
     second.stop().await;
     let shard = broker.routes().topics[&TopicName::new("orders").unwrap()].partitions[0].shard;
@@ -53,7 +53,7 @@ async fn a_move_is_cancelled_only_after_its_dry_run_and_confirmation() {
     assert!(is_moving().await);
 
     browser.submit(&mistyped, &[CONFIRM]).await.expect(200, "Cancelled the move of orders/0");
-    flotilla_test_util::until("the cancellation", async || !is_moving().await).await;
+    flotilla_testkit::until("the cancellation", async || !is_moving().await).await;
     third.stop().await;
     site.stop().await;
 }

@@ -41,13 +41,13 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
             validate_only: true,
         };
         // A check that a slow machine does not complete in time is reported instead.
-        let warning = flotilla_test_util::until(expected, async || {
+        let warning = flotilla_testkit::until(expected, async || {
             let topic = api.update_topic(authorized(&site, request.clone())).await.unwrap().into_inner();
             topic.warnings.unwrap().messages.into_iter().find(|message| message.contains(expected))
         })
         .await;
         let changes = [(field, text), ("dedup_window", "1h")];
-        flotilla_test_util::until(&warning, async || {
+        flotilla_testkit::until(&warning, async || {
             fill(&mut browser, &update, &changes).await.shows(&warning)
         })
         .await;
@@ -60,7 +60,7 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
         filter: "route('a,b')".to_owned(),
     };
     let unsettled = format!("queue group {} has 2 unsettled records in {topic}", queue_data::group());
-    flotilla_test_util::until(&unsettled, async || {
+    flotilla_testkit::until(&unsettled, async || {
         let warnings = api.check_topic_usage(authorized(&site, request.clone())).await.unwrap().into_inner();
         matches!(&warnings.messages[..], [filter, trim] if filter.contains("one pattern") && trim.contains(&unsettled))
     })

@@ -15,7 +15,7 @@ async fn prepare(site: &Site) {
     access::topic(site.broker(), "orders").await;
     site.add_node().await;
     let drain = ChangeNodes { nodes: [NodeId(2)].into(), action: NodeAction::Drain, validate_only: false };
-    flotilla_test_util::until("the drain", async || {
+    flotilla_testkit::until("the drain", async || {
         site.broker().change_nodes(&site.context(), drain.clone()).await.is_ok()
     })
     .await;
