@@ -3,7 +3,12 @@
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import * as check from "./check.js";
 import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
-import { Admin, type Topic as WireTopic, TopicConfig_Cleanup, type Warnings } from "./generated/flotilla/v1/admin_pb.js";
+import {
+  Admin,
+  type Topic as WireTopic,
+  TopicConfig_Cleanup,
+  type Warnings,
+} from "./generated/flotilla/v1/admin_pb.js";
 import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
 import type { Session } from "./session.js";
 
