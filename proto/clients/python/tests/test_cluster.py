@@ -105,7 +105,7 @@ def test_the_warnings_of_the_node_are_logged(client: fc.Client, caplog: pytest.L
     client.update_topic("warned", dedup_window=60)
     assert "dedup_window 1m is longer" in caplog.text
     client.producer().send("warned", "x", delay=60).result()
-    assert "not within the retention of 3s" in caplog.text or "did not complete" in caplog.text
+    assert "not within the retention of 3s" in caplog.text or "no response within" in caplog.text
     client.reader("warned", filter='route("a,b")').close()
     assert "is one pattern" in caplog.text
 

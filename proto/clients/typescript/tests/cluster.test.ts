@@ -132,7 +132,7 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
     await producer.flush();
     await own.reader("warned", { filter: 'route("a,b")' });
     assert.match(warnings.join(), /window 1h is longer.*window 1m is longer.*is one pattern/);
-    assert.match(warnings.join(), /not within the retention of 3s|did not complete/);
+    assert.match(warnings.join(), /not within the retention of 3s|no response within/);
   });
 
   test("a certificate for another address is rejected", async (t) => {

@@ -84,7 +84,7 @@ impl Broker {
         if let Some((delay, route)) = usage.deliver_after.zip(Facts::of(&self.core.routes(), name)) {
             let check = async {
                 // A producer usually may not describe the groups, and the warning names none.
-                let groups = self.queue_groups_for(&Context::internal(), name).await?;
+                let groups = self.queue_groups_for(&Context::administrator(), name).await?;
                 let has_group = groups.iter().any(|group| group.topics.contains(name));
                 Ok(Vec::from_iter(
                     (!has_group)
