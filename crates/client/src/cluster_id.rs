@@ -75,7 +75,8 @@ fn handshake_error(endpoint: &str, status: &tonic::Status) -> Error {
     if let Some(error) = server.and_then(|server| Error::wrong_port(endpoint, server)) {
         error
     } else if let Some(source) = std::error::Error::source(status).filter(|_| !error.is_about_access()) {
-        Error::unreachable(endpoint, &probe::Cause::of(source))
+        let cause = if Closed::caused(status) { probe::Cause::Closed } else { probe::Cause::of(source) };
+        Error::unreachable(endpoint, &cause)
     } else if error.is_outcome_unknown() {
         unavailable(endpoint, error.message())
     } else {
