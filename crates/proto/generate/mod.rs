@@ -3,8 +3,19 @@
 use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
-const PUBLIC: [&str; 10] =
-    ["admin", "cluster", "errors", "groups", "log", "queue", "records", "schemas", "traces", "transactions"];
+const PUBLIC: [&str; 11] = [
+    "admin",
+    "cluster",
+    "errors",
+    "groups",
+    "log",
+    "messaging",
+    "queue",
+    "records",
+    "schemas",
+    "traces",
+    "transactions",
+];
 
 /// Asked when it runs: a build may be kept and used from another clone.
 fn package() -> PathBuf {
