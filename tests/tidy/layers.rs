@@ -24,6 +24,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "server",
         &[
             "console",
+            "export",
             "kafka",
             "broker",
             "raft",

@@ -27,6 +27,7 @@ use crate::core::pool::Pool;
 use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
 use crate::fetch::Reader;
 use crate::forward::{Forward, Peers};
+use crate::gateway::Gateway;
 use crate::groups::GroupCoordinator;
 use crate::membership::MembershipManager;
 use crate::membership::mover::{CopyScheduler, Mover};
@@ -96,6 +97,7 @@ pub struct Broker {
     pub(crate) repairer: Arc<Repairer>,
     pub(crate) chunks: Arc<ChunkReplicator>,
     pub(crate) compactor: Arc<Compactor>,
+    pub(crate) gateway: Arc<Gateway>,
     monitor: Monitor,
     browser: Browser,
     writer: Arc<Writer>,
@@ -281,6 +283,7 @@ impl Broker {
         let compactor = Arc::new(Compactor::new(core.clone(), reader.clone(), chunks.clone()));
         let repairer = Arc::new(Repairer::new(core.clone()));
         let browser = Browser::new(reader.clone(), schemas.cache.clone());
+        let gateway = Arc::new(Gateway::new(writer.clone(), reader.clone(), queues.clone()));
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
         Self {
             core,
@@ -295,6 +298,7 @@ impl Broker {
             repairer,
             chunks,
             compactor,
+            gateway,
             monitor,
             browser,
             writer,
@@ -302,10 +306,10 @@ impl Broker {
         }
     }
 
-    /// Waits until no produce is in flight, within the limit.
+    /// Waits until no produce is in flight and all subscriptions have left their groups, within the limit.
     async fn drain(&self) {
         let begun = self.core.clock.monotonic();
-        while self.core.admission.in_flight() > 0 {
+        while self.core.admission.in_flight() > 0 || self.core.metrics.subscriptions.get() > 0 {
             if self.core.clock.monotonic().since(begun) > self.core.config.drain_timeout {
                 tracing::warn!(
                     bytes = self.core.admission.in_flight(),

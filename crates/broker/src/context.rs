@@ -21,6 +21,8 @@ pub struct Context {
     pub carried: Option<TraceContext>,
     /// Its trace, if that is sampled.
     pub trace: Option<Arc<Traced>>,
+    /// Whether this node forwards the caller's requests to partition leaders, instead of redirecting the caller.
+    pub forwarding: bool,
 }
 
 /// A token that a caller has shown.
@@ -123,6 +125,7 @@ impl Context {
             client: Arc::from("internal"),
             carried: None,
             trace: None,
+            forwarding: false,
         }
     }
 

@@ -63,7 +63,7 @@ pub(crate) fn bound(isolation: Isolation, progress: &Progress) -> Offset {
 const PARTITION_OVERHEAD: usize = 80;
 
 /// The bytes of batches that fit in the response to a request without a limit.
-fn default_max_bytes(request: &Request) -> usize {
+pub(crate) fn default_max_bytes(request: &Request) -> usize {
     let entries =
         request.partitions.iter().map(|partition| partition.topic.as_str().len() + PARTITION_OVERHEAD);
     limits::RESPONSE_MAX_BYTES.saturating_sub(entries.sum())
@@ -126,7 +126,7 @@ impl Reader {
 
     pub async fn fetch(&self, context: &Context, request: Request) -> Result<Vec<FetchedPartition>, Error> {
         self.metrics.fetch_requests.inc();
-        self.check_partition_count(&request)?;
+        self.check_partition_count(request.partitions.len())?;
         Ok(self.long_poll(context, request, BatchFormat::Native).await)
     }
 
@@ -222,12 +222,12 @@ impl Reader {
         _context: &Context,
         request: Request,
     ) -> Result<Vec<FetchedPartition>, Error> {
-        self.check_partition_count(&request)?;
+        self.check_partition_count(request.partitions.len())?;
         Ok(self.begin_all(&request, BatchFormat::Native).await.0)
     }
 
-    fn check_partition_count(&self, request: &Request) -> Result<(), Error> {
-        let (asked, limit) = (request.partitions.len(), self.config.fetch_max_partitions as usize);
+    pub fn check_partition_count(&self, asked: usize) -> Result<(), Error> {
+        let limit = self.config.fetch_max_partitions as usize;
         if asked > limit { Err(Error::TooManyPartitions { asked, limit }) } else { Ok(()) }
     }
 
@@ -541,7 +541,7 @@ fn out_of_range(asked: Offset, now: &Progress) -> Error {
     Error::OutOfRange { asked, log_start: now.log_start, high_watermark: now.high_watermark }
 }
 
-fn empty(asked: &FetchPartition) -> FetchedPartition {
+pub(crate) fn empty(asked: &FetchPartition) -> FetchedPartition {
     FetchedPartition {
         topic: asked.topic.clone(),
         partition: asked.partition,

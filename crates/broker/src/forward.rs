@@ -5,6 +5,7 @@
 //! leader, `wire` the encoding, and `handler` the lookup on the receiving node.
 
 pub(crate) mod as_text;
+pub(crate) mod batches;
 mod error;
 pub(crate) mod failure;
 mod handler;

@@ -2,8 +2,8 @@
 //!
 //! Start with [`broker`], which creates the components, starts and stops their tasks, and passes each request to one of
 //! them. Each feature has a module: [`produce`], [`fetch`], [`groups`], [`transactions`], [`queue`], [`admin`] (topics
-//! and access), [`schemas`], [`membership`], [`compaction`], [`repair`] and [`recovery`]. All of them use `core`, which
-//! has the settings, the clock, the shards, the [`routes`] and the connections to other nodes.
+//! and access), [`schemas`], [`membership`], [`compaction`], [`repair`], [`recovery`] and [`gateway`]. All of them use
+//! `core`, which has the settings, the clock, the shards, the [`routes`] and the connections to other nodes.
 //!
 //! This crate does not depend on gRPC, HTTP, Kafka's protocol or TLS, nor on how data is stored or replicated.
 //!
@@ -17,6 +17,7 @@
 //! - A forced recovery loses nothing but what its plan names ([`recovery`]).
 //! - A record of a queue group goes to a second worker only after its first delivery has ended (`queue::tests`).
 //! - A response reveals nothing about a resource that its caller may not see (`access`).
+//! - A node that retries a batch for its caller stores it once (`gateway::tests`).
 //! - An unknown outcome is marked as such ([`produce::Error::is_outcome_unknown`]).
 
 pub mod access;
@@ -29,6 +30,7 @@ pub mod context;
 mod core;
 pub mod fetch;
 pub mod forward;
+pub mod gateway;
 pub mod groups;
 pub mod health;
 pub mod membership;

@@ -39,6 +39,7 @@ use check::{Checked, Rules};
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::is_compressed;
+use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Compression, FeatureLevel, Monotonic, Operation, Resource, limits};
 use join::Prepared;
@@ -90,7 +91,7 @@ impl Writer {
         }
     }
 
-    fn check_node_limit(&self, bytes: usize) -> Result<(), Error> {
+    pub fn check_node_limit(&self, bytes: usize) -> Result<(), Error> {
         let limit = limits::largest_body(self.core.max_batch_bytes);
         if bytes > limit { Err(Error::TooLargeForNode { bytes, limit }) } else { Ok(()) }
     }
@@ -159,10 +160,9 @@ impl Writer {
         } else {
             self.admission.enter(shard.id(), bytes, left, now).await?
         };
-        let rules = Rules {
-            hash_ids: topic.resolved.dedup_window.is_some(),
-            require_keys: topic.resolved.cleanup.is_compacted(),
-        };
+        let dedup_window = topic.resolved.dedup_window.or(request.default_dedup_window);
+        let rules =
+            Rules { hash_ids: dedup_window.is_some(), require_keys: topic.resolved.cleanup.is_compacted() };
         let (request, checked) = if topic.resolved.schema_subject {
             Box::pin(self.check_with_schema(request, rules)).await?
         } else {
@@ -195,7 +195,7 @@ impl Writer {
             batch: header,
             body_bytes: request.body.len() as u32,
             message_ids,
-            dedup_window_ms: topic.resolved.dedup_window.map(|window| window.as_millis() as u64),
+            dedup_window_ms: dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
             max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
             any_sequence,
@@ -230,6 +230,16 @@ impl Writer {
                 self.propose_in_transaction(prepared, holder, led, left)
             }
         }
+    }
+
+    /// Checks the keys and the values of a batch as its leader will, on any node.
+    pub async fn validate(&self, request: Request, topic: &ResolvedSettings) -> Result<(), Error> {
+        let rules = Rules { hash_ids: false, require_keys: topic.cleanup.is_compacted() };
+        let (request, checked) = self.check_with_schema(request, rules).await?;
+        if !checked.keyless.is_empty() {
+            return Err(Error::MissingKeys { topic: request.topic, records: checked.keyless });
+        }
+        checked.invalid.map_or(Ok(()), |invalid| Err(Error::Schema(invalid)))
     }
 
     /// Catches up with the controller before it reports an unknown schema id, which may have just been registered.
@@ -278,7 +288,7 @@ impl Writer {
         if left.is_zero() { Err(Error::TooLate) } else { Ok(left) }
     }
 
-    fn effective_timeout(&self, requested: Duration) -> Duration {
+    pub fn effective_timeout(&self, requested: Duration) -> Duration {
         let timeout = if requested.is_zero() { self.config.produce_timeout } else { requested };
         timeout.min(self.config.produce_timeout_max)
     }

@@ -19,10 +19,13 @@ pub struct Global {
     /// Comma-separated bootstrap nodes as host:port, or https://host:port for TLS [default: 127.0.0.1:7401]
     #[arg(long, global = true, value_name = "LIST", help_heading = "Connection options")]
     pub endpoints: Option<String>,
+    /// Use only the endpoints, whose nodes forward records to the leaders: for a forwarded port or a load balancer
+    #[arg(long, global = true, help_heading = "Connection options")]
+    pub forward: bool,
     /// Profile to use instead of the current profile
     #[arg(long, global = true, value_name = "NAME", help_heading = "Connection options")]
     pub profile: Option<String>,
-    /// Override a setting for this command: endpoints, token_file, cafile, cert, cert_key, connect_timeout,
+    /// Override a setting for this command: endpoints, forward, token_file, cafile, cert, cert_key, connect_timeout,
     /// call_timeout, idle_retry_period, otlp or trace_ratio. Can be repeated
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE", help_heading = "Connection options")]
     pub set: Vec<String>,

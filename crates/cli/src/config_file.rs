@@ -44,6 +44,9 @@ pub struct Profile {
     /// Bootstrap nodes as `host:port`.
     #[serde(default, deserialize_with = "endpoints")]
     pub endpoints: Vec<String>,
+    /// Whether the nodes at `endpoints` forward records to the leaders.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub forward: bool,
     /// File containing the bearer token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_file: Option<String>,

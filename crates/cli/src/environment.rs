@@ -8,6 +8,7 @@ use std::fmt;
 /// Every environment variable that the command documents, with its description in `flotilla --help`.
 pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("FLOTILLA_ENDPOINTS", "Default for --endpoints"),
+    ("FLOTILLA_FORWARD", "Default for --forward: true or false"),
     ("FLOTILLA_PROFILE", "Profile to use instead of the current profile"),
     ("FLOTILLA_TOKEN", "Bearer token (the token itself, not a file name)"),
     ("FLOTILLA_CAFILE", "Default for --cafile"),

@@ -222,7 +222,7 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
     let is_about = |what: &str| metadata.get("resource").is_some_and(|found| found == what);
     match reason {
         _ if metadata.contains_key("advertised_by") => Some(
-            "clients connect to each node at its advertised address, not only to --endpoints; `flotilla cluster nodes` shows the addresses and which nodes are online",
+            "clients connect to each node at its advertised address, not only to --endpoints; behind a forwarded port or a load balancer, add --forward; `flotilla cluster nodes` shows the addresses and which nodes are online",
         ),
         _ if metadata.contains_key("wrong_port") => Some(
             "correct the address in --endpoints, FLOTILLA_ENDPOINTS or the profile; a proxy that terminates TLS requires https://",

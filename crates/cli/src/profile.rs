@@ -27,8 +27,8 @@ pub enum Command {
     },
     /// Create or update a profile
     ///
-    /// The profile stores the values of the global options --endpoints, --token-file, --cafile, --cert, --cert-key,
-    /// --otlp and --trace-ratio.
+    /// The profile stores the values of the global options --endpoints, --forward, --token-file, --cafile, --cert,
+    /// --cert-key, --otlp and --trace-ratio.
     Create {
         /// Profile name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -120,6 +120,7 @@ fn changed(session: &Session, name: &str, known: Profile, jaeger: Option<String>
     let tls = options.tls.unwrap_or_default();
     Ok(Profile {
         endpoints,
+        forward: session.is_forwarding()?,
         token_file,
         cafile: whole(tls.ca)?,
         cert: whole(tls.certificate)?,

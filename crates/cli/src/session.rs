@@ -49,7 +49,7 @@ pub struct TraceSettings {
 /// `service.name` of this command's spans.
 const SERVICE: &str = "flotilla-cli";
 /// What `-X` takes.
-const SETTINGS: &str = "endpoints, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, idle_retry_period, otlp, trace_ratio";
+const SETTINGS: &str = "endpoints, forward, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, idle_retry_period, otlp, trace_ratio";
 
 impl Session {
     /// Reads nothing yet.
@@ -165,6 +165,27 @@ impl Session {
         Ok((endpoints, options))
     }
 
+    /// Whether the client uses only the endpoints.
+    pub(crate) fn is_forwarding(&self) -> Result<bool, Failed> {
+        let parse = |text: &str| match text.to_ascii_lowercase().as_str() {
+            "true" | "1" => Ok(true),
+            "false" | "0" => Ok(false),
+            _ => Err(format!("{text:?} is not true or false")),
+        };
+        let typed = self
+            .set("forward")?
+            .as_deref()
+            .map(parse)
+            .transpose()
+            .map_err(|why| Failed::Usage(format!("-X forward: {why}")))?;
+        let variable = self.environment.parse("FLOTILLA_FORWARD", parse)?;
+        let forwarding =
+            self.setting(typed.or(self.global.forward.then_some(true)), variable, |profile| {
+                Some(profile.forward)
+            })?;
+        Ok(forwarding.unwrap_or(false))
+    }
+
     /// The token that says who calls, if anything has one or names its file. An empty name is none. The token itself is
     /// no option: others can read the command lines of a machine.
     fn token(&self) -> Result<Option<Token>, Failed> {
@@ -241,6 +262,9 @@ impl Session {
             let ratio = exporter.map_or(traces.ratio, Exporter::ratio);
             let sink = Arc::new(Sink { exporter: exporter.map(Exporter::sink), prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
+        }
+        if self.is_forwarding()? {
+            return Ok(Client::connect_with_forwarding(endpoints, options).await?);
         }
         Ok(Client::connect(endpoints, options).await?)
     }

@@ -26,6 +26,10 @@ impl Addresses {
         Self { seeds, advertised: Mutex::default(), reached: Mutex::default() }
     }
 
+    pub(crate) fn seeds(&self) -> &[String] {
+        &self.seeds
+    }
+
     pub(crate) fn set_advertised(&self, nodes: &BTreeMap<NodeId, String>) {
         self.advertised.lock().clone_from(nodes);
     }

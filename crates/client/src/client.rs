@@ -73,10 +73,23 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Result<Self> {
+        Self::open(endpoints.into_iter().map(Into::into).collect(), options, false).await
+    }
+
+    /// Like [`Client::connect`], but uses only the given endpoints. Their nodes forward records to and from the partition
+    /// leaders, so one address is enough behind a forwarded port or a load balancer. This costs a hop, and one batch per
+    /// partition is stored at a time. Fails with `UNSUPPORTED_VERSION` if the node does not support it.
+    pub async fn connect_with_forwarding<E: Into<String>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: Options,
+    ) -> Result<Self> {
+        Self::open(endpoints.into_iter().map(Into::into).collect(), options, true).await
+    }
+
+    async fn open(endpoints: Vec<String>, options: Options, forwarding: bool) -> Result<Self> {
         let mut files = options.tls.clone();
         let mut seeds = Vec::new();
         for typed in endpoints {
-            let typed: String = typed.into();
             let (seed, asks_for_tls) = endpoint::parse(&typed).map_err(Error::invalid)?;
             seeds.push(seed.to_owned());
             if asks_for_tls {
@@ -93,7 +106,9 @@ impl Client {
             Some(token) => Some(Authorization::open(token).await?),
             None => None,
         };
-        let pool = Arc::new(Pool::new(seeds.clone(), options.clone(), tls, authorization));
+        let pool = Arc::new(
+            Pool::new(seeds.clone(), options.clone(), tls, authorization).with_forwarding(forwarding),
+        );
         let metadata = Arc::new(Metadata::new(seeds.clone(), Arc::clone(&pool), options.clone()));
         let mut backoff = Backoff::default();
         let mut last = pool.timed_out(&seeds[0], options.call_timeout);
@@ -102,7 +117,11 @@ impl Client {
                 if error.is_wrong_port() {
                     return Err(error.into_invalid());
                 }
-                if error.is_about_access() || error.is_about_tls() || error.is_wrong_cluster() {
+                if error.is_about_access()
+                    || error.is_about_tls()
+                    || error.is_wrong_cluster()
+                    || error.reason() == Some(Reason::UnsupportedVersion)
+                {
                     return Err(error);
                 }
                 let pause = backoff.pause(&*options.random, error.retry_after());

@@ -8,8 +8,8 @@ use crate::error::{Error, Result, http_status};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::cluster_id::{HEADER, QUERY, mismatch};
 use flotilla_proto::convert::errors::to_wire;
-use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
+use flotilla_proto::{forwarding, v1};
 use flotilla_tls::probe::{self, Server};
 use flotilla_types::endpoint::NODE_HEADER;
 use flotilla_types::{NodeId, Reason};
@@ -48,18 +48,26 @@ impl ClusterPin {
     ) -> Result<(AuthorizedChannel, Option<NodeId>)> {
         let query = channel.clone().for_cluster(HeaderValue::from_static(QUERY));
         let mut client = ClusterClient::new(query).max_decoding_message_size(DECODE_MAX_BYTES);
-        let (found, node) = match client.get_metadata(v1::GetMetadataRequest::default()).await {
+        let (found, node, can_forward) = match client.get_metadata(v1::GetMetadataRequest::default()).await {
             // Older nodes ignore the header.
-            Ok(metadata) => (metadata.into_inner().cluster_id, None),
+            Ok(metadata) => (metadata.into_inner().cluster_id, None, false),
             Err(status) => {
                 let header = |name: &str| status.metadata().get(name).and_then(|value| value.to_str().ok());
                 let id = header(HEADER).ok_or_else(|| handshake_error(endpoint, &status))?;
-                (id.to_owned(), header(NODE_HEADER).and_then(|node| node.parse().ok()).map(NodeId))
+                let node = header(NODE_HEADER).and_then(|node| node.parse().ok()).map(NodeId);
+                (id.to_owned(), node, header(forwarding::HEADER).is_some())
             }
         };
         let header = HeaderValue::from_str(&found).ok().filter(|id| !id.is_empty());
         let header = header.ok_or_else(|| unavailable(endpoint, "the node has no cluster id yet"))?;
         self.check(endpoint, &found)?;
+        if channel.forwarding && !can_forward {
+            // Retriable, because the next connection through a load balancer may reach a node that is upgraded.
+            let message = format!(
+                "the node at {endpoint} does not forward requests: upgrade it, or connect without forwarding"
+            );
+            return Err(Error::retriable(Reason::UnsupportedVersion, message));
+        }
         Ok((channel.for_cluster(header), node))
     }
 }
@@ -140,5 +148,16 @@ where
         };
         let connecting = connector.call(uri);
         Box::pin(futures::TryFutureExt::err_into::<BoxError>(connecting))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_closes_before_the_handshake_is_sent_was_accepted() {
+        let error = handshake_error("a:1", &tonic::Status::from_error(Box::new(Closed)));
+        assert!(error.is_unreachable() && error.was_accepted(), "{error}");
     }
 }

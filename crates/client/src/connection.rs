@@ -67,6 +67,8 @@ impl Connection {
 pub(crate) struct Pool {
     pub(crate) cluster: ClusterPin,
     pub(crate) addresses: Addresses,
+    /// Whether every connection goes to a seed, whichever node it is for.
+    forwarding: bool,
     options: Options,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<Arc<Authorization>>,
@@ -98,12 +100,33 @@ impl Pool {
         Self {
             cluster: ClusterPin::default(),
             addresses: Addresses::new(seeds),
+            forwarding: false,
             options,
             tls,
             authorization,
             slots: Mutex::new(HashMap::new()),
             rotations: Mutex::new(HashMap::new()),
         }
+    }
+
+    pub(crate) fn with_forwarding(self, forwarding: bool) -> Self {
+        Self { forwarding, ..self }
+    }
+
+    pub(crate) fn is_forwarding(&self) -> bool {
+        self.forwarding
+    }
+
+    /// The address at which `endpoint` is reached, and the rotation of that host's addresses. With forwarding, it is a
+    /// seed, and the next one after a failure.
+    fn address_of<'a>(&'a self, endpoint: &'a str) -> (&'a str, usize) {
+        let (seeds, rotation) =
+            (self.addresses.seeds(), self.rotations.lock().get(endpoint).copied().unwrap_or(0));
+        if !self.forwarding {
+            return (endpoint, rotation);
+        }
+        let first = seeds.iter().position(|seed| seed == endpoint).unwrap_or(0);
+        (&seeds[(first + rotation) % seeds.len()], rotation / seeds.len())
     }
 
     /// The client's clock.
@@ -135,14 +158,16 @@ impl Pool {
             return Err(error.clone());
         }
         let limit = self.options.connect_timeout;
-        let opened = tokio::time::timeout(limit, Box::pin(self.open(endpoint, lane, slot.made + 1))).await;
+        let (address, rotation) = self.address_of(endpoint);
+        let opened =
+            tokio::time::timeout(limit, Box::pin(self.open(address, rotation, lane, slot.made + 1))).await;
         let opened = match opened {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) if error.is_about_access() => Err(error),
             Ok(Err(error)) => {
                 let left = now.plus(limit).since(self.options.clock.monotonic());
-                let diagnosis = tokio::time::timeout(left, Box::pin(self.diagnose(endpoint, &error))).await;
-                Err(self.addresses.explain_failure(endpoint, diagnosis.ok().flatten().unwrap_or(error)))
+                let diagnosis = tokio::time::timeout(left, Box::pin(self.diagnose(address, &error))).await;
+                Err(self.addresses.explain_failure(address, diagnosis.ok().flatten().unwrap_or(error)))
             }
             Err(_) => Err(self.timed_out(endpoint, limit)),
         };
@@ -164,6 +189,7 @@ impl Pool {
 
     /// The error for a connection that was not established within `limit`.
     pub(crate) fn timed_out(&self, endpoint: &str, limit: Duration) -> Error {
+        let (endpoint, _) = self.address_of(endpoint);
         let error = Error::unreachable(
             endpoint,
             &probe::Cause::Other(format!("no response within {limit:.1?}").into()),
@@ -185,9 +211,8 @@ impl Pool {
     }
 
     /// Connects, and checks that the node belongs to the client's cluster.
-    async fn open(&self, endpoint: &str, lane: Lane, number: u64) -> Result<Connection> {
+    async fn open(&self, endpoint: &str, rotation: usize, lane: Lane, number: u64) -> Result<Connection> {
         let settings = self.endpoint(endpoint, lane)?;
-        let rotation = self.rotations.lock().get(endpoint).copied().unwrap_or(0);
         let tls = self.tls.as_ref().map(|tls| tls.connector(endpoint).with_rotation(rotation));
         let is_closed = Arc::new(AtomicBool::new(false));
         let connected = match &tls {
@@ -208,7 +233,7 @@ impl Pool {
             authorization.goes_in_plain_text(endpoint);
         }
         let ended = tls.map(|tls| tls.ended().clone());
-        let channel = AuthorizedChannel::new(channel, self.authorization.clone());
+        let channel = AuthorizedChannel::new(channel, self.authorization.clone(), self.forwarding);
         match self.cluster.handshake(endpoint, channel).await {
             Ok((channel, node)) => {
                 self.addresses.set_reached(endpoint, node);

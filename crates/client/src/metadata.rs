@@ -118,7 +118,9 @@ impl Metadata {
         self.routes.send_if_modified(|routes| {
             removed.extend(routes.nodes.values().cloned());
             let has_changed = Arc::make_mut(routes).merge(news, whole);
-            self.pool.addresses.set_advertised(&routes.nodes);
+            if !self.pool.is_forwarding() {
+                self.pool.addresses.set_advertised(&routes.nodes);
+            }
             removed.retain(|endpoint: &String| !routes.has_endpoint(endpoint));
             has_changed
         });
@@ -175,7 +177,7 @@ impl Metadata {
     /// Fails if a seed or an advertised address leads to another cluster, whichever node later calls would use.
     /// Warns of the first advertised address that does not lead to its node.
     pub(crate) async fn check_endpoints(&self) -> Result<()> {
-        let mut endpoints = self.endpoints();
+        let mut endpoints = if self.pool.is_forwarding() { self.seeds.clone() } else { self.endpoints() };
         if endpoints.len() < 2 {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! The token that says who calls. It goes with every call, as `authorization: Bearer …`.
 
 use crate::error::{Error, Result};
+use flotilla_proto::forwarding;
 use flotilla_types::endpoint;
 use flotilla_types::file::FileKind;
 use flotilla_types::token::{is_token_instead_of_path, parse_bearer};
@@ -117,11 +118,13 @@ pub(crate) struct AuthorizedChannel {
     authorization: Option<Arc<Authorization>>,
     /// The cluster id that each call carries.
     cluster: Option<HeaderValue>,
+    /// Whether each call asks the node to forward it.
+    pub(crate) forwarding: bool,
 }
 
 impl AuthorizedChannel {
-    pub(crate) fn new(channel: Channel, authorization: Option<Arc<Authorization>>) -> Self {
-        Self { channel, authorization, cluster: None }
+    pub(crate) fn new(channel: Channel, authorization: Option<Arc<Authorization>>, forwarding: bool) -> Self {
+        Self { channel, authorization, cluster: None, forwarding }
     }
 
     pub(crate) fn for_cluster(self, id: HeaderValue) -> Self {
@@ -144,6 +147,9 @@ impl Service<http::Request<Body>> for AuthorizedChannel {
         }
         if let Some(id) = &self.cluster {
             request.headers_mut().insert(flotilla_proto::cluster_id::HEADER, id.clone());
+        }
+        if self.forwarding {
+            request.headers_mut().insert(forwarding::HEADER, HeaderValue::from_static(forwarding::ENABLED));
         }
         self.channel.call(request)
     }

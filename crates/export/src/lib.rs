@@ -1,9 +1,10 @@
-//! The output formats that the CLI and the console share: records as JSON lines and CSV rows, which `flotilla produce`
-//! also reads, the catalog, and differences between schemas.
+//! The formats that the CLI, the console and the HTTP API share: records as JSON lines and CSV rows, the
+//! catalog, and differences between schemas.
 
 pub mod catalog;
 pub mod csv;
 pub mod diff;
+pub mod input;
 pub mod json;
 pub mod rows;
 pub mod yaml;

@@ -39,6 +39,7 @@ pub mod peer {
 pub mod cluster_id;
 pub mod codec;
 pub mod convert;
+pub mod forwarding;
 
 /// The public API's descriptors, for server reflection. They declare `RecordBatch.records` as a message.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");

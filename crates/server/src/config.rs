@@ -110,12 +110,14 @@ pub struct Listen {
     pub http: String,
     /// The Kafka protocol. Default empty: disabled.
     pub kafka: String,
-    /// The web console and the schema registry's REST API. Default empty: disabled.
+    /// The web console, the HTTP API and the schema registry's REST API. Default empty: disabled.
     pub web: String,
     /// Host names that requests to `web` may use, in addition to the node's own. Default empty.
     pub web_hosts: Vec<String>,
     /// Whether `web` serves the console. Default true.
     pub console: bool,
+    /// Whether `web` serves the HTTP API for records and queues. Default: the value of `console`.
+    pub api: bool,
     /// Whether other machines may reach a new node that does not ask who they are. Default false: it is not made.
     pub insecure: bool,
 }
@@ -371,6 +373,7 @@ impl Default for Listen {
             web: String::new(),
             web_hosts: Vec::new(),
             console: true,
+            api: true,
             insecure: false,
         }
     }

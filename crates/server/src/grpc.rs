@@ -19,6 +19,7 @@ mod filter;
 pub mod groups;
 mod heal;
 pub mod log;
+mod messaging;
 mod moves;
 mod nodes;
 mod produce;
@@ -43,6 +44,7 @@ use flotilla_proto::v1::admin_server::AdminServer;
 use flotilla_proto::v1::cluster_server::ClusterServer;
 use flotilla_proto::v1::groups_server::GroupsServer;
 use flotilla_proto::v1::log_server::LogServer;
+use flotilla_proto::v1::messaging_server::MessagingServer;
 use flotilla_proto::v1::queue_server::QueueServer;
 use flotilla_proto::v1::schemas_server::SchemasServer;
 use flotilla_proto::v1::transactions_server::TransactionsServer;
@@ -104,6 +106,7 @@ pub fn routes(
     *routes.axum_router_mut() = axum::Router::new().fallback(unknown_method::respond);
     let routes = routes
         .add_service(LogServer::new(api.clone()).max_decoding_message_size(decode))
+        .add_service(MessagingServer::new(api.clone()).max_decoding_message_size(decode))
         .add_service(AdminServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))
         .add_service(ClusterServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))
         .add_service(GroupsServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
@@ -116,6 +119,7 @@ pub fn routes(
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?);
     let router = routes.into_axum_router().layer(tower::util::MapResponseLayer::new(fetch_frames::attach));
+    let router = router.layer(axum::middleware::from_fn(messaging::explain_size));
     let router = match authenticator {
         None => router,
         Some(authenticator) => {
@@ -143,6 +147,7 @@ pub async fn report_health(health: &HealthReporter, serving: bool) {
     for name in [
         "",
         "flotilla.v1.Log",
+        "flotilla.v1.Messaging",
         "flotilla.v1.Groups",
         "flotilla.v1.Queue",
         "flotilla.v1.Schemas",

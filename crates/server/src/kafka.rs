@@ -78,6 +78,7 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             client: self.client.address.to_string().into(),
             carried: None,
             trace: None,
+            forwarding: false,
         }
     }
 

@@ -1,8 +1,9 @@
-//! The web port, which serves the web [`console`] and Confluent's Schema Registry REST API.
+//! The web port, which serves the web [`console`], the HTTP [`api`] and Confluent's Schema Registry REST API.
 //!
 //! A REST request passes through [`protocol`] (HTTP/1.1 and timeouts), [`browser`] (host and origin checks), [`authentication`]
-//! and [`registry`]. The broker authorizes and audits it, as it does for gRPC.
+//! and [`api`] or [`registry`]. The broker authorizes and audits it, as it does for gRPC.
 
+pub(crate) mod api;
 mod authentication;
 mod body;
 mod browser;
@@ -12,6 +13,7 @@ mod error;
 mod observation;
 mod protocol;
 mod registry;
+mod route;
 mod service;
 
 pub(crate) use budget::Budget;

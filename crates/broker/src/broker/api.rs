@@ -99,6 +99,7 @@ mod access;
 mod browse;
 mod cluster;
 mod compaction;
+mod gateway;
 mod groups;
 mod kafka;
 mod kafka_consumers;

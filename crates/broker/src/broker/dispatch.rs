@@ -6,7 +6,9 @@ use crate::context::{Traced, traced};
 use crate::core::control;
 use crate::forward::wire::{Name, encode_failure, unreadable_request};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, browse, groups, membership, monitor, queue, recovery, repair, schemas, transactions};
+use crate::{
+    admin, browse, gateway, groups, membership, monitor, queue, recovery, repair, schemas, transactions,
+};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -72,6 +74,7 @@ impl Broker {
             .or_else(|| message.route(compaction::HANDLERS, &*self.compactor))
             .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
             .or_else(|| message.route(browse::HANDLERS, &self.browser))
+            .or_else(|| message.route(gateway::HANDLERS, &*self.gateway))
             .or_else(|| message.route(events::HANDLERS, self))
             .or_else(|| message.route(relay::HANDLERS, self))
             .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;

@@ -16,8 +16,8 @@ use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, Origin, SpanKind};
 use flotilla_types::{
-    Batch, BatchHeader, Compression, Failure, NodeId, Offset, PartitionId, Principal, Reason, ShardId,
-    TimestampMs, TopicId, TopicName, compression, limits,
+    Batch, BatchHeader, Compression, Failure, NodeId, Offset, PartitionId, Reason, ShardId, TimestampMs,
+    TopicId, TopicName, compression, limits,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -79,8 +79,10 @@ impl Broker {
         let partition = self.select_partition(topic, record)?;
         let (started, begun) = (core.clock.monotonic(), core.tracer.begin_as(record.parent(), Origin::Event));
         let trace = begun.map(|begun| begun.place.context);
-        let body =
-            record.to_body(trace).map_err(|error| Error::remote(produce::Error::Body(error).describe()))?;
+        let timestamp = core.clock.wall();
+        let body = record
+            .to_body(trace, timestamp)
+            .map_err(|error| Error::remote(produce::Error::Body(error).describe()))?;
         core.require_quota(&context.principal, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
         core.charge(&context.principal, Used::Produced, body.len() as u64);
         let request = ProduceRecord {
@@ -88,7 +90,7 @@ impl Broker {
             topic: name.clone(),
             topic_id: topic.id,
             partition,
-            timestamp: core.clock.wall(),
+            timestamp,
             schema_id: record.schema_id,
             body,
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
@@ -149,20 +151,13 @@ impl Broker {
             header.compression = Compression::Lz4;
             body = compression::compress(Compression::Lz4, &body).into();
         }
-        let permit = self.writer.admit(body.len(), Duration::ZERO).await.map_err(|error| error.describe())?;
         let request = produce::Request {
             topic_id: Some(topic_id),
             has_checksum: false,
             trace: Some(trace),
             ..produce::Request::new(topic, partition, Batch { header, body })
         };
-        let authorized = Context { principal: Principal::Administrator, ..Context::internal() };
-        let mut pending = self.writer.produce(&authorized, request, permit).await;
-        let trace = pending.take_trace();
-        let result = pending.await.map_err(|error| error.describe());
-        if let Some(trace) = trace {
-            self.writer.record_produce_span(&trace, result.as_ref());
-        }
+        let result = self.gateway.append_authorized(request).await.map_err(|rejected| rejected.failure);
         result.map(|response| Produced { offset: response.base_offset, is_duplicate: response.duplicate })
     }
 }

@@ -11,7 +11,9 @@ use super::{events, relay};
 use crate::compaction::{self, chunks};
 use crate::core::control;
 use crate::forward::Wire;
-use crate::{admin, browse, groups, membership, monitor, queue, recovery, repair, schemas, transactions};
+use crate::{
+    admin, browse, gateway, groups, membership, monitor, queue, recovery, repair, schemas, transactions,
+};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -30,6 +32,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(compaction::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(gateway::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(relay::HANDLERS.iter().map(|handler| handler.wire));
     for wire in &registered {

@@ -94,7 +94,7 @@ impl Record {
         Cursor { offset: self.offset.next(), ..self.before() }
     }
 
-    pub(super) fn in_batch(self, batch: &FetchedBatch, partition: PartitionId, offset: Offset) -> Self {
+    pub(crate) fn in_batch(self, batch: &FetchedBatch, partition: PartitionId, offset: Offset) -> Self {
         Self {
             partition,
             offset,
@@ -113,10 +113,14 @@ impl Record {
         headers.chain(self.key.as_deref()).chain(self.message_id.as_deref().map(str::as_bytes))
     }
 
+    /// The size of the attributes and the value.
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.attributes().chain(self.value.as_deref()).map(<[u8]>::len).sum()
+    }
+
     /// The size that counts against the limit of a response.
-    pub(super) fn weight(&self) -> usize {
-        let content: usize = self.attributes().chain(self.value.as_deref()).map(<[u8]>::len).sum();
-        content + RECORD_OVERHEAD + self.headers.len() * HEADER_OVERHEAD
+    pub(crate) fn weight(&self) -> usize {
+        self.content_bytes() + RECORD_OVERHEAD + self.headers.len() * HEADER_OVERHEAD
     }
 
     fn read_metadata(&mut self, bytes: &[u8]) -> Result<(), WalkError> {

@@ -8,12 +8,13 @@ use flotilla_types::chunk::Seek;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Offset, PartitionId, ShardId, Term, TimestampMs, TopicName};
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 
 /// Questions that are answered side by side: each may wait for the end of an election, or read from the disk.
 pub(super) const AT_ONCE: usize = 16;
 
 /// Which offset is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Position {
     /// The first that is kept.
     Earliest,
@@ -24,7 +25,7 @@ pub enum Position {
 }
 
 /// One question.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Query {
     /// Which topic.
     pub topic: TopicName,
@@ -35,7 +36,7 @@ pub struct Query {
 }
 
 /// One answer. Order is the questions'.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Found {
     /// Which topic.
     pub topic: TopicName,
@@ -48,6 +49,7 @@ pub struct Found {
     /// Whose leadership answered.
     pub leader_epoch: Term,
     /// Why there is no answer.
+    #[serde(with = "crate::forward::failure::optional")]
     pub error: Option<Failure>,
 }
 
@@ -62,10 +64,7 @@ pub struct Request {
 
 impl Reader {
     pub async fn list_offsets(&self, _context: &Context, request: Request) -> Result<Vec<Found>, Error> {
-        let limit = self.config.fetch_max_partitions as usize;
-        if request.queries.len() > limit {
-            return Err(Error::TooManyPartitions { asked: request.queries.len(), limit });
-        }
+        self.check_partition_count(request.queries.len())?;
         let mut answers = Vec::with_capacity(request.queries.len());
         for some in request.queries.chunks(AT_ONCE) {
             let mut asked = Vec::with_capacity(some.len());

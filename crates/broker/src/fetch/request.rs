@@ -4,6 +4,7 @@ use super::tail::FetchedBatch;
 use flotilla_filter::Filter;
 pub use flotilla_types::api::Isolation;
 use flotilla_types::{Failure, Offset, PartitionId, Term, TopicId, TopicName};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A long poll over some partitions.
@@ -26,7 +27,7 @@ pub struct Request {
 }
 
 /// One partition of a fetch.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchPartition {
     /// Which topic.
     pub topic: TopicName,
@@ -45,7 +46,7 @@ pub struct FetchPartition {
 }
 
 /// One partition of the answer. Order is the request's.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchedPartition {
     /// Which topic.
     pub topic: TopicName,
@@ -60,6 +61,7 @@ pub struct FetchedPartition {
     /// First offset that is kept.
     pub log_start: Offset,
     /// In offset order; the first may begin before the offset asked for.
+    #[serde(with = "crate::forward::batches")]
     pub batches: Vec<FetchedBatch>,
     /// Where to go on, also when `batches` is empty.
     pub next_offset: Offset,
@@ -73,5 +75,6 @@ pub struct FetchedPartition {
     /// The stored size of the batches that a filter has examined.
     pub scanned_bytes: usize,
     /// Why there is nothing.
+    #[serde(with = "crate::forward::failure::optional")]
     pub error: Option<Failure>,
 }

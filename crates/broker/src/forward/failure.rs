@@ -12,6 +12,20 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Failure, D::Err
     FailureDto::deserialize(from).map(|dto| Failure::from(&dto))
 }
 
+/// The same for `Option<Failure>`.
+pub mod optional {
+    use super::{Deserialize, Deserializer, Failure, FailureDto, Serialize, Serializer};
+
+    #[allow(clippy::ref_option, reason = "serde requires this signature")]
+    pub fn serialize<S: Serializer>(failure: &Option<Failure>, to: S) -> Result<S::Ok, S::Error> {
+        failure.as_ref().map(FailureDto::from).serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Failure>, D::Error> {
+        Ok(Option::<FailureDto>::deserialize(from)?.as_ref().map(Failure::from))
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FailureDto {
     reason: i32,
@@ -24,7 +38,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 32] = [
+const KEYS: [&str; 38] = [
     "field",
     "resource",
     "topic_id",
@@ -57,6 +71,12 @@ const KEYS: [&str; 32] = [
     "blocked_by",
     "subject",
     "schema_error",
+    "schema_id",
+    "path",
+    "backlog",
+    "max_backlog",
+    "topic",
+    "next_offset",
 ];
 
 impl From<&Failure> for FailureDto {

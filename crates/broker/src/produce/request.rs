@@ -5,6 +5,7 @@ use bytes::Bytes;
 use flotilla_types::{
     Batch, BatchHeader, Failure, Offset, PartitionId, TimestampMs, TopicId, TopicName, TransactionalId,
 };
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// One batch for one partition.
@@ -26,6 +27,8 @@ pub struct Request {
     pub expected_offset: Option<Offset>,
     /// Whose transaction the batch is part of; its first batch lets the partition join.
     pub transactional_id: Option<TransactionalId>,
+    /// How long message IDs are deduplicated if the topic has no window.
+    pub default_dedup_window: Option<Duration>,
     /// How long to wait for the outcome; zero = the node's default.
     pub timeout: Duration,
     /// From [`Broker::start_produce_trace`](crate::Broker::start_produce_trace). If `None`, the trace starts with the call.
@@ -44,6 +47,7 @@ impl Request {
             has_checksum: true,
             expected_offset: None,
             transactional_id: None,
+            default_dedup_window: None,
             timeout: Duration::ZERO,
             trace: None,
         }
@@ -51,7 +55,7 @@ impl Request {
 }
 
 /// The batch is on a majority's disks and applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// Offset of the first record; of the first copy's if this is a duplicate.
     pub base_offset: Offset,
@@ -64,10 +68,11 @@ pub struct Answer {
 }
 
 /// What is wrong with single records of a refused batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordError {
     /// The record's place in the batch.
     pub index: u32,
     /// What is wrong with it.
+    #[serde(with = "crate::forward::failure")]
     pub failure: Failure,
 }

@@ -1,4 +1,4 @@
-//! A record that the node encodes itself, for [`Broker::send_record`](crate::Broker::send_record).
+//! A record that the node encodes itself, for a caller that sends plain records.
 
 use bytes::Bytes;
 use flotilla_filter::key_hash;
@@ -21,6 +21,8 @@ pub struct NewRecord {
     pub headers: Vec<(String, Vec<u8>)>,
     /// The ID for deduplication.
     pub message_id: Option<String>,
+    /// `None` for the time at which the node receives it.
+    pub timestamp: Option<TimestampMs>,
     /// The earliest delivery to a queue worker.
     pub deliver_at: Option<TimestampMs>,
     /// The latest delivery to a queue worker.
@@ -54,16 +56,24 @@ impl NewRecord {
     }
 
     /// A validated batch body. `trace` becomes a header, unless the record has its own or would then exceed a limit.
-    pub(crate) fn to_body(&self, trace: Option<TraceContext>) -> Result<Bytes, WalkError> {
-        self.encode(trace.filter(|_| self.traceparent().is_none())).or_else(|_| self.encode(None))
+    pub(crate) fn to_body(
+        &self,
+        trace: Option<TraceContext>,
+        base_timestamp: TimestampMs,
+    ) -> Result<Bytes, WalkError> {
+        let encode = |trace| self.encode(trace, base_timestamp);
+        encode(trace.filter(|_| self.traceparent().is_none())).or_else(|_| encode(None))
     }
 
     fn traceparent(&self) -> Option<&[u8]> {
         self.headers.iter().rfind(|(name, _)| name == TRACEPARENT).map(|(_, value)| value.as_slice())
     }
 
-    fn encode(&self, trace: Option<TraceContext>) -> Result<Bytes, WalkError> {
-        let mut fields = Vec::new();
+    fn encode(&self, trace: Option<TraceContext>, base_timestamp: TimestampMs) -> Result<Bytes, WalkError> {
+        let mut fields = Vec::with_capacity(self.value.as_ref().map_or(0, Vec::len) + 64);
+        if let Some(timestamp) = self.timestamp {
+            record::add_number(&mut fields, field::TIMESTAMP_DELTA, timestamp.wrapping_sub(base_timestamp));
+        }
         for (number, bytes) in [(field::KEY, &self.key), (field::VALUE, &self.value)] {
             if let Some(bytes) = bytes {
                 record::add_bytes(&mut fields, number, bytes);
@@ -84,7 +94,7 @@ impl NewRecord {
                 record::add_number(&mut fields, number, time);
             }
         }
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity(fields.len() + 4);
         record::add_bytes(&mut body, record::RECORDS_FIELD, &fields);
         record::walk(&body, 1, &mut |_: u32, _: &[u8]| {})?;
         Ok(body.into())

@@ -40,7 +40,7 @@ impl PolicyDto {
         Self { paused_until: queue.paused_until(now), settings, ..Self::from(queue.policy()) }
     }
 
-    pub(super) fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> Settings {
         Settings::default().with(&from_dtos(&self.settings))
     }
 
@@ -103,7 +103,7 @@ pub(crate) enum SettingDto {
     Canary(Option<Share>),
 }
 
-pub(super) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
+pub(crate) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
     let convert = |setting| match setting {
         Setting::Filter(filter) => SettingDto::Filter(filter),
         Setting::MaxRate(rate) => SettingDto::MaxRate(rate),

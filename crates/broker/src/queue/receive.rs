@@ -17,6 +17,7 @@ use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settings, Settlement};
 use flotilla_types::{GroupId, Offset, Operation, Resource, limits};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ID_OVERHEAD: usize = 5;
 
 /// What a worker takes at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
     /// Records.
     pub records: usize,

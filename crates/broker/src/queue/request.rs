@@ -64,7 +64,7 @@ pub struct Open {
 }
 
 /// Optional behaviour of a worker's stream.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamOptions {
     /// The worker honours [`Delivery::confirm_start`].
     pub confirms_start: bool,
@@ -81,7 +81,7 @@ pub struct StreamOptions {
 }
 
 /// Which records a probing worker accepts. A fresh record has no failed attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Probe {
     /// Only fresh records.
     FreshOnly,

@@ -182,6 +182,7 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_fetch_age", "Time from the append of a batch to its delivery, observed once per delivery", Unit::Seconds);
     fetch_records: Counter = register("flotilla_fetch_records", "Records fetched");
     fetch_waits: Counter = register("flotilla_fetch_waits", "Fetches that had to wait");
+    subscriptions: Gauge = register("flotilla_subscriptions", "Open Subscribe streams; a node accepts 4096");
     fetch_waiting: Gauge = register("flotilla_fetch_waiting", "Fetches currently waiting");
     fetch_reads: Family<SourceLabel, Counter> =
         register("flotilla_fetch_reads", "Reads of one partition, from memory (tail) or disk (store)");

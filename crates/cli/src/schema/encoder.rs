@@ -116,7 +116,7 @@ impl Encoder {
             return Ok(info.schema_id);
         }
         if let Some(value) = &record.value {
-            let input = info.decoded.as_ref().filter(|_| !self.is_raw).unwrap_or(value);
+            let input = info.decoded.as_deref().filter(|_| !self.is_raw).unwrap_or(value);
             let Framed { value, header, .. } = self
                 .convert(input)
                 .map_err(|error| format!("the value does not match schema {}: {error}", self.name))?;

@@ -111,6 +111,13 @@ impl Admin {
             };
             at(client, &node.endpoint, Lane::Control, timeout, None, call).await
         };
+        let answer = answer.and_then(|response| {
+            if !client.pool.is_forwarding() || response.node_id == node.node.get() as i32 {
+                return Ok(response);
+            }
+            let message = format!("the spans of node {} require a direct connection, or Jaeger", node.node);
+            Err(Error::retriable(Reason::LeaderNotAvailable, message))
+        });
         NodeAnswer { node: node.node, endpoint: node.endpoint, answer }
     }
 }

@@ -9906,6 +9906,667 @@ pub mod groups_server {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewRecord {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Unset for a tombstone.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// A record is not stored if its partition has one with this ID. IDs are remembered for the
+    /// topic's dedup_window, or for 5 minutes if it has none.
+    #[prost(string, optional, tag = "4")]
+    pub message_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// If unset, the hash of the key or else of the message ID selects the partition. The remaining
+    /// records of a request go to one random partition.
+    #[prost(int32, optional, tag = "5")]
+    pub partition: ::core::option::Option<i32>,
+    /// Milliseconds since the Unix epoch. Defaults to the time of the append.
+    #[prost(int64, optional, tag = "6")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// As in Record. They apply only to queue groups.
+    #[prost(int64, optional, tag = "7")]
+    pub deliver_at_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "8")]
+    pub expire_at_ms: ::core::option::Option<i64>,
+    /// The schema that the value is encoded with.
+    #[prost(int32, optional, tag = "9")]
+    pub schema_id: ::core::option::Option<i32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredRecord {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(int64, tag = "4")]
+    pub timestamp_ms: i64,
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Unset for a tombstone.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "7")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    #[prost(string, optional, tag = "8")]
+    pub message_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(int64, optional, tag = "9")]
+    pub deliver_at_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "10")]
+    pub expire_at_ms: ::core::option::Option<i64>,
+    #[prost(int32, optional, tag = "11")]
+    pub schema_id: ::core::option::Option<i32>,
+    /// Set only by Subscribe. Send it in SubscribeRequest.ack_ids after processing the record.
+    #[prost(int64, tag = "12")]
+    pub ack_id: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SendRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// From 1 to 10,000 records.
+    #[prost(message, repeated, tag = "2")]
+    pub records: ::prost::alloc::vec::Vec<NewRecord>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SendResponse {
+    /// One result per record, in request order.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<SendResult>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SendResult {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// True if an earlier record has the same message ID. `offset` is then the offset of that record.
+    #[prost(bool, tag = "3")]
+    pub duplicate: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// If unset, all partitions are read.
+    #[prost(int32, optional, tag = "2")]
+    pub partition: ::core::option::Option<i32>,
+    /// The cursor of the previous response. If it is set, `from` is ignored.
+    #[prost(string, tag = "3")]
+    pub cursor: ::prost::alloc::string::String,
+    /// Where to start in each partition: "start" (the default), "end", an offset such as "120", a
+    /// distance from the start or the end such as "+10" or "-10", or a time such as "@-1h" or
+    /// "@2026-11-01T10:00Z".
+    #[prost(string, tag = "4")]
+    pub from: ::prost::alloc::string::String,
+    /// Defaults to 100. The limit is 10,000.
+    #[prost(int32, tag = "5")]
+    pub max_records: i32,
+    /// How long to wait for the first record. The node's broker.fetch_wait_max limits it.
+    #[prost(int32, tag = "6")]
+    pub max_wait_ms: i32,
+    #[prost(message, optional, tag = "7")]
+    pub filter: ::core::option::Option<Filter>,
+    /// The largest response that the client accepts. Defaults to 4 MiB. The call fails with
+    /// BATCH_TOO_LARGE if the next record is larger, which only a Kafka producer can cause.
+    #[prost(int32, tag = "8")]
+    pub max_bytes: i32,
+    /// If true, continue after records that were deleted before they were read, and report them in
+    /// `skipped`. Otherwise the call fails with OFFSET_OUT_OF_RANGE.
+    #[prost(bool, tag = "9")]
+    pub skip_deleted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadResponse {
+    /// In offset order within each partition. It may be empty although more records follow, if a
+    /// filter has excluded many.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<StoredRecord>,
+    /// The position after these records. It is opaque, is valid on every node, and does not expire.
+    #[prost(string, tag = "2")]
+    pub cursor: ::prost::alloc::string::String,
+    /// True if all partitions were read to their end.
+    #[prost(bool, tag = "3")]
+    pub at_end: bool,
+    /// Partitions that could not be read. A later call returns their records.
+    #[prost(message, repeated, tag = "4")]
+    pub unavailable: ::prost::alloc::vec::Vec<PartitionError>,
+    #[prost(message, repeated, tag = "5")]
+    pub skipped: ::prost::alloc::vec::Vec<SkippedRange>,
+}
+/// Offsets that retention, a trim or a forced recovery has removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkippedRange {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The position of the reader.
+    #[prost(int64, tag = "3")]
+    pub from_offset: i64,
+    /// Where it continues. After a forced recovery, this is lower than from_offset.
+    #[prost(int64, tag = "4")]
+    pub to_offset: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscribeRequest {
+    /// Set in the first message only.
+    #[prost(message, optional, tag = "1")]
+    pub open: ::core::option::Option<Subscription>,
+    /// Records that have been processed, in any order. A partition's offset is committed up to its
+    /// first record that is not acknowledged.
+    #[prost(int64, repeated, tag = "2")]
+    pub ack_ids: ::prost::alloc::vec::Vec<i64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subscription {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If true, a new group skips the existing records.
+    #[prost(bool, tag = "3")]
+    pub start_at_end: bool,
+    /// As in HeartbeatRequest. If unset, the group's filter applies.
+    #[prost(message, optional, tag = "4")]
+    pub filter: ::core::option::Option<Filter>,
+    /// Delivery pauses while this many records are not acknowledged. Defaults to 1,000. The limit is
+    /// 10,000.
+    #[prost(int32, tag = "5")]
+    pub max_unacknowledged: i32,
+    /// The stream fails with DEADLINE_EXCEEDED if records are outstanding and none is acknowledged for
+    /// this long. It also limits the wait for the records of a revoked partition. Defaults to 5
+    /// minutes.
+    #[prost(message, optional, tag = "6")]
+    pub ack_timeout: ::core::option::Option<::prost_types::Duration>,
+    /// Shown in the description of the group.
+    #[prost(string, tag = "7")]
+    pub client_id: ::prost::alloc::string::String,
+    /// A name for this consumer that is unique in the group. If its node fails, a new stream with the
+    /// same ID resumes at once, and otherwise after the session timeout. Defaults to a random ID.
+    #[prost(string, tag = "8")]
+    pub member_id: ::prost::alloc::string::String,
+    /// As in ReadRequest.
+    #[prost(int32, tag = "9")]
+    pub max_bytes: i32,
+    #[prost(bool, tag = "10")]
+    pub skip_deleted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SubscribeResponse {
+    /// In offset order within each partition.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<StoredRecord>,
+    /// Set in the first response, and when the member's partitions change. A revoked partition moves
+    /// to another member when its delivered records are acknowledged.
+    #[prost(message, optional, tag = "2")]
+    pub assignment: ::core::option::Option<TopicPartitions>,
+    #[prost(message, repeated, tag = "3")]
+    pub skipped: ::prost::alloc::vec::Vec<SkippedRange>,
+}
+/// Generated client implementations.
+pub mod messaging_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct MessagingClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MessagingClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MessagingClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MessagingClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MessagingClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores records, and returns when a majority of replicas has synced them. The records of one
+        /// partition keep their order. The node follows leader changes without storing a record twice.
+        ///
+        /// An invalid request stores nothing. After any other error, some records may be stored if the
+        /// error has `outcome_unknown`. Set message IDs to make a retry safe.
+        pub async fn send(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SendRequest>,
+        ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Messaging/Send",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Messaging", "Send"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the next committed records of a topic or partition. It keeps no state on the server.
+        pub async fn read(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Messaging/Read",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Messaging", "Read"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
+        /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
+        /// and ends the stream. If the stream fails with UNAVAILABLE, open another one.
+        pub async fn subscribe(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SubscribeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SubscribeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Messaging/Subscribe",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Messaging", "Subscribe"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod messaging_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MessagingServer.
+    #[async_trait]
+    pub trait Messaging: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores records, and returns when a majority of replicas has synced them. The records of one
+        /// partition keep their order. The node follows leader changes without storing a record twice.
+        ///
+        /// An invalid request stores nothing. After any other error, some records may be stored if the
+        /// error has `outcome_unknown`. Set message IDs to make a retry safe.
+        async fn send(
+            &self,
+            request: tonic::Request<super::SendRequest>,
+        ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status>;
+        /// Returns the next committed records of a topic or partition. It keeps no state on the server.
+        async fn read(
+            &self,
+            request: tonic::Request<super::ReadRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>;
+        /// Server streaming response type for the Subscribe method.
+        type SubscribeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SubscribeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
+        /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
+        /// and ends the stream. If the stream fails with UNAVAILABLE, open another one.
+        async fn subscribe(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct MessagingServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MessagingServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MessagingServer<T>
+    where
+        T: Messaging,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/flotilla.v1.Messaging/Send" => {
+                    #[allow(non_camel_case_types)]
+                    struct SendSvc<T: Messaging>(pub Arc<T>);
+                    impl<T: Messaging> tonic::server::UnaryService<super::SendRequest>
+                    for SendSvc<T> {
+                        type Response = super::SendResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SendRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Messaging>::send(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SendSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Messaging/Read" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: Messaging>(pub Arc<T>);
+                    impl<T: Messaging> tonic::server::UnaryService<super::ReadRequest>
+                    for ReadSvc<T> {
+                        type Response = super::ReadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Messaging>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Messaging/Subscribe" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubscribeSvc<T: Messaging>(pub Arc<T>);
+                    impl<
+                        T: Messaging,
+                    > tonic::server::StreamingService<super::SubscribeRequest>
+                    for SubscribeSvc<T> {
+                        type Response = super::SubscribeResponse;
+                        type ResponseStream = T::SubscribeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SubscribeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Messaging>::subscribe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubscribeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MessagingServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "flotilla.v1.Messaging";
+    impl<T> tonic::server::NamedService for MessagingServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Schema {
     /// Output only. IDs are never reused.
     #[prost(int32, tag = "1")]

@@ -17,6 +17,11 @@ impl Config {
         }
     }
 
+    /// A port whose console is disabled exposes no records, unless `listen.api` is set.
+    pub(crate) fn serves_api(&self) -> bool {
+        self.listen.api && (self.listen.console || self.places.contains_key("listen.api"))
+    }
+
     /// `listen.web`, if the operator enabled it.
     pub(super) fn configured_web(&self) -> Option<&String> {
         (!self.listen.web.is_empty() && !self.web_is_automatic).then_some(&self.listen.web)

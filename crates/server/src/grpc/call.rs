@@ -8,6 +8,7 @@ use crate::metrics::CallLabel;
 use flotilla_broker::telemetry::exemplar::Exemplar;
 use flotilla_broker::{Context, Traced, sample_completed, traced, traced_now};
 use flotilla_proto::convert::Invalid;
+use flotilla_proto::forwarding;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{TRACE_ID, Tracer};
 use flotilla_types::{Clock, Failure, Monotonic, Principal, Reason};
@@ -56,7 +57,9 @@ impl Calls {
         let trace = spans::begin(&self.tracer, carried);
         let caller = request.extensions().get::<Caller>().cloned();
         let Caller { principal, token } = caller.unwrap_or_else(|| Principal::Anonymous.into());
-        Context { principal, token, deadline, client, carried, trace }
+        let forwarding =
+            request.metadata().get(forwarding::HEADER).is_some_and(|value| value == forwarding::ENABLED);
+        Context { principal, token, deadline, client, carried, trace, forwarding }
     }
 
     /// The same for streams that stay: no deadline but what the call itself brings.

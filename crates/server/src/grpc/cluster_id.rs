@@ -5,6 +5,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flotilla_proto::cluster_id::{HEADER, mismatch};
+use flotilla_proto::forwarding;
 use flotilla_types::NodeId;
 use flotilla_types::endpoint::NODE_HEADER;
 use http::HeaderValue;
@@ -28,5 +29,6 @@ pub(super) async fn check(
     let mut refused = status::from_failure(&failure).into_http::<tonic::body::Body>();
     refused.headers_mut().insert(HEADER, HeaderValue::from_str(&own).expect("a UUID is ASCII"));
     refused.headers_mut().insert(NODE_HEADER, node.get().into());
+    refused.headers_mut().insert(forwarding::HEADER, HeaderValue::from_static(forwarding::ENABLED));
     refused.map(axum::body::Body::new).into_response()
 }

@@ -14,6 +14,7 @@ use crate::shutdown::Phase;
 use answers::{Answers, Key};
 use bytes::Bytes;
 use flotilla_broker::Context;
+use flotilla_broker::gateway::{Forwarded, Rejected};
 use flotilla_broker::produce::{self, Pending, ProduceTrace};
 use flotilla_proto::convert::{self, Invalid, errors, records};
 use flotilla_proto::v1;
@@ -27,7 +28,6 @@ use std::time::Duration;
 use tonic::{Status, Streaming};
 
 /// What the reader hands over: a batch that has its place, or one that was refused at once.
-#[derive(Debug)]
 struct Taken {
     key: Key,
     correlation_id: u64,
@@ -39,9 +39,10 @@ struct Taken {
 /// The batches of a stream, each when it has its place.
 type Takes = BoxStream<'static, Result<Taken, Status>>;
 
-#[derive(Debug)]
 enum Answer {
     Pending(Pending),
+    /// With its throttle time. It is sent when the earlier batches of its key have their responses.
+    Forwarded(Duration, Result<Forwarded, Rejected>),
     Refused(Failure),
 }
 
@@ -104,14 +105,9 @@ struct Stream {
 struct Known {
     correlation_id: u64,
     partition: PartitionId,
-    result: Result<produce::Answer, Ended>,
+    result: Result<produce::Answer, Rejected>,
     trace: Option<Box<ProduceTrace>>,
     throttle_time: Duration,
-}
-
-enum Ended {
-    Broker(produce::Error),
-    Here(Failure),
 }
 
 impl Stream {
@@ -163,14 +159,13 @@ impl Stream {
                 }
                 return response;
             }
-            Err(Ended::Here(failure)) => failure,
-            Err(Ended::Broker(error)) => {
+            Err(Rejected { failure, records }) => {
                 let wire = |record: produce::RecordError| v1::produce_response::RecordError {
                     index: record.index as i32,
                     error: Some(errors::to_wire(&record.failure)),
                 };
-                response.record_errors = error.record_errors().into_iter().map(wire).collect();
-                error.describe()
+                response.record_errors = records.into_iter().map(wire).collect();
+                failure
             }
         };
         self.api.calls.count("Produce", &failure);
@@ -198,9 +193,11 @@ fn known(taken: Taken) -> BoxFuture<'static, Known> {
         let (result, trace, throttle_time) = match answer {
             Answer::Pending(mut pending) => {
                 let (trace, throttle_time) = (pending.take_trace(), pending.throttle_time());
-                (pending.await.map_err(Ended::Broker), trace, throttle_time)
+                (pending.await.map_err(Rejected::from), trace, throttle_time)
             }
-            Answer::Refused(failure) => (Err(Ended::Here(failure)), trace, Duration::ZERO),
+            Answer::Forwarded(throttle_time, Ok(forwarded)) => (forwarded.await, None, throttle_time),
+            Answer::Forwarded(throttle_time, Err(rejected)) => (Err(rejected), None, throttle_time),
+            Answer::Refused(failure) => (Err(failure.into()), trace, Duration::ZERO),
         };
         Known { correlation_id, partition, result, trace, throttle_time }
     }
@@ -245,9 +242,15 @@ async fn take(api: &Api, context: &Context, wire: v1::ProduceRequest) -> Taken {
     let producer = wire.batch.as_ref().and_then(|batch| batch.producer_id);
     let key = Key { topic: wire.topic.as_str().into(), partition: wire.partition, producer };
     let state = TraceState::read(&wire.tracestate);
-    let trace = broker.start_produce_trace(Carried::read(wire.traceparent.as_bytes()), state);
+    let carried = Carried::read(wire.traceparent.as_bytes());
+    let trace = broker.start_produce_trace(carried, state);
     let (answer, trace) = match request_from_wire(wire) {
         Err(invalid) => (Answer::Refused(invalid.describe()), Some(trace)),
+        Ok(request) if context.forwarding => {
+            let request = produce::Request { body: Bytes::copy_from_slice(&request.body), ..request };
+            let (throttle_time, forwarded) = broker.forward_produce(context, request, carried).await;
+            (Answer::Forwarded(throttle_time, forwarded), None)
+        }
         Ok(request) => match broker.admit(request.body.len(), request.timeout).await {
             Err(error) => (Answer::Refused(error.describe()), Some(trace)),
             Ok(permit) => {
@@ -278,6 +281,7 @@ fn request_from_wire(wire: v1::ProduceRequest) -> Result<produce::Request, Inval
         has_checksum: sent.crc32c.is_some(),
         expected_offset: expected_offset.transpose()?,
         transactional_id,
+        default_dedup_window: None,
         timeout: Duration::from_millis(timeout_ms),
         trace: None,
     })

@@ -30,12 +30,13 @@ pub(super) fn begin(tracer: &Tracer, carried: Option<TraceContext>) -> Option<Ar
 
 /// Calls that wait on purpose, so that how long they took says nothing.
 pub(super) fn is_held(call: &str) -> bool {
-    matches!(call, "Fetch" | "Heartbeat" | "Pull")
+    matches!(call, "Fetch" | "Heartbeat" | "Pull" | "Read")
 }
 
 fn service(call: &str) -> &'static str {
     match call {
         "Produce" | "Fetch" | "Consume" | "ListOffsets" => "flotilla.v1.Log",
+        "Send" | "Read" | "Subscribe" => "flotilla.v1.Messaging",
         "Heartbeat" | "CommitOffsets" | "FetchOffsets" | "ListGroups" | "GetGroup" | "UpdateGroup"
         | "DeleteGroup" | "DeleteOffsets" | "SeekGroup" | "ExplainGroup" => "flotilla.v1.Groups",
         "InitProducer" | "AddToTransaction" | "EndTransaction" | "ListTransactions" | "GetTransaction"

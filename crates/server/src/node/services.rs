@@ -178,7 +178,7 @@ pub(super) fn serve_kafka(
     Ok(())
 }
 
-/// Serves the console and the schema registry's REST API.
+/// Serves the console, the HTTP API and the schema registry's REST API.
 pub(super) fn serve_web(
     context: &Context,
     socket: std::net::TcpListener,
@@ -196,10 +196,18 @@ pub(super) fn serve_web(
         ..listener::Settings::client(&config.limits)
     };
     let address = socket.local_addr().map_err(StartError::system)?;
+    if config.serves_api() && !ports::is_loopback(address) && !ports::authenticates_clients(config) {
+        tracing::warn!(
+            web = %address,
+            "other hosts can send and read records over HTTP without authentication; set auth.mode = \"required\" or \
+             listen.api = false"
+        );
+    }
     let service = web::Service {
         broker: Arc::clone(broker),
         authenticator,
         console: config.listen.console.then(|| create_console(context, broker, address)),
+        serves_api: config.serves_api(),
         identity: context.identity(Port::Web),
         hosts: config.web_hosts(),
         limits: config.limits.clone(),

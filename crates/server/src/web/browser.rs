@@ -40,12 +40,15 @@ pub(super) fn is_same_origin(head: &Parts) -> bool {
     }
 }
 
-/// Whether a browser loads the URL as a page. `Accept` does not show this, because Java's default includes `text/html`.
-/// Browsers send `Sec-Fetch-Mode` only over TLS or to loopback.
+/// Whether a browser loads the URL as a page. Browsers send `Sec-Fetch-Mode` only over TLS or to loopback. Java's default
+/// `Accept` header includes `text/html` too, but continues with `image/gif`.
 pub(super) fn is_navigation(head: &Parts) -> bool {
+    let prefers_html =
+        |accept: &str| accept == "text/html" || accept.starts_with("text/html,application/xhtml+xml");
     head.method == Method::GET
         && (text(head, "sec-fetch-mode") == Some("navigate")
-            || text(head, "upgrade-insecure-requests") == Some("1"))
+            || text(head, "upgrade-insecure-requests") == Some("1")
+            || text(head, "accept").is_some_and(prefers_html))
 }
 
 /// Adds the headers that restrict what a browser does with a response.

@@ -31,6 +31,7 @@ pub(super) enum Code {
     NotAcceptable = 406,
     SlowRequest = 408,
     Incompatible = 409,
+    Gone = 410,
     TooLarge = 413,
     UnsupportedMediaType = 415,
     UnknownHost = 421,
@@ -47,6 +48,8 @@ pub(super) enum Code {
     Store = 50001,
     Timeout = 50002,
     Forwarding = 50003,
+    Unavailable = 503,
+    DeadlineExceeded = 504,
 }
 
 impl Code {
@@ -85,8 +88,12 @@ impl Error {
         let suffix = if self.failure.outcome_unknown { "; the request may have taken effect" } else { "" };
         let body =
             json!({"error_code": self.code as u16, "message": format!("{}{suffix}", self.failure.message)});
-        let mut response =
-            (self.code.status(), [(header::CONTENT_TYPE, MEDIA_TYPE)], body.to_string()).into_response();
+        self.respond(MEDIA_TYPE, body.to_string())
+    }
+
+    /// A response with the status and the headers of this error.
+    pub fn respond(&self, media_type: &'static str, body: String) -> Response {
+        let mut response = (self.code.status(), [(header::CONTENT_TYPE, media_type)], body).into_response();
         let headers = response.headers_mut();
         if self.code == Code::Unauthenticated {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"flotilla\""));

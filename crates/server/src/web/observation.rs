@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub(super) struct Observation<'a> {
     pub carried: Option<TraceContext>,
     pub trace: Option<Arc<Traced>>,
+    /// Whether the request waits on purpose, and so is never slow.
+    pub is_long_poll: bool,
     /// The method and the path template, if a route matched.
     route: Option<&'static str>,
     started: Monotonic,
@@ -33,7 +35,7 @@ impl<'a> Observation<'a> {
         }
         let carried = parent.and_then(|parent| parent.context());
         let trace = carried.and_then(|parent| tracer.begin(Some(parent), 0.0)).map(Traced::new);
-        Self { carried, trace, route, started: clock.monotonic(), tracer, clock }
+        Self { carried, trace, is_long_poll: false, route, started: clock.monotonic(), tracer, clock }
     }
 
     /// The name in spans, metrics and logs. It contains no text from the client.
@@ -61,8 +63,8 @@ impl<'a> Observation<'a> {
         if !self.tracer.is_on() {
             return None;
         }
-        let sampled =
-            || sample_completed(self.tracer, Some(now.since(self.started)), failure).map(Traced::new);
+        let latency = (!self.is_long_poll).then(|| now.since(self.started));
+        let sampled = || sample_completed(self.tracer, latency, failure).map(Traced::new);
         let trace = self.trace.clone().or_else(sampled)?;
         let (method, template) = self.route.and_then(|route| route.split_once(' ')).unzip();
         let mut span =

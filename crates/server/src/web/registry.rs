@@ -12,7 +12,7 @@ mod write;
 
 #[cfg(test)]
 pub(crate) use routes::ROUTES;
-pub(super) use routes::Route;
+pub(super) use routes::{Route, find};
 
 use super::error::Error;
 use axum::response::{IntoResponse, Response};

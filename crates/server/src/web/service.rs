@@ -3,22 +3,23 @@
 use super::budget::{Budget, Reservation};
 use super::error::{Code, Error};
 use super::observation::Observation;
-use super::registry::{self, Route};
-use super::{authentication, body, browser, console};
+use super::route::Route;
+use super::{api, authentication, body, browser, console, registry};
 use crate::auth::{Authenticator, Caller};
 use crate::config::Limits;
 use crate::listener::Client;
 use crate::metrics::Metrics;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use flotilla_broker::{Broker, Context, traced};
 use flotilla_console::Console;
 use flotilla_tls::probe::NodePort;
 use flotilla_types::trace::Tracer;
 use flotilla_types::{Clock, Failure, Principal, Reason};
 use http::request::Parts;
-use http::{HeaderValue, Request, StatusCode};
+use http::{HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The path of [`flotilla_tls::probe::REQUEST`].
@@ -27,6 +28,12 @@ const PROBE_PATH: &str = "/flotilla-port";
 const REST_BODY: body::SizeLimit =
     body::SizeLimit { max_bytes: 1 << 20, remedy: "move parts of the schema into references" };
 
+/// The route of a request that is not for the console.
+enum Target {
+    Api(Route<api::Call>),
+    Registry(registry::Route),
+}
+
 /// The state that all requests share.
 pub(crate) struct Service {
     pub broker: Arc<Broker>,
@@ -34,6 +41,8 @@ pub(crate) struct Service {
     pub authenticator: Option<Authenticator>,
     /// `None` if `listen.console` is false.
     pub console: Option<Console>,
+    /// Whether the HTTP API is served.
+    pub serves_api: bool,
     pub identity: NodePort,
     /// The accepted names in the `Host` header.
     pub hosts: Vec<String>,
@@ -63,15 +72,27 @@ impl Service {
             body::discard(&mut body).await;
             return response;
         }
-        let route = Route::find(&head.method, head.uri.path());
-        let name = route.as_ref().ok().map(|route| route.name);
-        let observation = Observation::start(&self.tracer, &*self.clock, name, &head.headers);
+        let is_api = api::matches(&head);
+        let route = match is_api {
+            true => api::find(&head, self.serves_api).map(Target::Api),
+            false => registry::find(&head.method, head.uri.path()).map(Target::Registry),
+        };
+        let (name, is_long_poll) = match &route {
+            Ok(Target::Api(route)) => (Some(route.name), route.call.is_long_poll()),
+            Ok(Target::Registry(route)) => (Some(route.name), false),
+            Err(_) => (None, false),
+        };
+        let mut observation = Observation::start(&self.tracer, &*self.clock, name, &head.headers);
+        observation.is_long_poll = is_long_poll;
         let result = self.handle(&head, &mut body, client, route, &observation).await;
         let error = result.as_ref().err();
         let status = error.map_or(StatusCode::OK, |error| error.code.status());
         observation.finish(&self.metrics, client, status, error.map(|error| &*error.failure));
         body::discard(&mut body).await;
-        browser::protect(result.unwrap_or_else(|error| error.to_response()))
+        browser::protect(
+            result
+                .unwrap_or_else(|error| if is_api { api::to_response(&error) } else { error.to_response() }),
+        )
     }
 
     /// An error response that also identifies the port, for a client that may have the wrong address.
@@ -95,6 +116,7 @@ impl Service {
             client: client.address.to_string().into(),
             carried: observation.and_then(|observation| observation.carried),
             trace: observation.and_then(|observation| observation.trace.clone()),
+            forwarding: false,
         }
     }
 
@@ -103,7 +125,7 @@ impl Service {
         head: &Parts,
         body: &mut Incoming,
         client: &Client,
-        route: Result<Route, Error>,
+        route: Result<Target, Error>,
         observation: &Observation<'_>,
     ) -> Result<Response, Error> {
         browser::check(head, &self.hosts)?;
@@ -113,16 +135,38 @@ impl Service {
             }
             None => Principal::Anonymous.into(),
         };
-        let (route, deadline) = (route?, self.limits.deadline);
+        let route = route?;
+        let is_api = matches!(route, Target::Api(_));
         let mut reservation = Reservation::default();
-        let body = body::read(body, REST_BODY, (&self.budget, &mut reservation), deadline).await?;
-        let context = self.context(caller, client, Some(observation));
-        let work = registry::handle(&self.broker, &context, route, head, body);
-        timeout(deadline, traced(context.trace.clone(), work)).await.unwrap_or_else(|_| {
+        let size = if is_api { api::BODY } else { REST_BODY };
+        let body = body::read(body, size, (&self.budget, &mut reservation), self.limits.deadline).await?;
+        let limit =
+            self.limits.deadline + if observation.is_long_poll { api::WAIT_MAX } else { Duration::ZERO };
+        let context = Context {
+            deadline: Some(self.clock.monotonic().plus(limit)),
+            ..self.context(caller, client, Some(observation))
+        };
+        let work = async {
+            let route = match route {
+                Target::Registry(route) => {
+                    return registry::handle(&self.broker, &context, route, head, body).await;
+                }
+                Target::Api(route) => route,
+            };
+            let json = api::handle(&self.broker, &context, &route, head, body).await?;
+            // Any other response reports a change, and is sent even if it does not fit.
+            self.budget
+                .reserve(&mut reservation, json.len())
+                .or_else(|full| if head.method.is_safe() { Err(full) } else { Ok(()) })?;
+            Ok(([(header::CONTENT_TYPE, "application/json")], reservation.attach(json.into()))
+                .into_response())
+        };
+        timeout(limit, traced(context.trace.clone(), Box::pin(work))).await.unwrap_or_else(|_| {
             let mut failure =
                 Failure::new(Reason::RequestTimedOut, "the request did not complete within limits.deadline");
             failure.outcome_unknown = !head.method.is_safe();
-            Err(failure.into())
+            let error = Error::from(failure);
+            Err(if is_api { error.recode(Code::Timeout, Code::DeadlineExceeded) } else { error })
         })
     }
 }

@@ -36,11 +36,13 @@ impl Broker {
         room: Room,
     ) -> Result<Event, Error> {
         self.core.await_quota(&context.principal, Used::Fetched).await;
-        let event = receiver.next(room).await?;
-        if let Event::Records(deliveries) = &event {
+        receiver.next(room).await.inspect(|event| self.charge_event(context, event))
+    }
+
+    pub(super) fn charge_event(&self, context: &Context, event: &Event) {
+        if let Event::Records(deliveries) = event {
             self.charge_deliveries(context, deliveries);
         }
-        Ok(event)
     }
 
     fn charge_deliveries(&self, context: &Context, deliveries: &[Delivery]) {

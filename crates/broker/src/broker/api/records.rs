@@ -51,9 +51,13 @@ impl Broker {
     #[crate::boxed]
     #[expect(clippy::async_yields_async, reason = "the caller awaits the outcome separately")]
     pub async fn produce(&self, context: &Context, request: produce::Request, permit: Permit) -> Pending {
+        let throttle_time = self.charge_batch(context, &request);
+        self.writer.produce(context, request, permit).await.with_throttle_time(throttle_time)
+    }
+
+    pub(super) fn charge_batch(&self, context: &Context, request: &produce::Request) -> Duration {
         let for_bytes = self.core.charge(&context.principal, Used::Produced, request.body.len() as u64);
-        let for_request = self.core.charge(&context.principal, Used::Requests, 1);
-        self.writer.produce(context, request, permit).await.with_throttle_time(for_bytes.max(for_request))
+        for_bytes.max(self.core.charge(&context.principal, Used::Requests, 1))
     }
 
     /// Produces and traces one record, on any node. Charges its bytes to the caller's quota on this node.
@@ -82,7 +86,12 @@ impl Broker {
     #[crate::boxed]
     pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
         self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
-        let partitions = self.reader.fetch(context, request).await?;
+        let partitions = if context.forwarding {
+            self.reader.check_partition_count(request.partitions.len())?;
+            self.gateway.fetch(context, &request).await
+        } else {
+            self.reader.fetch(context, request).await?
+        };
         // The permission may have been revoked during a long poll.
         self.core.permit(context, partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
         let throttle_time = self.charge_fetch(context, &partitions);
@@ -128,12 +137,33 @@ impl Broker {
         self.core.charge(&context.principal, Used::Fetched, returned.max(scanned) as u64)
     }
 
-    handled_by! { reader:
-        /// Returns the watermarks and errors that [`Self::fetch`] would, without reading batches or waiting for them.
-        validate_fetch(request: fetch::Request) -> Result<Vec<FetchedPartition>, fetch::Error>,
-            needs request.partitions.iter().map(|of| topic(Operation::Read, &of.topic));
-        /// Looks up the start or end of partitions, or their offset at a timestamp. Results are in query order.
-        list_offsets(request: offsets::Request) -> Result<Vec<offsets::Found>, fetch::Error>,
-            needs request.queries.iter().map(|of| topic(Operation::Describe, &of.topic));
+    /// Returns the watermarks and errors that [`Self::fetch`] would, without reading batches or waiting for them.
+    #[crate::boxed]
+    pub async fn validate_fetch(
+        &self,
+        context: &Context,
+        request: fetch::Request,
+    ) -> Result<Vec<FetchedPartition>, fetch::Error> {
+        self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
+        if !context.forwarding {
+            return self.reader.validate_fetch(context, request).await;
+        }
+        self.reader.check_partition_count(request.partitions.len())?;
+        Ok(self.gateway.validate_fetch(&request).await)
+    }
+
+    /// Looks up the start or end of partitions, or their offset at a timestamp. Results are in query order.
+    #[crate::boxed]
+    pub async fn list_offsets(
+        &self,
+        context: &Context,
+        request: offsets::Request,
+    ) -> Result<Vec<offsets::Found>, fetch::Error> {
+        self.core.permit(context, request.queries.iter().map(|of| topic(Operation::Describe, &of.topic)))?;
+        if !context.forwarding {
+            return self.reader.list_offsets(context, request).await;
+        }
+        self.reader.check_partition_count(request.queries.len())?;
+        Ok(self.gateway.list_offsets(&request).await)
     }
 }

@@ -5,7 +5,7 @@ use crate::admin::{CreateTopic, ListAccess, Rule};
 use crate::forward::wire::{encode_failure, unreadable_request};
 use crate::monitor::NodeFailure;
 use crate::testing::{Cluster, Script, administrator, context, create};
-use flotilla_types::Quota;
+use flotilla_types::{Principal, Quota};
 use std::sync::Arc;
 
 fn orders() -> TopicName {

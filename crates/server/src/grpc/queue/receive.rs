@@ -8,7 +8,8 @@ use super::wire;
 use crate::grpc::credit::Credit;
 use crate::grpc::{Api, STOPPING};
 use crate::shutdown::Phase;
-use flotilla_broker::queue::{Error, Event, Policy, Receiver, Room};
+use flotilla_broker::gateway::WorkerStream;
+use flotilla_broker::queue::{Error, Event, Policy, Room};
 use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::convert::log::filter_to_wire;
@@ -53,7 +54,7 @@ struct Stream {
 }
 
 struct Worker {
-    receiver: Arc<Receiver>,
+    receiver: Arc<WorkerStream>,
     credit: Credit,
     /// What comes next for it. It goes on while messages are read: begun anew each time, it might never end.
     event: Option<BoxFuture<'static, Result<Event, Error>>>,
@@ -137,7 +138,7 @@ async fn open(api: &Api, context: &Context, first: v1::ReceiveRequest) -> Result
     let read = credit.add(asked.credit.unwrap_or_default()).and_then(|()| wire::open(asked));
     let open = read.map_err(|invalid| refuse(api, context, &invalid))?;
     let (broker, caller) = (Arc::clone(&api.broker), context.clone());
-    let received = in_task(async move { broker.receive(&caller, open).await }).await;
+    let received = in_task(async move { broker.open_worker_stream(&caller, open).await }).await;
     let receiver = received.map_err(|error| refuse(api, context, &error))?;
     let (receiver, settling) = (Arc::new(receiver), FuturesOrdered::new());
     Ok(Worker { receiver, credit, event: None, settling, has_half_closed: false, is_canary })
@@ -150,7 +151,7 @@ impl Worker {
             let (records, bytes) = self.credit.remaining().unwrap_or_default();
             let (receiver, room) = (Arc::clone(&self.receiver), Room { records, bytes });
             let (broker, context) = (Arc::clone(&api.broker), context.clone());
-            let event = async move { broker.receive_next(&context, &receiver, room).await };
+            let event = async move { broker.next_worker_event(&context, &receiver, room).await };
             self.event = Some(event.boxed());
         }
     }

@@ -19,6 +19,17 @@ pub(super) fn find(line: &[u8], name: &str) -> Option<Range<usize>> {
     }
 }
 
+/// The elements of the array in a top-level field. `None` if the field is missing or is not an array.
+pub fn items<'a>(document: &'a [u8], name: &str) -> Option<Vec<&'a [u8]>> {
+    let (mut rest, mut items) = (skip(&document[find(document, name)?], b'[')?, Vec::new());
+    while !rest.starts_with(b"]") {
+        let (_, after) = next::<IgnoredAny>(rest)?;
+        items.push(&rest[..rest.len() - after.len()]);
+        rest = skip(after, b',').unwrap_or(after.trim_ascii_start());
+    }
+    Some(items)
+}
+
 pub(super) fn replace(line: &[u8], range: Range<usize>, value: &str) -> Vec<u8> {
     [&line[..range.start], value.as_bytes(), &line[range.end..]].concat()
 }

@@ -1,0 +1,410 @@
+//! The event loop of a subscription. One heartbeat, one commit and one fetch are in flight at a time.
+
+use super::ledger::{Commit, Ledger};
+use super::{Acks, Subscribe, Update};
+use crate::access::quotas::Used;
+use crate::broker::Broker;
+use crate::context::Context;
+use crate::fetch::FetchedPartition;
+use crate::gateway::feed::{self, Feed};
+use crate::gateway::unavailable;
+use crate::groups::{
+    CommitOffsets, FilterRequest, Heartbeat, HeartbeatAnswer, Leave, PartitionFailure, Subscription,
+};
+use flotilla_filter::Filter;
+use flotilla_types::error::Describe;
+use flotilla_types::{Action, Failure, MemberId, Monotonic, Operation, Reason, Resource, duration, limits};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
+/// The minimum time between two heartbeats.
+const HEARTBEAT_GAP: Duration = Duration::from_millis(50);
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+const FETCH_BYTES: usize = 1 << 20;
+/// How long a member that ends retries its last commit.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same on a node that stops, which also limits the wait for the coordinator when the member leaves.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+type InFlight<T> = Option<BoxFuture<'static, Result<T, Failure>>>;
+type Committed = (Vec<Commit>, Vec<PartitionFailure>);
+
+/// Why a member ends, and until when it commits.
+struct Closing {
+    failure: Option<Failure>,
+    deadline: Monotonic,
+}
+
+pub(super) struct Member {
+    broker: Arc<Broker>,
+    context: Context,
+    request: Subscribe,
+    ack_timeout: Duration,
+    id: MemberId,
+    /// 0 until the member has joined.
+    epoch: u64,
+    has_joined: bool,
+    /// Numbers heartbeats and commits. It starts above the numbers of an earlier stream with the same member ID.
+    sequence: u64,
+    ledger: Ledger,
+    heartbeat: InFlight<HeartbeatAnswer>,
+    heartbeat_at: Monotonic,
+    session_end: Monotonic,
+    /// Whether the coordinator must be told which partitions the member owns, once none is being revoked.
+    must_acknowledge: bool,
+    /// Whether a response, and with it an assignment, may have been lost.
+    must_resubscribe: bool,
+    commit: InFlight<Committed>,
+    commit_at: Monotonic,
+    commit_failure: Option<Failure>,
+    fetch: InFlight<Vec<FetchedPartition>>,
+    /// The last acknowledgement, or the delivery that followed a time without outstanding records.
+    progress_at: Monotonic,
+    closing: Option<Closing>,
+}
+
+impl Member {
+    pub fn new(broker: Arc<Broker>, context: &Context, request: Subscribe, ack_timeout: Duration) -> Self {
+        let (core, now) = (&broker.core, broker.core.clock.monotonic());
+        let random_id = || {
+            MemberId::new(&format!("{:016x}{:016x}", core.random.bits(), core.random.bits()))
+                .expect("hex digits are valid")
+        };
+        core.metrics.subscriptions.inc();
+        Self {
+            // The member commits and leaves after the stream's deadline.
+            context: Context { deadline: None, ..context.clone() },
+            ack_timeout,
+            id: request.member.clone().unwrap_or_else(random_id),
+            epoch: 0,
+            has_joined: false,
+            sequence: core.clock.wall().unsigned_abs() * 1000,
+            ledger: Ledger::new(Feed::new(None, request.limits)),
+            heartbeat: None,
+            heartbeat_at: now,
+            session_end: now.plus(core.config.groups.session_timeout),
+            must_acknowledge: false,
+            must_resubscribe: false,
+            commit: None,
+            commit_at: now,
+            commit_failure: None,
+            fetch: None,
+            progress_at: now,
+            closing: None,
+            request,
+            broker,
+        }
+    }
+
+    pub async fn run(
+        mut self,
+        mut acks: Acks,
+        updates: &mpsc::Sender<Result<Update, Failure>>,
+    ) -> Result<(), Failure> {
+        let (core, context) = (Arc::clone(&self.broker.core), self.context.clone());
+        let mut draining = core.draining.subscribe();
+        let mut stopped = std::pin::pin!(async {
+            tokio::select! {
+                _ = draining.wait_for(|draining| *draining) => "the node is stopping",
+                () = core.token_ended(&context) => "the stream's token or certificate is no longer valid",
+            }
+        });
+        let result = loop {
+            let wake_at = match self.step() {
+                Ok(wake_at) => wake_at,
+                Err(result) => break result,
+            };
+            let is_open = self.closing.is_none();
+            let has_update = is_open && self.ledger.has_update(self.request.max_unacknowledged);
+            let handled = tokio::select! {
+                biased;
+                why = &mut stopped, if is_open => Err(unavailable(why.to_owned())),
+                response = next(&mut self.heartbeat) => self.on_heartbeat(response),
+                response = next(&mut self.commit) => self.on_commit(response),
+                ids = acks.next(), if is_open => self.on_acks(ids),
+                () = updates.closed(), if is_open => self.on_acks(None),
+                results = next(&mut self.fetch) => results.and_then(|results| self.ledger.feed.accept(results, core.clock.monotonic())),
+                Ok(permit) = updates.reserve(), if has_update => self.take_update().map(|update| permit.send(Ok(update))),
+                () = tokio::time::sleep(wake_at.since(core.clock.monotonic())) => Ok(()),
+            };
+            if let Err(failure) = handled {
+                self.close(Some(failure));
+            }
+        };
+        self.leave().await;
+        result
+    }
+
+    fn now(&self) -> Monotonic {
+        self.broker.core.clock.monotonic()
+    }
+
+    /// Checks the deadlines and starts the requests that are due. Returns the next deadline, or the final result.
+    fn step(&mut self) -> Result<Monotonic, Result<(), Failure>> {
+        let now = self.now();
+        if now >= self.session_end {
+            let message = "this node has not reached the group's coordinator for a whole session";
+            return Err(Err(self
+                .closing
+                .take()
+                .and_then(|closing| closing.failure)
+                .unwrap_or_else(|| unavailable(message.to_owned()))));
+        }
+        let ack_deadline = self.progress_at.plus(self.ack_timeout);
+        if let Some((partition, offset)) =
+            self.ledger.oldest().filter(|_| now >= ack_deadline && self.closing.is_none())
+        {
+            let message = format!(
+                "offset {offset} is not acknowledged, and no other record was for {}; acknowledge every record, or raise ack_timeout",
+                duration::format(self.ack_timeout)
+            );
+            self.close(Some(feed::about(partition, Failure::new(Reason::RequestTimedOut, message))));
+        }
+        let was_revoking = self.ledger.revocation_deadline().is_some();
+        self.ledger.release_revoked(now);
+        let revocation = self.ledger.revocation_deadline();
+        if was_revoking && revocation.is_none() && self.heartbeat.take().is_some() {
+            // The coordinator holds that heartbeat, and another member waits for the partitions.
+            self.must_resubscribe = true;
+        }
+        let must_commit = self.ledger.commits().next().is_some();
+        if let Some(closing) =
+            self.closing.take_if(|closing| now >= closing.deadline || (!must_commit && self.commit.is_none()))
+        {
+            let late = || unavailable("the acknowledged records could not be committed in time".to_owned());
+            let failure = closing
+                .failure
+                .or_else(|| must_commit.then(|| self.commit_failure.take().unwrap_or_else(late)));
+            return Err(failure.map_or(Ok(()), Err));
+        }
+        let is_open = self.closing.is_none();
+        let heartbeat_due = self.heartbeat.is_none().then_some(self.heartbeat_at);
+        if heartbeat_due.is_some_and(|at| now >= at) {
+            self.start_heartbeat(revocation.is_none());
+        }
+        let commit_due = (must_commit && self.commit.is_none()).then_some(self.commit_at);
+        if commit_due.is_some_and(|at| now >= at) {
+            self.start_commit();
+        }
+        if is_open && self.fetch.is_none() && !self.ledger.feed.is_full() {
+            self.start_fetch();
+        }
+        let ack_deadline = (self.ledger.outstanding() > 0).then_some(ack_deadline);
+        let deadlines = [
+            heartbeat_due,
+            commit_due,
+            revocation,
+            ack_deadline,
+            self.closing.as_ref().map(|closing| closing.deadline),
+        ];
+        Ok(deadlines.into_iter().flatten().filter(|at| *at > now).fold(self.session_end, Monotonic::min))
+    }
+
+    /// Stops delivering. The member still commits what is acknowledged.
+    fn close(&mut self, failure: Option<Failure>) {
+        let now = self.now();
+        self.fetch = None;
+        match &mut self.closing {
+            Some(closing) => {
+                *closing = Closing { failure: closing.failure.take().or(failure), deadline: now }
+            }
+            None => {
+                let timeout = if self.broker.core.is_draining() { STOP_TIMEOUT } else { CLOSE_TIMEOUT };
+                (self.closing, self.commit_at) =
+                    (Some(Closing { failure, deadline: now.plus(timeout) }), now);
+            }
+        }
+    }
+
+    fn on_acks(&mut self, ids: Option<Result<Vec<u64>, Failure>>) -> Result<(), Failure> {
+        let Some(ids) = ids else {
+            self.close(None);
+            return Ok(());
+        };
+        for id in ids? {
+            if self.ledger.acknowledge(id)? {
+                self.progress_at = self.now();
+            }
+        }
+        Ok(())
+    }
+
+    fn take_update(&mut self) -> Result<Update, Failure> {
+        // The permission may have been revoked since the records were fetched.
+        let topics =
+            self.request.topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str())));
+        self.broker.core.permit(&self.context, topics).map_err(|denied| denied.describe())?;
+        if self.ledger.outstanding() == 0 {
+            self.progress_at = self.now();
+        }
+        self.ledger.take_update(self.request.max_unacknowledged)
+    }
+
+    fn start_fetch(&mut self) {
+        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
+        let request = self.ledger.feed.request(self.now(), FETCH_WAIT, FETCH_BYTES);
+        self.fetch = Some(Box::pin(async move {
+            let topics =
+                request.partitions.iter().map(|of| (Operation::Read, Resource::topic(of.topic.as_str())));
+            broker.core.permit(&context, topics).map_err(|denied| denied.describe())?;
+            broker.core.await_quota(&context.principal, Used::Fetched).await;
+            let results = broker.gateway.poll(&request).await;
+            broker.charge_fetch(&context, &results);
+            Ok(results)
+        }));
+    }
+
+    fn new_heartbeat(&mut self) -> Heartbeat {
+        self.sequence += 1;
+        Heartbeat {
+            group: self.request.group.clone(),
+            member: self.id.clone(),
+            member_epoch: self.epoch,
+            instance: None,
+            subscription: None,
+            owned: None,
+            leave: None,
+            max_wait: Duration::ZERO,
+            peer: self.context.client.to_string(),
+            call: None,
+            number: self.sequence,
+            start_at_end: self.request.start_at_end,
+            filter: Some(FilterRequest::Any),
+        }
+    }
+
+    fn start_heartbeat(&mut self, is_reconciled: bool) {
+        let mut heartbeat = self.new_heartbeat();
+        let is_complete = std::mem::take(&mut self.must_resubscribe) || self.epoch == 0;
+        heartbeat.max_wait = self.broker.core.config.groups.heartbeat_interval;
+        heartbeat.subscription = is_complete.then(|| Subscription {
+            topics: self.request.topics.clone(),
+            // A member stops waiting for acknowledgements after four fifths of it.
+            rebalance_timeout: Some(self.ack_timeout * 5 / 4),
+            client_id: self.request.client_id.clone(),
+            ..Subscription::default()
+        });
+        if is_reconciled && (std::mem::take(&mut self.must_acknowledge) || is_complete) {
+            heartbeat.owned = Some(self.ledger.owned());
+        }
+        let text = |filter: &Filter| filter.as_str().to_owned();
+        let filter = match self.has_joined {
+            true => self.ledger.feed.filter.as_ref().map(text).map(FilterRequest::Restore),
+            false => self.request.filter.as_ref().map(text).map(FilterRequest::Require),
+        };
+        heartbeat.filter = filter.filter(|_| self.epoch == 0).or(heartbeat.filter);
+        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
+        self.heartbeat_at = self.now().plus(HEARTBEAT_GAP);
+        self.heartbeat = Some(Box::pin(async move {
+            broker.heartbeat(&context, heartbeat).await.map_err(|error| error.describe())
+        }));
+    }
+
+    fn on_heartbeat(&mut self, response: Result<HeartbeatAnswer, Failure>) -> Result<(), Failure> {
+        let response = match response {
+            Ok(response) => response,
+            Err(failure) if failure.action == Action::Fail && !failure.outcome_unknown => {
+                return Err(failure);
+            }
+            Err(failure) => {
+                self.must_resubscribe = true;
+                self.heartbeat_at = self.now().plus(HEARTBEAT_GAP);
+                if failure.action != Action::Rejoin {
+                    return Ok(());
+                }
+                if self.closing.is_some() {
+                    return Err(failure);
+                }
+                // Other members have the partitions already.
+                self.ledger.assign(Vec::new(), self.now());
+                (self.epoch, self.fetch, self.commit) = (0, None, None);
+                return Ok(());
+            }
+        };
+        // The session started no earlier than the heartbeat was sent.
+        self.session_end = self.heartbeat_at.plus(response.session_timeout.saturating_sub(HEARTBEAT_GAP));
+        (self.epoch, self.has_joined) = (response.member_epoch, true);
+        let Some(assignment) = response.assignment else { return Ok(()) };
+        let filter =
+            assignment.filter.as_deref().map(Filter::parse).transpose().map_err(|error| error.describe())?;
+        if filter != self.ledger.feed.filter {
+            self.ledger.feed.filter = filter;
+            self.ledger.feed.discard();
+        }
+        let timeout = response.rebalance_timeout.unwrap_or(self.ack_timeout);
+        self.ledger.assign(assignment.entries, self.now().plus(timeout * 4 / 5));
+        (self.must_acknowledge, self.fetch) = (true, None);
+        Ok(())
+    }
+
+    fn start_commit(&mut self) {
+        let commits: Vec<_> = self.ledger.commits().take(limits::OFFSET_COMMITS_MAX).collect();
+        self.sequence += 1;
+        let request = CommitOffsets {
+            group: self.request.group.clone(),
+            member: Some((self.id.clone(), self.epoch)),
+            number: self.sequence,
+            transaction: None,
+            offsets: commits.iter().map(|(.., offset)| offset.clone()).collect(),
+        };
+        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
+        self.commit_at = self.now().plus(COMMIT_INTERVAL);
+        self.commit = Some(Box::pin(async move {
+            let failures =
+                broker.commit_offsets(&context, request).await.map_err(|error| error.describe())?;
+            Ok((commits, failures))
+        }));
+    }
+
+    /// A heartbeat resolves an error about the membership, and the commit is then repeated.
+    fn on_commit(&mut self, response: Result<Committed, Failure>) -> Result<(), Failure> {
+        let failures = match response {
+            Err(failure) => vec![failure],
+            Ok((commits, failures)) => {
+                let routes = self.broker.routes();
+                for commit @ ((topic, partition), _, offset) in &commits {
+                    let is_deleted = routes.find(topic, *partition, offset.topic_id).is_err();
+                    if is_deleted
+                        || !failures.iter().any(|failed| {
+                            failed.topic == offset.topic && failed.partition == offset.partition
+                        })
+                    {
+                        self.ledger.set_committed(commit);
+                    }
+                }
+                failures.into_iter().map(|failed| failed.failure).collect()
+            }
+        };
+        // After a forced recovery, the offset is beyond the end until the next fetch reports the divergence.
+        let is_fatal =
+            |failure: &&Failure| failure.action == Action::Fail && failure.reason != Reason::OffsetOutOfRange;
+        let fatal = failures.iter().find(is_fatal).cloned();
+        self.commit_failure = failures.into_iter().next();
+        fatal.map_or(Ok(()), Err)
+    }
+
+    /// If this fails, the member's session expires.
+    async fn leave(&mut self) {
+        (self.heartbeat, self.commit, self.fetch) = (None, None, None);
+        let heartbeat = Heartbeat { leave: Some(Leave::Forever), ..self.new_heartbeat() };
+        tokio::time::timeout(STOP_TIMEOUT, self.broker.heartbeat(&self.context, heartbeat)).await.ok();
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.broker.core.metrics.subscriptions.dec();
+    }
+}
+
+/// Waits for a request, and clears its slot.
+async fn next<T>(slot: &mut InFlight<T>) -> Result<T, Failure> {
+    let Some(request) = slot else { return std::future::pending().await };
+    let result = request.await;
+    *slot = None;
+    result
+}

@@ -1,0 +1,242 @@
+//! `flotilla.v1.Messaging`: plain records through any node.
+
+use crate::grpc::call::Changes;
+use crate::grpc::groups::wire::{group_id, named};
+use crate::grpc::queue::wire::filter_from_wire;
+use crate::grpc::{Api, count, status};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response as HttpResponse};
+use flotilla_broker::browse::Record;
+use flotilla_broker::gateway::{Read, ReadLimits, ReadPage, Skipped, Subscribe, Update};
+use flotilla_broker::produce::{NewRecord, Sent};
+use flotilla_proto::convert::{self, Invalid, errors};
+use flotilla_proto::v1;
+use flotilla_proto::v1::messaging_server::Messaging;
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, MemberId, Reason, TopicName};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use std::time::Duration;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+#[tonic::async_trait]
+impl Messaging for Api {
+    async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
+        let (context, (topic, records)) = self.calls.accept("Send", request, send_from_wire)?;
+        let work = async {
+            let sent = self.broker.send_records(&context, &topic, &records).await;
+            sent.map(|sent| v1::SendResponse { results: sent.into_iter().map(sent_to_wire).collect() })
+        };
+        self.calls.unary("Send", &context, Changes::State, work).await
+    }
+
+    async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<v1::ReadResponse>, Status> {
+        let wait = Duration::from_millis(request.get_ref().max_wait_ms.max(0) as u64);
+        let context = self.calls.context_with(&request, wait);
+        let read = self.calls.checked("Read", &context, read_from_wire(request.into_inner()))?;
+        let topic = read.topic.clone();
+        let work =
+            async { self.broker.read_records(&context, read).await.map(|page| page_to_wire(&topic, page)) };
+        self.calls.unary("Read", &context, Changes::Nothing, work).await
+    }
+
+    type SubscribeStream = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
+
+    async fn subscribe(
+        &self,
+        request: Request<Streaming<v1::SubscribeRequest>>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        const CALL: &str = "Subscribe";
+        let (api, context, mut requests) =
+            (self.clone(), self.calls.stream_context(&request), request.into_inner());
+        // Some clients send the first message only after they have received the response's headers.
+        let open = async move {
+            let first = tokio::select! {
+                reason = api.stream_end(&context, crate::shutdown::Phase::Draining) => return Err(Status::unavailable(reason)),
+                first = requests.message() => first?,
+            };
+            let subscribe = api.calls.checked(CALL, &context, subscribe_from_wire(first))?;
+            // A stream that breaks ends like one that is closed.
+            let acks =
+                requests.take_while(|message| std::future::ready(message.is_ok())).filter_map(|message| {
+                    std::future::ready(
+                        message
+                            .ok()
+                            .map(|message| acks_from_wire(message).map_err(|invalid| invalid.describe())),
+                    )
+                });
+            let mut updates = api.calls.checked(
+                CALL,
+                &context,
+                std::sync::Arc::clone(&api.broker).subscribe(&context, subscribe, acks.boxed()).await,
+            )?;
+            let updates = futures::stream::poll_fn(move |task| updates.poll_recv(task));
+            Ok(updates.map(move |update| {
+                update.map(update_to_wire).map_err(|failure| api.calls.refuse(CALL, &context, &failure))
+            }))
+        };
+        Ok(Response::new(futures::TryFutureExt::try_flatten_stream(open).boxed()))
+    }
+}
+
+/// Middleware that reports an oversized `Send` like any other invalid request. tonic reports it as `OUT_OF_RANGE`.
+pub(super) async fn explain_size(request: axum::extract::Request, next: Next) -> HttpResponse {
+    let is_send = request.uri().path() == "/flotilla.v1.Messaging/Send";
+    let response = next.run(request).await;
+    match is_send.then(|| Status::from_header_map(response.headers())).flatten() {
+        Some(refused) if refused.code() == Code::OutOfRange => {
+            let message =
+                format!("the request is too large; send fewer records in each call ({})", refused.message());
+            let response = status::from_failure(&Failure::new(Reason::BatchTooLarge, message))
+                .into_http::<tonic::body::Body>();
+            response.map(axum::body::Body::new).into_response()
+        }
+        _ => response,
+    }
+}
+
+fn send_from_wire(wire: v1::SendRequest) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
+    let record = |wire: v1::NewRecord| {
+        Ok(NewRecord {
+            partition: wire.partition.map(convert::partition_id).transpose()?,
+            key: wire.key.map(Vec::from),
+            value: wire.value.map(Vec::from),
+            headers: wire.headers.into_iter().map(|header| (header.key, header.value.into())).collect(),
+            // Otherwise all records without an ID would be duplicates of each other.
+            message_id: wire.message_id.filter(|id| !id.is_empty()),
+            timestamp: wire.timestamp_ms,
+            deliver_at: wire.deliver_at_ms,
+            expire_at: wire.expire_at_ms,
+            schema_id: wire.schema_id,
+        })
+    };
+    Ok((
+        convert::topic_name(&wire.topic)?,
+        wire.records.into_iter().map(record).collect::<Result<_, Invalid>>()?,
+    ))
+}
+
+fn sent_to_wire(sent: Sent) -> v1::SendResult {
+    v1::SendResult {
+        partition: sent.partition.get() as i32,
+        offset: sent.offset.get() as i64,
+        duplicate: sent.is_duplicate,
+    }
+}
+
+fn read_from_wire(wire: v1::ReadRequest) -> Result<Read, Invalid> {
+    Ok(Read {
+        topic: convert::topic_name(&wire.topic)?,
+        partition: wire.partition.map(convert::partition_id).transpose()?,
+        cursor: wire.cursor,
+        from: wire.from,
+        max_records: count("max_records", wire.max_records)?,
+        max_wait: Duration::from_millis(count("max_wait_ms", wire.max_wait_ms)?),
+        filter: filter_from_wire("filter", wire.filter)?,
+        limits: ReadLimits {
+            max_bytes: count("max_bytes", wire.max_bytes)?,
+            skip_deleted: wire.skip_deleted,
+        },
+    })
+}
+
+fn page_to_wire(topic: &TopicName, page: ReadPage) -> v1::ReadResponse {
+    let unavailable = page.unavailable.iter().map(|(partition, failure)| v1::PartitionError {
+        topic: topic.to_string(),
+        partition: partition.get() as i32,
+        error: Some(errors::to_wire(failure)),
+    });
+    v1::ReadResponse {
+        records: page.records.into_iter().map(|record| record_to_wire(0, topic, record)).collect(),
+        cursor: page.cursor,
+        at_end: page.is_at_end,
+        unavailable: unavailable.collect(),
+        skipped: page.skipped.iter().map(skipped_to_wire).collect(),
+    }
+}
+
+fn record_to_wire(ack_id: u64, topic: &TopicName, record: Record) -> v1::StoredRecord {
+    v1::StoredRecord {
+        topic: topic.to_string(),
+        partition: record.partition.get() as i32,
+        offset: record.offset.get() as i64,
+        timestamp_ms: record.timestamp,
+        key: record.key,
+        value: record.value,
+        headers: record
+            .headers
+            .into_iter()
+            .map(|header| v1::Header { key: header.key, value: header.value })
+            .collect(),
+        message_id: record.message_id,
+        deliver_at_ms: record.deliver_at,
+        expire_at_ms: record.expire_at,
+        schema_id: record.schema_id,
+        ack_id: ack_id as i64,
+    }
+}
+
+fn skipped_to_wire(skipped: &Skipped) -> v1::SkippedRange {
+    v1::SkippedRange {
+        topic: skipped.topic.to_string(),
+        partition: skipped.partition.get() as i32,
+        from_offset: skipped.from.get() as i64,
+        to_offset: skipped.to.get() as i64,
+    }
+}
+
+fn subscribe_from_wire(first: Option<v1::SubscribeRequest>) -> Result<Subscribe, Invalid> {
+    let Some(v1::SubscribeRequest { open: Some(open), ack_ids }) = first else {
+        return Err(Invalid::new("open", "is missing in the first message"));
+    };
+    if !ack_ids.is_empty() {
+        return Err(Invalid::new(
+            "ack_ids",
+            "is set in the first message, but IDs are valid only in their own stream",
+        ));
+    }
+    let member = (!open.member_id.is_empty()).then(|| named("member_id", MemberId::new(&open.member_id)));
+    Ok(Subscribe {
+        group: group_id(&open.group_id)?,
+        topics: open.topics.iter().map(|topic| convert::topic_name(topic)).collect::<Result<_, _>>()?,
+        member: member.transpose()?,
+        client_id: open.client_id,
+        start_at_end: open.start_at_end,
+        filter: filter_from_wire("filter", open.filter)?,
+        max_unacknowledged: count("max_unacknowledged", open.max_unacknowledged)?,
+        ack_timeout: open
+            .ack_timeout
+            .map(|timeout| convert::duration_from_wire("ack_timeout", timeout))
+            .transpose()?,
+        limits: ReadLimits {
+            max_bytes: count("max_bytes", open.max_bytes)?,
+            skip_deleted: open.skip_deleted,
+        },
+    })
+}
+
+fn acks_from_wire(wire: v1::SubscribeRequest) -> Result<Vec<u64>, Invalid> {
+    if wire.open.is_some() {
+        return Err(Invalid::new("open", "was sent twice"));
+    }
+    wire.ack_ids.into_iter().map(|id| count("ack_ids", id)).collect()
+}
+
+fn update_to_wire(update: Update) -> v1::SubscribeResponse {
+    let assignment = update.assignment.map(|partitions| {
+        let partitions = partitions.iter().map(|(topic, partition)| v1::TopicPartition {
+            topic: topic.to_string(),
+            partition: partition.get() as i32,
+        });
+        v1::TopicPartitions { partitions: partitions.collect() }
+    });
+    v1::SubscribeResponse {
+        records: update
+            .records
+            .into_iter()
+            .map(|(id, topic, record)| record_to_wire(id, &topic, record))
+            .collect(),
+        assignment,
+        skipped: update.skipped.iter().map(skipped_to_wire).collect(),
+    }
+}

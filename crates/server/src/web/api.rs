@@ -1,0 +1,119 @@
+//! The HTTP API for records and queues, below `/v1`. Records have the JSON form of the CLI.
+
+mod error;
+mod parameters;
+mod queues;
+mod records;
+
+pub(super) use error::to_response;
+
+use super::body::SizeLimit;
+use super::error::{Code, Error};
+use super::route::Route;
+use flotilla_broker::{Broker, Context};
+use http::request::Parts;
+use parameters::Parameters;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+/// The largest record fits even if all of its bytes are escaped.
+pub(super) const BODY: SizeLimit = SizeLimit {
+    max_bytes: flotilla_export::json::ENCODED_MAX_BYTES,
+    remedy: "send fewer records in each request",
+};
+/// The time that a long poll may add to `limits.deadline`.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const OPENAPI: &str = include_str!("api/openapi.json");
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Call {
+    OpenApi,
+    Send,
+    Read,
+    Pull,
+    Settle,
+}
+
+pub(crate) const ROUTES: &[(&str, Call)] = &[
+    ("GET /v1/openapi.json", Call::OpenApi),
+    ("POST /v1/topics/{topic}/records", Call::Send),
+    ("GET /v1/topics/{topic}/records", Call::Read),
+    ("POST /v1/queues/{group}/pull", Call::Pull),
+    ("POST /v1/queues/{group}/settle", Call::Settle),
+];
+
+impl Call {
+    pub(super) const fn is_long_poll(self) -> bool {
+        matches!(self, Self::Read | Self::Pull)
+    }
+}
+
+pub(super) fn matches(head: &Parts) -> bool {
+    head.uri.path().split('/').nth(1) == Some("v1")
+}
+
+pub(super) fn find(head: &Parts, is_enabled: bool) -> Result<Route<Call>, Error> {
+    if !is_enabled {
+        return Err(Error::new(
+            Code::NotFound,
+            "the HTTP API is disabled on this node; set listen.api = true",
+        ));
+    }
+    Route::find(ROUTES, &head.method, head.uri.path(), |_| "GET /v1/openapi.json lists the paths")
+}
+
+/// Returns a JSON document. The `Content-Type` of the request is ignored, because `curl -d` sends that of a form.
+pub(super) async fn handle(
+    broker: &Broker,
+    context: &Context,
+    route: &Route<Call>,
+    head: &Parts,
+    body: Vec<u8>,
+) -> Result<String, Error> {
+    let query = head.uri.query().unwrap_or_default();
+    let topic = || {
+        parameters::name(
+            "topic",
+            route.parameter("topic").unwrap_or_default(),
+            flotilla_types::TopicName::new,
+        )
+    };
+    let group = || {
+        parameters::name("group", route.parameter("group").unwrap_or_default(), flotilla_types::GroupId::new)
+    };
+    let parameters = Parameters::parse(query, parameters::of(route.call))?;
+    match route.call {
+        Call::OpenApi => Ok(OPENAPI.to_owned()),
+        Call::Send => records::send(broker, context, topic()?, &parameters, body).await,
+        Call::Read => records::read(broker, context, topic()?, &parameters).await,
+        Call::Pull => queues::pull(broker, context, group()?, parse(&body)?).await,
+        Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await,
+    }
+}
+
+fn invalid(message: impl AsRef<str>) -> Error {
+    Error::new(Code::BadRequest, message)
+}
+
+/// Editors on Windows start a file with a byte order mark.
+fn without_mark(body: &[u8]) -> &[u8] {
+    body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    let body = without_mark(body);
+    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
+        return Err(invalid("the body is encoded in UTF-16, expected UTF-8"));
+    }
+    // serde would read the fields of a struct from an array.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(invalid("the body is not a JSON object; GET /v1/openapi.json describes it"));
+    }
+    serde_json::from_slice(body).map_err(|error| {
+        invalid(if error.is_data() {
+            format!("invalid body: {error}")
+        } else {
+            format!("malformed JSON: {error}")
+        })
+    })
+}

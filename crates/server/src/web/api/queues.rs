@@ -1,0 +1,118 @@
+//! Leases and settles the records of a queue group.
+
+use super::error::{failed, to_json};
+use super::records::write_records;
+use super::{invalid, parameters};
+use crate::web::error::Error;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use flotilla_broker::browse::Record;
+use flotilla_broker::queue::{Delivery, Outcome, Pull, Settlement, Side};
+use flotilla_broker::{Broker, Context};
+use flotilla_types::{GroupId, TopicName};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+const PULL_MAX: u32 = 1000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PullBody {
+    topic: String,
+    limit: Option<u32>,
+    wait: Option<String>,
+    lease: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SettleBody {
+    settlements: Vec<SettlementBody>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SettlementBody {
+    delivery_id: String,
+    #[serde(with = "OutcomeName")]
+    outcome: Outcome,
+    delay: Option<String>,
+    reason: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(remote = "Outcome", rename_all = "lowercase")]
+enum OutcomeName {
+    #[serde(rename = "ack")]
+    Acknowledge,
+    Release,
+    Retry,
+    Reject,
+    Extend,
+}
+
+pub(super) async fn pull(
+    broker: &Broker,
+    context: &Context,
+    group: GroupId,
+    body: PullBody,
+) -> Result<String, Error> {
+    let topic = parameters::name("topic", &body.topic, TopicName::new)?;
+    let pull = Pull {
+        group,
+        topic: topic.clone(),
+        max_records: parameters::limit(body.limit, PULL_MAX)?,
+        max_wait: parameters::wait(body.wait.as_deref().unwrap_or_default())?,
+        lease: body.lease.map(|lease| parameters::time("lease", &lease)).transpose()?,
+        side: Side::Stable,
+    };
+    let deliveries = broker.pull(context, pull).await.map_err(failed)?;
+    let deliveries = write_records(broker, context, topic, deliveries.iter().map(split).collect()).await?;
+    Ok(format!("{{\"deliveries\":{deliveries}}}\n"))
+}
+
+/// The record, and the fields of the delivery.
+fn split(delivery: &Delivery) -> (Record, Value) {
+    let Delivery { partition, offset, timestamp, schema_id, .. } = *delivery;
+    let record = Record { partition, offset, timestamp, schema_id, ..Record::parse(&delivery.record, 0) };
+    let fields = json!({
+        "delivery_id": BASE64_STANDARD.encode(&delivery.id),
+        "delivery_count": delivery.delivery_count,
+        "acquire_count": delivery.acquire_count,
+        "lease_expires_ms": delivery.lease_expires,
+    });
+    (record, fields)
+}
+
+pub(super) async fn settle(
+    broker: &Broker,
+    context: &Context,
+    group: &GroupId,
+    body: SettleBody,
+) -> Result<String, Error> {
+    let parse = |(index, body): (usize, &SettlementBody)| {
+        let id = BASE64_STANDARD.decode(&body.delivery_id);
+        let id = id.map_err(|_| {
+            invalid(format!(
+                "settlement {index}: delivery_id is \"{:.80}\", expected the ID of a delivery",
+                body.delivery_id
+            ))
+        })?;
+        let delay = body
+            .delay
+            .as_deref()
+            .map(|delay| parameters::time(&format!("settlement {index}: delay"), delay))
+            .transpose()?;
+        Ok(Settlement {
+            id: id.into(),
+            outcome: body.outcome,
+            delay,
+            reason: body.reason.clone().unwrap_or_default(),
+            unprocessed: false,
+        })
+    };
+    let settlements = body.settlements.iter().enumerate().map(parse).collect::<Result<_, Error>>()?;
+    let failures = broker.settle(context, group, settlements).await.map_err(failed)?;
+    let results = body.settlements.iter().zip(&failures);
+    let results: Value = results.map(|(body, failure)| json!({"delivery_id": body.delivery_id, "error": failure.as_ref().map(to_json)})).collect();
+    Ok(format!("{}\n", json!({"failed": failures.iter().flatten().count(), "results": results})))
+}

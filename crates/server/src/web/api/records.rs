@@ -1,0 +1,189 @@
+//! Sends and reads the records of a topic.
+
+use super::error::{failed, to_json};
+use super::parameters::{self, Parameters};
+use super::{invalid, parse, without_mark};
+use crate::web::error::Error;
+use flotilla_broker::browse::{Converter, Record};
+use flotilla_broker::gateway::{Read, ReadLimits};
+use flotilla_broker::produce::NewRecord;
+use flotilla_broker::{Broker, Context};
+use flotilla_export::input::{self, Input};
+use flotilla_export::{Fields, json as line};
+use flotilla_filter::Filter;
+use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::{PartitionId, TopicName, limits};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SendBody {
+    records: Vec<IgnoredAny>,
+}
+
+/// A record, and the JSON that the topic's schema has to encode as its value.
+type Parsed = (NewRecord, Option<Vec<u8>>);
+
+pub(super) async fn send(
+    broker: &Broker,
+    context: &Context,
+    topic: TopicName,
+    parameters: &Parameters,
+    body: Vec<u8>,
+) -> Result<String, Error> {
+    let has_schema = broker.routes().topics.get(&topic).is_some_and(|topic| topic.resolved.schema_subject);
+    let encodes = !parameters.flag("raw")? && has_schema;
+    let parsed = parse_records(&body, encodes)?;
+    drop(body);
+    let records = if parsed.iter().any(|(_, document)| document.is_some()) {
+        broker
+            .with_converter(context, &topic, move |converter| encode(converter, parsed))
+            .await
+            .map_err(failed)??
+    } else {
+        parsed.into_iter().map(|(record, _)| record).collect()
+    };
+    let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
+    let results: Vec<_> =
+        sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
+    Ok(format!("{}\n", json!({"results": results})))
+}
+
+fn parse_records(body: &[u8], encodes: bool) -> Result<Vec<Parsed>, Error> {
+    let (count, limit) = (parse::<SendBody>(body)?.records.len(), limits::BATCH_MAX_RECORDS as usize);
+    if !(1..=limit).contains(&count) {
+        return Err(invalid(format!("the request has {count} records, expected 1 to {limit}")));
+    }
+    let items =
+        input::items(without_mark(body), "records").ok_or_else(|| invalid("the body is not UTF-8"))?;
+    let parse =
+        |(index, item)| parse_record(item, encodes).map_err(|why| invalid(format!("record {index}: {why}")));
+    items.into_iter().enumerate().map(parse).collect()
+}
+
+/// A copy of a stored record keeps its bytes, and its partition is selected again, as in `flotilla produce`.
+fn parse_record(item: &[u8], encodes: bool) -> Result<Parsed, String> {
+    let quoted = input::quote_value(item);
+    let (Input { key, value, headers, message_id, timestamp, deliver_at, expire_at, mut stored }, info) =
+        input::from_json(quoted.as_deref().unwrap_or(item))?;
+    let partition = match stored.remove("partition").filter(|partition| !info.is_copy && !partition.is_null())
+    {
+        Some(given) => Some(
+            serde_json::from_value(given.clone())
+                .map_err(|_| format!("partition is {given}, expected an integer of at least 0"))?,
+        ),
+        None => None,
+    };
+    if let Some(name) = stored.keys().next().filter(|_| !info.is_copy) {
+        return Err(format!("{name} cannot be set"));
+    }
+    // JSON never starts with the zero byte of Confluent's prefix.
+    let is_encoded = info.schema_id.is_some()
+        || info.is_copy
+        || value.as_ref().is_some_and(|value| value.first() == Some(&0));
+    let document =
+        value.clone().filter(|_| encodes && !is_encoded).map(|value| info.decoded.unwrap_or(value));
+    let (message_id, schema_id) = (message_id.filter(|id| !id.is_empty()), info.schema_id);
+    Ok((
+        NewRecord { partition, key, value, headers, message_id, timestamp, deliver_at, expire_at, schema_id },
+        document,
+    ))
+}
+
+fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<Vec<NewRecord>, Error> {
+    let encode = |(index, (mut record, document)): (usize, Parsed)| {
+        if let Some(encoded) = document.and_then(|document| converter.encode(&document, None)) {
+            let encoded = encoded.map_err(|why| invalid(format!("record {index}: {why}")))?;
+            record.headers.retain(|(name, _)| name != VALUE_SCHEMA_ID);
+            record.headers.extend(encoded.header.map(|content| (VALUE_SCHEMA_ID.to_owned(), content)));
+            (record.value, record.schema_id) = (Some(encoded.value.into()), encoded.batch_schema_id);
+        }
+        Ok(record)
+    };
+    parsed.into_iter().enumerate().map(encode).collect()
+}
+
+pub(super) async fn read(
+    broker: &Broker,
+    context: &Context,
+    topic: TopicName,
+    parameters: &Parameters,
+) -> Result<String, Error> {
+    let filter = Some(parameters.text("filter")).filter(|text| !text.is_empty());
+    let read = Read {
+        topic: topic.clone(),
+        partition: parameters.number("partition")?.map(PartitionId),
+        cursor: parameters.text("cursor").to_owned(),
+        from: parameters.text("from").to_owned(),
+        max_records: parameters::limit(parameters.number("limit")?, limits::BATCH_MAX_RECORDS)? as usize,
+        max_wait: parameters::wait(parameters.text("wait"))?,
+        filter: filter.map(Filter::parse).transpose().map_err(failed)?,
+        limits: ReadLimits {
+            max_bytes: parameters.number("max_bytes")?.unwrap_or(0) as usize,
+            skip_deleted: parameters.flag("skip_deleted")?,
+        },
+    };
+    let page = broker.read_records(context, read).await.map_err(failed)?;
+    let records = page.records.into_iter().map(|record| (record, Value::Null)).collect();
+    let records = write_records(broker, context, topic, records).await?;
+    let unavailable: Value = page
+        .unavailable
+        .iter()
+        .map(|(partition, failure)| json!({"partition": partition, "error": to_json(failure)}))
+        .collect();
+    let skipped: Value =
+        page.skipped.iter().map(|skipped| json!({"partition": skipped.partition, "from_offset": skipped.from, "to_offset": skipped.to})).collect();
+    let (cursor, at_end) = (page.cursor, page.is_at_end);
+    Ok(format!(
+        "{{\"records\":{records},\"cursor\":\"{cursor}\",\"at_end\":{at_end},\"unavailable\":{unavailable},\"skipped\":{skipped}}}\n"
+    ))
+}
+
+/// A JSON array. Each record has the fields of its object too, and its value as JSON if it has a schema.
+pub(super) async fn write_records(
+    broker: &Broker,
+    context: &Context,
+    topic: TopicName,
+    records: Vec<(Record, Value)>,
+) -> Result<String, Error> {
+    if records.is_empty() {
+        return Ok("[]".to_owned());
+    }
+    let name = topic.clone();
+    let write = move |converter: &Converter| {
+        let lines: Vec<_> =
+            records.into_iter().map(|(record, more)| write_record(converter, &name, &record, more)).collect();
+        format!("[{}]", lines.join(","))
+    };
+    broker.with_converter(context, &topic, write).await.map_err(failed)
+}
+
+fn write_record(converter: &Converter, topic: &TopicName, record: &Record, more: Value) -> String {
+    let mut object = line::to_json(&Fields {
+        topic: topic.as_str(),
+        partition: record.partition,
+        offset: record.offset,
+        leader_epoch: record.leader_epoch,
+        timestamp: record.timestamp,
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: record.headers.iter().map(|header| (header.key.as_str(), &header.value[..])).collect(),
+        message_id: record.message_id.as_deref(),
+        producer: record.producer,
+        deliver_at: record.deliver_at,
+        expire_at: record.expire_at,
+        schema_id: record.schema_id,
+    });
+    if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
+        // A delivery has no leader epoch and no producer.
+        object.retain(|name, _| !["leader_epoch", "producer_id", "producer_epoch"].contains(&name.as_str()));
+        object.extend(more);
+    }
+    let mut text = object.to_string();
+    if let Some(Ok(decoded)) = converter.decode_for_export(record) {
+        line::append_decoded(&mut text, &decoded.json);
+    }
+    text
+}
