@@ -73,6 +73,7 @@ impl Global {
             cafile,
             cert,
             cert_key,
+            forward,
             no_progress: _,
             otlp,
             trace_ratio,
@@ -90,7 +91,7 @@ impl Global {
         ];
         let flags = named.into_iter().filter(|(_, value)| value.is_some()).map(|(flag, _)| flag);
         let keys = set.iter().map(|setting| format!("-X {}", setting.split('=').next().unwrap_or_default()));
-        flags.chain(verbose.then_some("--verbose")).map(str::to_owned).chain(keys).collect()
+        flags.chain(forward.then_some("--forward")).chain(verbose.then_some("--verbose")).map(str::to_owned).chain(keys).collect()
     }
 
     /// The connection and TLS options of the command line, each preceded by a space. A suggested command needs them to
@@ -106,7 +107,8 @@ impl Global {
         ];
         let named = named.into_iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
         let all = named.chain(self.set.iter().map(|setting| ("-X", setting)));
-        all.fold(String::new(), |text, (flag, value)| format!("{text} {}", shell::option(flag, value)))
+        let forward = if self.forward { " --forward" } else { "" };
+        all.fold(forward.to_owned(), |text, (flag, value)| format!("{text} {}", shell::option(flag, value)))
     }
 }
 

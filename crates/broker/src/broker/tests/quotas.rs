@@ -2,12 +2,16 @@
 
 use crate::access::quotas::Used;
 use crate::admin::{ListAccess, Rule};
+use crate::gateway::{Read, ReadLimits};
+use crate::produce::NewRecord;
 use crate::queue::{Event, Open, Pull, Room, StreamOptions};
 use crate::telemetry::metrics::BoundLabel;
 use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
 use crate::{Context, Denied, fetch};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, TopicName};
+use flotilla_types::trace::Carried;
+use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, Reason, TopicName};
+use flotilla_types::error::Describe;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -26,6 +30,8 @@ enum Call {
     Pull,
     Receive,
     Metadata,
+    ForwardedProduce,
+    ForwardedFetch,
 }
 
 /// A node with one record in the topic `source`, an empty topic `sink`, and ACLs that allow every principal to use them.
@@ -102,6 +108,18 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
             assert!(matches!(event, Ok(Event::Records(_))), "{event:?}");
             None
         }
+        Call::ForwardedProduce => {
+            let request = batch(&TopicName::new("sink").unwrap(), &[VALUE], None);
+            assert!(broker.ready_to_produce(caller).await);
+            let (throttle_time, forwarded) = broker.forward_produce(caller, request, Carried::Absent).await;
+            forwarded.unwrap().await.unwrap();
+            Some(throttle_time)
+        }
+        Call::ForwardedFetch => {
+            let request = fetch::Request { max_wait: MAX_WAIT, ..fetch_request(&[(&source, 0, 0)]) };
+            let caller = Context { forwarding: true, ..caller.clone() };
+            Some(broker.fetch(&caller, request).await.unwrap().throttle_time)
+        }
         Call::Metadata => {
             broker.metadata(caller, &BTreeSet::from([source])).unwrap();
             None
@@ -125,6 +143,8 @@ async fn every_operation_charges_and_waits_for_its_quotas() {
         (Call::Pull, vec![(Fetched, record_bytes)], None),
         (Call::Receive, vec![(Fetched, record_bytes)], None),
         (Call::Metadata, vec![], None),
+        (Call::ForwardedProduce, vec![(Produced, batch_bytes), (Requests, 1)], Some(batch_bytes - 1)),
+        (Call::ForwardedFetch, vec![(Fetched, batch_bytes)], Some(batch_bytes - 1)),
     ];
     for (row, (call, charges, throttle_time)) in table.into_iter().enumerate() {
         let caller = limited(&node, format!("within-{row}")).await;
@@ -147,6 +167,32 @@ async fn every_operation_charges_and_waits_for_its_quotas() {
                 "{call:?}, {used:?}"
             );
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn plain_records_are_charged_once_and_a_long_delay_fails_the_request() {
+    let node = start().await;
+    let caller = limited(&node, "billing".to_owned()).await;
+    let name = |name| TopicName::new(name).unwrap();
+    let records = [NewRecord { value: Some(VALUE.into()), ..NewRecord::default() }];
+    let send = async || node.broker.send_records(&caller, &name("sink"), &records).await.map(drop);
+    let read = Read {
+        topic: name("source"),
+        partition: None,
+        cursor: String::new(),
+        from: String::new(),
+        max_records: 1,
+        max_wait: Duration::ZERO,
+        filter: None,
+        limits: ReadLimits::default(),
+    };
+    let read = async || node.broker.read_records(&caller, read.clone()).await.map(drop);
+    assert_eq!((send().await, read().await), (Ok(()), Ok(())));
+    // The value, and for a write the four bytes that frame it.
+    assert_eq!(Used::ALL.map(|used| usage(&node, &caller, used)), [9, 5, 0]);
+    for result in [send().await, read().await] {
+        assert_eq!(result.unwrap_err().describe().reason, Reason::QuotaExceeded);
     }
 }
 

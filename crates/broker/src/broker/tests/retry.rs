@@ -10,7 +10,7 @@ use crate::forward::{Component, LeaderRequest, Message, Request, RequestError, W
 use crate::recovery::{amend, apply, contents, survey};
 use crate::testing::{Cluster, Script, context, create};
 use crate::transactions::{self, InitProducer, lead};
-use crate::{Config, ForwardError, groups, membership, queue, schemas};
+use crate::{Config, ForwardError, gateway, groups, membership, queue, schemas};
 use bytes::Bytes;
 use flotilla_types::Reason::{CoordinatorLoading, LeaderNotAvailable, NotCoordinator, NotFound, NotLeader};
 use flotilla_types::error::Describe;
@@ -284,6 +284,13 @@ async fn every_request_follows_its_retry_rule() {
 
     table.row(&*broker, sample::<crate::broker::relay::ProduceRecord>(), &RELAY).await;
     table.one_node::<PollEvents>(&*broker).await;
+    table.one_node::<gateway::produce::ForwardProduce>(&*broker.gateway).await;
+    table.one_node::<gateway::fetch::ForwardFetch>(&*broker.gateway).await;
+    table.one_node::<gateway::fetch::ForwardOffsets>(&*broker.gateway).await;
+    table.one_node::<gateway::receive::OpenStream>(&*broker.gateway).await;
+    table.one_node::<gateway::receive::PollStream>(&*broker.gateway).await;
+    table.one_node::<gateway::receive::InterruptStream>(&*broker.gateway).await;
+    table.one_node::<gateway::receive::CloseStream>(&*broker.gateway).await;
     table.one_node::<crate::browse::Browse>(&broker.browser).await;
     table.one_node::<crate::monitor::rates::GetTraffic>(&broker.monitor).await;
     table.one_node::<crate::monitor::readers::GetReaderReport>(&broker.monitor).await;

@@ -37,6 +37,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.monitor();
     samples.traces();
     samples.browse();
+    samples.gateway();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -592,6 +593,57 @@ impl Samples {
             "stored_bytes": 30,
         });
         self.add("Browse", of::<crate::browse::Browse>(request), page);
+    }
+
+    fn gateway(&mut self) {
+        use crate::gateway::fetch::{ForwardFetch, ForwardOffsets};
+        use crate::gateway::produce::ForwardProduce;
+        use crate::gateway::receive::{CloseStream, InterruptStream, OpenStream, PollStream};
+        let header = format!("AQAAAAEA{}", "A".repeat(56));
+        let produce = json!({
+            "topic": "orders", "topic_id": 7, "partition": 1, "header": header, "body": "CgA=", "has_checksum": true,
+            "expected_offset": 4, "transactional_id": "t", "default_dedup_window": secs(300), "timeout": secs(30),
+            "traceparent": "",
+        });
+        let answer = json!({"base_offset": 4, "append_time": 1001, "log_start": 3, "duplicate": true});
+        self.add("ForwardProduce", of::<ForwardProduce>(&produce), json!({"Ok": answer}));
+        let rejected = json!({"failure": failure(), "records": [{"index": 2, "failure": failure()}]});
+        self.add("ForwardProduce.Rejected", of::<ForwardProduce>(produce), json!({"Err": rejected}));
+        let fetch = json!({
+            "partitions": [{"topic": "orders", "partition": 1, "topic_id": 7, "offset": 4, "leader_epoch": 3,
+            "last_fetched_epoch": 2, "max_bytes": 100}], "min_bytes": 1, "max_bytes": 200, "max_wait": secs(5),
+            "isolation": "ReadCommitted", "sparse": true, "filter": "true", "validate_only": true,
+        });
+        let fetched = json!({
+            "topic": "orders", "partition": 1, "leader_epoch": 3, "high_watermark": 10, "last_stable": 9,
+            "log_start": 3, "batches": [{"base_offset": 4, "last_offset_delta": 1, "term": 3, "append_time": 1001,
+            "header": header, "body": "CgA="}], "next_offset": 6, "diverging_offset": 5, "sparse": true,
+            "compacted": true, "scanned_bytes": 60, "error": failure(),
+        });
+        self.add("ForwardFetch", of::<ForwardFetch>(fetch), [fetched]);
+        let query = json!({"topic": "orders", "partition": 1, "position": "Latest"});
+        let found = json!({
+            "topic": "orders", "partition": 1, "offset": 4, "timestamp": 1001, "leader_epoch": 3, "error": failure(),
+        });
+        let offsets = json!({"queries": [query], "isolation": "ReadUncommitted"});
+        self.add("ForwardOffsets", of::<ForwardOffsets>(offsets), [found]);
+        let open = json!({
+            "group": "g", "member": "m", "partitions": [["orders", 1]], "held": ["AQID"], "filter": "true",
+            "options": {"confirms_start": true, "report_group": true, "report_idle": true, "require_group": true,
+            "probe": "FreshOnly", "side": "Canary"},
+        });
+        self.add("OpenStream", of::<OpenStream>(open), 12);
+        let poll = json!({"stream": 12, "number": 2, "room": {"records": 3, "bytes": 100}, "reset_idle": true});
+        for (name, event) in [
+            ("Records", json!([delivery()])),
+            ("Lost", json!(["AQID"])),
+            ("Idle", json!(true)),
+            ("Group", json!({"created": true, "policy": policy()})),
+        ] {
+            self.add(&format!("PollStream.{name}"), of::<PollStream>(&poll), json!({name: event}));
+        }
+        self.add("InterruptStream", InterruptStream { stream: 12, number: 2 }, ());
+        self.add("CloseStream", CloseStream { stream: 12 }, ());
     }
 
     fn schemas(&mut self) {

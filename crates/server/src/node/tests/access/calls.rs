@@ -35,7 +35,7 @@ fn row(call: &'static str, request: impl Message, needs: &'static [Need], answer
 }
 
 pub(super) fn table() -> Vec<Row> {
-    let mut table: Vec<Row> = [admin(), cluster(), groups(), log(), queue(), schemas(), transactions()]
+    let mut table: Vec<Row> = [admin(), cluster(), groups(), log(), messaging(), queue(), schemas(), transactions()]
         .into_iter()
         .flatten()
         .collect();
@@ -323,6 +323,18 @@ fn log() -> Vec<Row> {
             Code::Ok,
         ),
         row("Log/Produce", request(1, "t", 0, &["a"]), &[("write", "topic:t")], Code::Ok),
+    ]
+}
+
+fn messaging() -> Vec<Row> {
+    let send = v1::SendRequest { topic: no(), records: vec![v1::NewRecord::default()] };
+    let read = v1::ReadRequest { topic: no(), ..Default::default() };
+    let open = v1::Subscription { group_id: no(), topics: vec![no()], ..Default::default() };
+    let subscribe = v1::SubscribeRequest { open: Some(open), ack_ids: Vec::new() };
+    vec![
+        row("Messaging/Read", read, &[("read", "topic:no")], Code::NotFound),
+        row("Messaging/Send", send, &[("write", "topic:no")], Code::NotFound),
+        row("Messaging/Subscribe", subscribe, &[("read", "topic:no"), ("read", "group:no")], Code::NotFound),
     ]
 }
 

@@ -87,6 +87,35 @@ async fn every_route_authenticates_and_authorizes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_route_of_the_http_api_authenticates_and_authorizes() {
+    let (topic_acl, group_acl) = (("read", "topic:t"), ("read", "group:g"));
+    let cases: [(_, _, &[_]); 5] = [
+        ("GET /v1/openapi.json", "", &[]),
+        ("POST /v1/topics/{topic}/records", r#"{"records":[{"value":"a"}]}"#, &[("write", "topic:t")]),
+        ("GET /v1/topics/{topic}/records", "", &[topic_acl]),
+        ("POST /v1/queues/{group}/pull", r#"{"topic":"t"}"#, &[topic_acl, group_acl]),
+        ("POST /v1/queues/{group}/settle", r#"{"settlements":[{"delivery_id":"AQID","outcome":"ack"}]}"#, &[group_acl]),
+    ];
+    assert!(crate::web::api::ROUTES.iter().map(|route| route.0).eq(cases.map(|case| case.0)));
+    let (dev, _) = strict(AuthMode::Required).await;
+    let (node, broker) = (&dev.node, &dev.node.broker);
+    topic(broker, "t").await;
+    for (index, (route, body, acls)) in cases.into_iter().enumerate() {
+        let line = format!("{} {body}", route.replace("{topic}", "t").replace("{group}", "g"));
+        assert_eq!(rest(node, &line, &[]).await.0, 401, "{route}");
+        let principal = format!("user{index}");
+        let header = bearer(&token(broker, &principal, None).await);
+        for acl in acls {
+            assert_eq!(rest(node, &line, &[&header]).await.0, 403, "{route}");
+            broker.grant(&administrator(), rule(&principal, *acl)).await.unwrap();
+        }
+        let (status, response) = rest(node, &line, &[&header]).await;
+        assert_eq!(status, 200, "{route}: {response}");
+    }
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_waits_for_its_quota() {
     let (dev, _) = strict(AuthMode::Required).await;
     let broker = &dev.node.broker;

@@ -15,6 +15,7 @@ async fn only_a_navigation_to_the_root_is_redirected_and_only_if_the_console_is_
         let mut client = site.browser().with("Content-Type", "");
         for (name, value, is_navigation) in [
             ("Accept", "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2", false),
+            ("Accept", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8", true),
             ("Sec-Fetch-Mode", "cors", false),
             ("Sec-Fetch-Mode", "navigate", true),
             ("Upgrade-Insecure-Requests", "1", true),
@@ -26,6 +27,8 @@ async fn only_a_navigation_to_the_root_is_redirected_and_only_if_the_console_is_
         for path in ["/console", HOME] {
             client.get(path).await.expect(if is_on { 200 } else { 404 }, "");
         }
+        let (status, text) = if is_on { (200, "openapi") } else { (404, "set listen.api = true") };
+        client.get("/v1/openapi.json").await.expect(status, text);
         client.get("/consoles").await.expect(404, "error_code");
         site.stop().await;
     }

@@ -1,0 +1,206 @@
+//! `Subscribe` delivers each record at least once, and commits only what is acknowledged.
+
+use super::*;
+use crate::groups::{FetchOffsets, Heartbeat, Seek, SeekTo, Subscription};
+use crate::testing::group_heartbeat;
+use futures::StreamExt;
+use futures::channel::mpsc;
+
+/// Long enough for a rebalance or an election.
+const QUIET: Duration = Duration::from_secs(20);
+
+struct Caller {
+    acks: mpsc::UnboundedSender<Result<Vec<u64>, Failure>>,
+    updates: Subscribed,
+    partitions: Vec<u32>,
+}
+
+fn request() -> Subscribe {
+    Subscribe {
+        group: group(),
+        topics: vec![orders()],
+        member: None,
+        client_id: "test".to_owned(),
+        start_at_end: false,
+        filter: None,
+        max_unacknowledged: 0,
+        ack_timeout: None,
+        limits: ReadLimits::default(),
+    }
+}
+
+async fn subscribe(broker: &Arc<Broker>, request: Subscribe) -> Result<Caller, Failure> {
+    let (acks, stream) = mpsc::unbounded();
+    let updates = Arc::clone(broker).subscribe(&context(), request, stream.boxed()).await;
+    Ok(Caller { acks, updates: updates.map_err(|error| error.describe())?, partitions: Vec::new() })
+}
+
+impl Caller {
+    /// The IDs and the numbers of the records that arrive until the stream is quiet.
+    async fn drain(&mut self) -> Result<(Vec<u64>, Vec<u32>), Failure> {
+        let mut records = Vec::new();
+        while let Ok(Some(update)) = tokio::time::timeout(QUIET, self.updates.recv()).await {
+            let update = update?;
+            if let Some(assignment) = update.assignment {
+                self.partitions = assignment.iter().map(|(_, partition)| partition.get()).collect();
+            }
+            records.extend(update.records.iter().map(|(id, _, record)| (*id, number(record))));
+        }
+        Ok(records.into_iter().unzip())
+    }
+
+    fn ack(&self, ids: &[u64]) {
+        self.acks.unbounded_send(Ok(ids.to_vec())).unwrap();
+    }
+}
+
+async fn committed(broker: &Broker) -> Vec<i64> {
+    let fetch = FetchOffsets { group: group(), partitions: Vec::new(), member_epoch: None, require_stable: false };
+    let fetched = broker.fetch_offsets(&context(), fetch).await.unwrap();
+    fetched.offsets.iter().map(|commit| commit.offset).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivery_is_bounded_and_the_commit_stops_at_the_first_gap() {
+    let cluster = start(1).await;
+    let (_, broker) = leader_and_other(&cluster);
+    send_numbers(&broker, 0..10, 1).await;
+    let mut caller = subscribe(&broker, Subscribe { max_unacknowledged: 4, ..request() }).await.unwrap();
+    let (ids, numbers) = caller.drain().await.unwrap();
+    assert_eq!((numbers, &caller.partitions[..]), (vec![0, 1, 2, 3], &[0][..]));
+    caller.ack(&[ids[0], ids[2], ids[3], ids[3]]);
+    assert_eq!(caller.drain().await.unwrap().1, [4, 5, 6]);
+    assert_eq!(committed(&broker).await, [1]);
+    caller.ack(&[ids[1]]);
+    assert_eq!(caller.drain().await.unwrap().1, [7]);
+    assert_eq!(committed(&broker).await, [4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_member_continues_after_the_last_acknowledgement() {
+    let cluster = start(1).await;
+    send_numbers(cluster.broker(NodeId(1)), 0..6, 1).await;
+    for (first, broker) in (0..).step_by(2).zip(cluster.brokers()) {
+        let mut caller = subscribe(broker, request()).await.unwrap();
+        let (ids, numbers) = caller.drain().await.unwrap();
+        assert_eq!(numbers, Vec::from_iter(first..6));
+        caller.ack(&ids[..2]);
+        if first == 0 {
+            // The end of the stream confirms the commit.
+            caller.acks.close_channel();
+            assert!(caller.updates.recv().await.is_none());
+            assert_eq!(committed(broker).await, [2]);
+        }
+    }
+    cluster.until("the members end", |cluster| cluster.brokers().all(|of| of.metrics().subscriptions.get() == 0)).await;
+    assert_eq!(committed(cluster.broker(NodeId(1))).await, [6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_moves_only_after_its_records_are_acknowledged() {
+    let cluster = start(2).await;
+    let (one, two) = (cluster.broker(NodeId(1)), cluster.broker(NodeId(2)));
+    send_numbers(one, 0..4, 2).await;
+    let mut first = subscribe(one, request()).await.unwrap();
+    let (ids, _) = first.drain().await.unwrap();
+    let mut second = subscribe(two, request()).await.unwrap();
+    assert_eq!((second.drain().await.unwrap().1, second.partitions.len()), (vec![], 0));
+    first.ack(&ids);
+    send_numbers(one, 4..6, 2).await;
+    for caller in [&mut first, &mut second] {
+        let (_, numbers) = caller.drain().await.unwrap();
+        assert_eq!(caller.partitions.len(), 1);
+        assert_eq!(numbers, [4 + caller.partitions[0]]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_shared_with_the_members_of_a_library() {
+    let cluster = start(2).await;
+    let broker = cluster.broker(NodeId(1));
+    let mut caller = subscribe(broker, request()).await.unwrap();
+    caller.drain().await.unwrap();
+    let subscription = Some(Subscription { topics: vec![orders()], ..Subscription::default() });
+    let mut epoch = 0;
+    let entries = until("an assignment", async || {
+        let heartbeat = Heartbeat { subscription: subscription.clone(), ..group_heartbeat(group(), "library", epoch) };
+        let response = broker.heartbeat(&context(), heartbeat).await.unwrap();
+        epoch = response.member_epoch;
+        response.assignment.map(|assignment| assignment.entries).filter(|entries| !entries.is_empty())
+    })
+    .await;
+    let assignment = caller.updates.recv().await.unwrap().unwrap().assignment.unwrap();
+    assert_eq!((entries.len(), assignment), (1, vec![(orders(), PartitionId(1 - entries[0].partition.get()))]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_survives_the_loss_of_the_leader_or_the_coordinator() {
+    for is_coordinator in [false, true] {
+        let mut cluster = start(1).await;
+        let dead = if is_coordinator { cluster.coordinator(&group()).await } else { leader_and_other(&cluster).0 };
+        let broker = Arc::clone(cluster.brokers().find(|broker| broker.node() != dead).unwrap());
+        send_numbers(&broker, 0..2, 1).await;
+        let mut caller = subscribe(&broker, request()).await.unwrap();
+        let (ids, _) = caller.drain().await.unwrap();
+        cluster.kill(dead);
+        caller.ack(&ids);
+        send_numbers(&broker, 2..4, 1).await;
+        assert_eq!(caller.drain().await.unwrap().1, [2, 3]);
+        assert_eq!(committed(&broker).await, [2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_is_not_undone_by_an_earlier_delivery() {
+    let cluster = start(1).await;
+    let broker = cluster.broker(NodeId(1));
+    send_numbers(broker, 0..3, 1).await;
+    let mut caller = subscribe(broker, request()).await.unwrap();
+    let (ids, _) = caller.drain().await.unwrap();
+    caller.ack(&ids[..2]);
+    caller.drain().await.unwrap();
+    let seek = Seek { group: group(), partitions: Vec::new(), to: SeekTo::Earliest, validate_only: false };
+    broker.seek_group(&context(), seek).await.unwrap();
+    caller.ack(&ids[2..]);
+    assert_eq!(caller.drain().await.unwrap().1, [0, 1, 2]);
+    assert_eq!(committed(broker).await, [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_starts_at_the_end_on_request_and_deleted_records_are_reported() {
+    let cluster = start(1).await;
+    let broker = cluster.broker(NodeId(1));
+    send_numbers(broker, 0..2, 1).await;
+    let mut caller = subscribe(broker, Subscribe { start_at_end: true, ..request() }).await.unwrap();
+    assert!(caller.drain().await.unwrap().1.is_empty());
+    caller.acks.close_channel();
+    assert!(caller.updates.recv().await.is_none());
+    send_numbers(broker, 2..5, 1).await;
+    trim(broker, 4).await;
+    let mut caller = subscribe(broker, request()).await.unwrap();
+    assert_fails(caller.drain().await, Reason::OffsetOutOfRange, "offsets 2 to 3 were deleted");
+    let limits = ReadLimits { skip_deleted: true, max_bytes: 0 };
+    assert_eq!(subscribe(broker, Subscribe { limits, ..request() }).await.unwrap().drain().await.unwrap().1, [4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_misbehaves_loses_its_stream_and_no_record() {
+    let cluster = start(1).await;
+    let broker = cluster.broker(NodeId(1));
+    send_numbers(broker, 0..2, 1).await;
+    let ack_timeout = Some(Duration::from_secs(5));
+    let mut caller = subscribe(broker, Subscribe { ack_timeout, ..request() }).await.unwrap();
+    assert_fails(caller.drain().await, Reason::RequestTimedOut, "offset 0 is not acknowledged");
+    let mut caller = subscribe(broker, request()).await.unwrap();
+    assert_eq!(caller.drain().await.unwrap().1, [0, 1]);
+    caller.ack(&[99]);
+    assert_fails(caller.drain().await, Reason::InvalidArgument, "contains 99");
+    for (request, reason, text) in [
+        (Subscribe { topics: Vec::new(), ..request() }, Reason::InvalidArgument, "has 0 topics"),
+        (Subscribe { topics: vec![TopicName::new("typo").unwrap()], ..request() }, Reason::NotFound, "typo"),
+        (Subscribe { max_unacknowledged: 10_001, ..request() }, Reason::InvalidArgument, "at most 10000"),
+        (Subscribe { ack_timeout: Some(Duration::ZERO), ..request() }, Reason::InvalidArgument, "1s to 12h"),
+    ] {
+        assert_fails(subscribe(broker, request).await, reason, text);
+    }
+}
