@@ -4,7 +4,7 @@ use flotilla_tests::conformance::Fault::{
     KillCluster, KillConsumers, KillNode, PauseConsumers, PauseNode, StopConsumers, StopNode,
 };
 use flotilla_tests::conformance::endings::{self, Subject};
-use flotilla_tests::conformance::{Driver, Fault, run};
+use flotilla_tests::conformance::{Driver, Fault, behaviors, run};
 use flotilla_tests::{provided, settings};
 
 const SHORT: [Fault; 5] = [KillNode, KillNode, KillNode, PauseNode, KillConsumers];
@@ -14,12 +14,17 @@ const ROUND: [Fault; 7] =
 
 /// Defines the tests of a package.
 macro_rules! package {
-    ($(#[$attribute:meta])* $name:ident, $driver:expr $(, $subject:expr)?) => {
+    ($(#[$attribute:meta])* $name:ident, $driver:expr $(, $subject:expr, $behaviors:expr)?) => {
         mod $name {
             $(
                 #[tokio::test(flavor = "multi_thread")]
                 async fn endings() {
                     super::endings::run(&[$subject]).await;
+                }
+
+                #[tokio::test(flavor = "multi_thread")]
+                async fn behaviors() {
+                    super::behaviors::run(&$behaviors).await;
                 }
             )?
 
@@ -38,11 +43,12 @@ macro_rules! package {
     };
 }
 
-package!(python, super::python_driver("driver"), super::Subject::Python(super::python_driver("endings")));
+package!(python, super::python_driver("driver"), super::Subject::Python(super::python_driver("endings")), super::python_driver("behaviors"));
 package!(
     typescript,
     super::typescript_driver("driver"),
-    super::Subject::TypeScript(super::typescript_driver("endings"))
+    super::Subject::TypeScript(super::typescript_driver("endings")),
+    super::typescript_driver("behaviors")
 );
 package!(
     #[ignore = "requires FLOTILLA_TEST_DRIVER"]

@@ -2,7 +2,7 @@
 //!
 //! Each `sh` block is a step. A `text` block after it is its expected stdout, in which `*` matches any text within a
 //! line, a line `...` matches any number of lines, and the width of whitespace is ignored. The line
-//! `<!-- test: skip -->` before a block excludes it, and `<!-- test: jaeger -->` runs it only if Jaeger is available.
+//! `<!-- test: skip -->` before a block excludes it, and `<!-- test: TOOL -->` runs it only in the test of that tool.
 //! A step that starts with `python` runs only if Python is available, and uses the package in this checkout.
 
 use flotilla_testkit::until;
@@ -26,7 +26,8 @@ trap 'tail -n 20 ./*.log >&2' ERR
 struct Step {
     commands: String,
     expected: Option<String>,
-    needs_jaeger: bool,
+    /// The external tool that it needs.
+    tool: Option<String>,
 }
 
 /// The steps of a page, without the skipped ones.
@@ -42,8 +43,8 @@ fn parse(page: &str) -> Vec<Step> {
         let body = lines.by_ref().take_while(|line| *line != "```").collect::<Vec<_>>().join("\n");
         match (language, marker.take()) {
             (_, Some("skip")) => {}
-            ("sh", mark @ (None | Some("jaeger"))) => {
-                steps.push(Step { commands: body, expected: None, needs_jaeger: mark.is_some() });
+            ("sh", mark @ (None | Some("jaeger" | "grpcurl"))) => {
+                steps.push(Step { commands: body, expected: None, tool: mark.map(str::to_owned) });
             }
             ("text", None) => {
                 let step = steps.last_mut().expect("output follows a command");
@@ -102,6 +103,7 @@ impl Session {
             .arg("script")
             .current_dir(home.path())
             .env("PATH", path)
+            .env("no_proxy", host)
             .stdin(Stdio::piped())
             .process_group(0);
         for name in ["HOME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME"] {
@@ -153,30 +155,39 @@ impl Drop for Session {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_print_what_the_page_shows() {
-    follow_the_page(None).await;
+    follow_the_page(None, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn the_commands_that_use_jaeger_print_what_the_page_shows() {
-    follow_the_page(Some(Jaeger::start().await)).await;
+    let jaeger = Jaeger::start().await;
+    follow_the_page(Some("jaeger"), &[("http://127.0.0.1:4317", &jaeger.endpoint), ("127.0.0.1:16686", &jaeger.page)]).await;
 }
 
-/// Without a Jaeger, this omits the steps that need one.
-async fn follow_the_page(jaeger: Option<Jaeger>) {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs grpcurl: scripts/soak once stubs"]
+async fn the_commands_that_use_grpcurl_print_what_the_page_shows() {
+    let grpcurl = format!("\n'{}' ", provided::stub_programs().join("bin/grpcurl").display());
+    follow_the_page(Some("grpcurl"), &[("\ngrpcurl ", &grpcurl)]).await;
+}
+
+/// Omits the steps that need another tool than `tool`.
+async fn follow_the_page(tool: Option<&str>, replacements: &[(&str, &str)]) {
     // As in the other tests, a loopback address of its own keeps the default ports free.
     let host = format!("{}.1", own_network());
     let path = flotilla_tests::root().join("docs/getting-started.md");
     let mut page = std::fs::read_to_string(path).expect("the page exists");
-    if let Some(jaeger) = &jaeger {
-        page =
-            page.replace("http://127.0.0.1:4317", &jaeger.endpoint).replace("127.0.0.1:16686", &jaeger.page);
+    for (from, to) in replacements {
+        page = page.replace(from, to);
     }
     let package = flotilla_tests::root().join("proto/clients/python/src");
     let python = format!("\nPYTHONPATH='{}' '{}' -B ", package.display(), provided::python().display());
     page = page.replace("\npython ", &python);
+    // The web port of a `--dev` node is on 127.0.0.1, whatever its other addresses are.
+    page = page.replace("flotilla-server --dev ", "flotilla-server --dev --set listen.web=127.0.0.1:7801 ");
     let mut steps = parse(&page.replace("127.0.0.1:", &format!("{host}:")));
-    steps.retain(|step| jaeger.is_some() || !step.needs_jaeger);
+    steps.retain(|step| step.tool.is_none() || step.tool.as_deref() == tool);
     assert!(steps.iter().any(|step| step.expected.is_some()), "the page shows no output");
 
     let mut session = Session::start(&steps, &host);

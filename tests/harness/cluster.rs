@@ -89,6 +89,11 @@ impl Cluster {
         Self::with_places(count, settings, |id| Place { data: data(id), ..Place::default() })
     }
 
+    /// Like [`Cluster::new`], with nodes that advertise a port on which nothing listens, as behind a forwarded port.
+    pub fn unreachable(count: u32) -> Self {
+        Self::with_places(count, "", |_| Place { client_port: Some(CLIENT_PORT + 1), ..Place::default() })
+    }
+
     /// As [`Cluster::new`], with nodes elsewhere.
     pub fn with_places(count: u32, settings: &str, place: impl Fn(u32) -> Place) -> Self {
         let turn = TURN.lock();

@@ -1,5 +1,6 @@
 //! The conformance suite for client packages. `docs/internals/testing.md` defines the contract of their drivers.
 
+pub mod behaviors;
 mod driver;
 pub mod endings;
 mod exchange;

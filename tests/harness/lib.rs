@@ -46,6 +46,7 @@ pub mod nemesis;
 pub mod network;
 pub mod node;
 pub mod provided;
+pub mod proxy;
 pub mod queue;
 pub mod raw_member;
 pub mod samples;

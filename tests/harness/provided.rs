@@ -53,6 +53,15 @@ pub fn go_client() -> PathBuf {
     file("the client of tests/interop/go", "FLOTILLA_TEST_GO_CLIENT", "go-client/client")
 }
 
+/// The directory in which `scripts/prepare-stubs` has built `bin/grpcurl`, and the examples in `go` and `java`.
+pub fn stub_programs() -> PathBuf {
+    let directory = cache().join("stubs");
+    if !directory.join("bin/grpcurl").is_file() {
+        missing("grpcurl", "run scripts/soak once stubs");
+    }
+    directory
+}
+
 /// Docker Compose, as a plugin of the Docker CLI.
 pub fn compose_plugin() -> PathBuf {
     file("Docker Compose", "FLOTILLA_TEST_COMPOSE", "compose/docker-compose")

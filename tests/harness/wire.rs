@@ -7,6 +7,7 @@ use flotilla_proto::v1::admin_client::AdminClient;
 use flotilla_proto::v1::cluster_client::ClusterClient;
 use flotilla_proto::v1::groups_client::GroupsClient;
 use flotilla_proto::v1::log_client::LogClient;
+use flotilla_proto::v1::messaging_client::MessagingClient;
 use flotilla_proto::v1::transactions_client::TransactionsClient;
 use flotilla_proto::v1::{self, record_batch::Body};
 use flotilla_testkit::until;
@@ -22,6 +23,8 @@ use tonic_types::StatusExt;
 pub struct Wire {
     /// Records.
     pub log: LogClient<Channel>,
+    /// Plain records, through any node.
+    pub messaging: MessagingClient<Channel>,
     /// Topics.
     pub admin: AdminClient<Channel>,
     /// Nodes and placement.
@@ -48,6 +51,7 @@ impl Wire {
             log: LogClient::new(channel.clone())
                 .max_decoding_message_size(MESSAGE)
                 .max_encoding_message_size(MESSAGE),
+            messaging: MessagingClient::new(channel.clone()),
             admin: AdminClient::new(channel.clone()).max_decoding_message_size(MESSAGE),
             cluster: ClusterClient::new(channel.clone()),
             groups: GroupsClient::new(channel.clone()).max_decoding_message_size(MESSAGE),

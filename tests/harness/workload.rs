@@ -71,9 +71,13 @@ const DELIVERY_LIMIT: Duration = Duration::from_secs(60);
 impl Running {
     /// Starts the load; the topic must be there.
     pub async fn start(cluster: &Cluster, load: Load) -> Self {
+        Self::with_client(&client(cluster).await, load)
+    }
+
+    /// Starts the load on a given client.
+    pub fn with_client(client: &Client, load: Load) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut running = Self { history: Arc::default(), load, stop, tasks: JoinSet::new() };
-        let client = client(cluster).await;
         for process in 0..running.load.producers {
             let producer = client.producer(ProducerOptions {
                 delivery_timeout: DELIVERY_LIMIT,

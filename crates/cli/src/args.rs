@@ -91,7 +91,12 @@ impl Global {
         ];
         let flags = named.into_iter().filter(|(_, value)| value.is_some()).map(|(flag, _)| flag);
         let keys = set.iter().map(|setting| format!("-X {}", setting.split('=').next().unwrap_or_default()));
-        flags.chain(forward.then_some("--forward")).chain(verbose.then_some("--verbose")).map(str::to_owned).chain(keys).collect()
+        flags
+            .chain(forward.then_some("--forward"))
+            .chain(verbose.then_some("--verbose"))
+            .map(str::to_owned)
+            .chain(keys)
+            .collect()
     }
 
     /// The connection and TLS options of the command line, each preceded by a space. A suggested command needs them to

@@ -47,8 +47,12 @@ impl Driver {
         let mut task = serde_json::json!(role);
         task["endpoints"] = serde_json::json!(endpoints);
         task["topic"] = serde_json::json!(topic);
+        self.with_arguments(&[&task.to_string()])
+    }
+
+    pub(super) fn with_arguments(&self, arguments: &[&str]) -> Command {
         let mut command = binaries::command(&self.program);
-        command.args(&self.arguments).arg(task.to_string()).current_dir(crate::root());
+        command.args(&self.arguments).args(arguments).current_dir(crate::root());
         command
     }
 }

@@ -8,10 +8,10 @@ use crate::queue::{Event, Open, Pull, Room, StreamOptions};
 use crate::telemetry::metrics::BoundLabel;
 use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
 use crate::{Context, Denied, fetch};
+use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, Reason, TopicName};
-use flotilla_types::error::Describe;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -633,7 +633,8 @@ impl Samples {
             "probe": "FreshOnly", "side": "Canary"},
         });
         self.add("OpenStream", of::<OpenStream>(open), 12);
-        let poll = json!({"stream": 12, "number": 2, "room": {"records": 3, "bytes": 100}, "reset_idle": true});
+        let poll =
+            json!({"stream": 12, "number": 2, "room": {"records": 3, "bytes": 100}, "reset_idle": true});
         for (name, event) in [
             ("Records", json!([delivery()])),
             ("Lost", json!(["AQID"])),

@@ -31,7 +31,8 @@ async fn a_cursor_continues_on_any_node_and_within_a_batch() {
 async fn the_start_the_partition_and_the_filter_select_records() {
     let cluster = start(2).await;
     let (_, broker) = leader_and_other(&cluster);
-    let keyed = |number: u32| NewRecord { key: Some(vec![b'a' + number as u8]), ..record(number % 2, number) };
+    let keyed =
+        |number: u32| NewRecord { key: Some(vec![b'a' + number as u8]), ..record(number % 2, number) };
     send(&broker, &Vec::from_iter((0..6).map(keyed))).await.unwrap();
     let from = |from: &str| Read { from: from.to_owned(), ..after("") };
     for (request, expected) in [
@@ -63,7 +64,10 @@ async fn a_long_poll_returns_the_next_record_of_any_partition() {
             send_numbers(broker, partition..partition + 1, 3).await;
         });
         let page = page.unwrap();
-        assert_eq!((numbers(&page), broker.core.clock.monotonic().since(started).as_secs()), (vec![partition], 3));
+        assert_eq!(
+            (numbers(&page), broker.core.clock.monotonic().since(started).as_secs()),
+            (vec![partition], 3)
+        );
         cursor = page.cursor;
     }
 }
@@ -104,17 +108,20 @@ async fn records_of_an_open_transaction_are_not_returned() {
     let id = TransactionalId::new("t").unwrap();
     let init = || InitProducer { id: id.clone(), timeout: None, claim: None, request: 0 };
     let (producer, epoch) = broker.init_transactional(&context(), init()).await.unwrap();
-    let mut request = batch(&orders(), &["1"], Some(ProducerStamp { id: producer, epoch, base_sequence: Sequence(0) }));
+    let mut request =
+        batch(&orders(), &["1"], Some(ProducerStamp { id: producer, epoch, base_sequence: Sequence(0) }));
     (request.transactional_id, request.header.transactional) = (Some(id.clone()), true);
     request.header = request.header.with_checksum(&request.body);
-    let (_, forwarded) = broker.forward_produce(&context(), request, flotilla_types::trace::Carried::Absent).await;
+    let (_, forwarded) =
+        broker.forward_produce(&context(), request, flotilla_types::trace::Carried::Absent).await;
     forwarded.unwrap().await.unwrap();
     send_numbers(&broker, 2..3, 1).await;
     let page = read(&broker, after("")).await.unwrap();
     assert_eq!(numbers(&page), [0]);
     // The new epoch aborts the transaction.
     broker.init_transactional(&context(), init()).await.unwrap();
-    let next = read(&broker, Read { max_wait: Duration::from_secs(20), ..after(&page.cursor) }).await.unwrap();
+    let next =
+        read(&broker, Read { max_wait: Duration::from_secs(20), ..after(&page.cursor) }).await.unwrap();
     assert_eq!(numbers(&next), [2]);
 }
 
@@ -125,7 +132,11 @@ async fn deleted_records_are_skipped_only_on_request() {
     send_numbers(&broker, 0..6, 1).await;
     let cursor = read(&broker, Read { max_records: 1, ..after("") }).await.unwrap().cursor;
     trim(&broker, 4).await;
-    assert_fails(read(&broker, after(&cursor)).await, Reason::OffsetOutOfRange, "offsets 1 to 3 were deleted");
+    assert_fails(
+        read(&broker, after(&cursor)).await,
+        Reason::OffsetOutOfRange,
+        "offsets 1 to 3 were deleted",
+    );
     let limits = ReadLimits { skip_deleted: true, max_bytes: 0 };
     let page = read(&broker, Read { limits, ..after(&cursor) }).await.unwrap();
     let skipped = Skipped { topic: orders(), partition: PartitionId(0), from: Offset(1), to: Offset(4) };

@@ -34,7 +34,10 @@ async fn every_node_returns_the_position_of_each_record() {
             let at = |stored: &&Record| (stored.partition, stored.offset) == (sent.partition, sent.offset);
             let stored = stored.iter().find(at).unwrap();
             assert_eq!(stored.value.as_deref(), record.value.as_deref());
-            assert_eq!((Some(stored.timestamp), &stored.headers[0].value[..]), (record.timestamp, &[0xff][..]));
+            assert_eq!(
+                (Some(stored.timestamp), &stored.headers[0].value[..]),
+                (record.timestamp, &[0xff][..])
+            );
         }
     }
 }
@@ -86,15 +89,22 @@ async fn concurrent_requests_survive_the_loss_of_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn an_invalid_request_stores_nothing() {
-    let config =
-        TopicSettings { cleanup: Some(Cleanup::Compact), max_batch_bytes: Some(4096), ..TopicSettings::default() };
+    let config = TopicSettings {
+        cleanup: Some(Cleanup::Compact),
+        max_batch_bytes: Some(4096),
+        ..TopicSettings::default()
+    };
     let cluster = start_with(CreateTopic { partition_count: 2, config, ..create("orders") }).await;
     let broker = cluster.broker(NodeId(1));
     let valid = |partition| NewRecord { key: Some(b"k".to_vec()), ..record(partition, 1) };
     let noise = (0..1000_u64).flat_map(|seed| xxhash_rust::xxh3::xxh3_64(&seed.to_le_bytes()).to_le_bytes());
     for (invalid, reason, text) in [
         (valid(2), Reason::InvalidArgument, "expected 0 to 1"),
-        (NewRecord { deliver_at: Some(-1), ..valid(1) }, Reason::InvalidArgument, "record 1: deliver_at_ms is -1"),
+        (
+            NewRecord { deliver_at: Some(-1), ..valid(1) },
+            Reason::InvalidArgument,
+            "record 1: deliver_at_ms is -1",
+        ),
         (NewRecord { value: Some(noise.collect()), ..valid(1) }, Reason::BatchTooLarge, "limit 4096"),
     ] {
         assert_fails(send(broker, &[valid(0), invalid]).await, reason, text);
@@ -123,7 +133,10 @@ async fn a_partition_without_a_leader_fails_only_the_requests_for_it() {
     let failure = send(&broker, &[record(0, 0)]).await.unwrap_err();
     assert_eq!((failure.reason, failure.outcome_unknown), (Reason::LeaderNotAvailable, false));
     let failure = send(&broker, &[record(0, 0), record(1, 1)]).await.unwrap_err();
-    assert!(failure.outcome_unknown && failure.message.ends_with("1 of 2 records were stored"), "{failure:?}");
+    assert!(
+        failure.outcome_unknown && failure.message.ends_with("1 of 2 records were stored"),
+        "{failure:?}"
+    );
     for _ in 0..20 {
         send(&broker, &[NewRecord::default()]).await.unwrap();
     }

@@ -55,7 +55,8 @@ impl Caller {
 }
 
 async fn committed(broker: &Broker) -> Vec<i64> {
-    let fetch = FetchOffsets { group: group(), partitions: Vec::new(), member_epoch: None, require_stable: false };
+    let fetch =
+        FetchOffsets { group: group(), partitions: Vec::new(), member_epoch: None, require_stable: false };
     let fetched = broker.fetch_offsets(&context(), fetch).await.unwrap();
     fetched.offsets.iter().map(|commit| commit.offset).collect()
 }
@@ -92,7 +93,9 @@ async fn the_next_member_continues_after_the_last_acknowledgement() {
             assert_eq!(committed(broker).await, [2]);
         }
     }
-    cluster.until("the members end", |cluster| cluster.brokers().all(|of| of.metrics().subscriptions.get() == 0)).await;
+    cluster
+        .until("the members end", |cluster| cluster.brokers().all(|of| of.metrics().subscriptions.get() == 0))
+        .await;
     assert_eq!(committed(cluster.broker(NodeId(1))).await, [6]);
 }
 
@@ -123,21 +126,26 @@ async fn a_group_is_shared_with_the_members_of_a_library() {
     let subscription = Some(Subscription { topics: vec![orders()], ..Subscription::default() });
     let mut epoch = 0;
     let entries = until("an assignment", async || {
-        let heartbeat = Heartbeat { subscription: subscription.clone(), ..group_heartbeat(group(), "library", epoch) };
+        let heartbeat =
+            Heartbeat { subscription: subscription.clone(), ..group_heartbeat(group(), "library", epoch) };
         let response = broker.heartbeat(&context(), heartbeat).await.unwrap();
         epoch = response.member_epoch;
         response.assignment.map(|assignment| assignment.entries).filter(|entries| !entries.is_empty())
     })
     .await;
     let assignment = caller.updates.recv().await.unwrap().unwrap().assignment.unwrap();
-    assert_eq!((entries.len(), assignment), (1, vec![(orders(), PartitionId(1 - entries[0].partition.get()))]));
+    assert_eq!(
+        (entries.len(), assignment),
+        (1, vec![(orders(), PartitionId(1 - entries[0].partition.get()))])
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_subscription_survives_the_loss_of_the_leader_or_the_coordinator() {
     for is_coordinator in [false, true] {
         let mut cluster = start(1).await;
-        let dead = if is_coordinator { cluster.coordinator(&group()).await } else { leader_and_other(&cluster).0 };
+        let dead =
+            if is_coordinator { cluster.coordinator(&group()).await } else { leader_and_other(&cluster).0 };
         let broker = Arc::clone(cluster.brokers().find(|broker| broker.node() != dead).unwrap());
         send_numbers(&broker, 0..2, 1).await;
         let mut caller = subscribe(&broker, request()).await.unwrap();
@@ -180,7 +188,10 @@ async fn a_new_group_starts_at_the_end_on_request_and_deleted_records_are_report
     let mut caller = subscribe(broker, request()).await.unwrap();
     assert_fails(caller.drain().await, Reason::OffsetOutOfRange, "offsets 2 to 3 were deleted");
     let limits = ReadLimits { skip_deleted: true, max_bytes: 0 };
-    assert_eq!(subscribe(broker, Subscribe { limits, ..request() }).await.unwrap().drain().await.unwrap().1, [4]);
+    assert_eq!(
+        subscribe(broker, Subscribe { limits, ..request() }).await.unwrap().drain().await.unwrap().1,
+        [4]
+    );
 }
 
 #[tokio::test(start_paused = true)]

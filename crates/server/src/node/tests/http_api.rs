@@ -52,26 +52,35 @@ async fn records_are_sent_read_and_settled_as_the_openapi_document_says() {
         body
     };
     let (send, read) = ("POST /v1/topics/{topic}/records", "GET /v1/topics/{topic}/records");
-    let records = r#"{"key":"k","value":"<b>é\n","message_id":"m"}, {"value":{"n":1.50}}, {"value":{"base64":"/w=="}}"#;
+    let records =
+        r#"{"key":"k","value":"<b>é\n","message_id":"m"}, {"value":{"n":1.50}}, {"value":{"base64":"/w=="}}"#;
     let sent = call(send, &format!(" \u{feff}{{\"records\":[{records}]}}\r\n")).await;
     assert_eq!(sent["results"][2], json!({"partition": 0, "offset": 2, "duplicate": false}));
     let first = call(read, "?from=start&limit=1").await;
     let record = &first["records"][0];
-    assert_eq!((&record["key"], &record["value"], &first["at_end"]), (&json!("k"), &json!("<b>é\n"), &json!(false)));
+    assert_eq!(
+        (&record["key"], &record["value"], &first["at_end"]),
+        (&json!("k"), &json!("<b>é\n"), &json!(false))
+    );
     let rest = call(read, &format!("?cursor={}", first["cursor"].as_str().unwrap())).await;
     assert_eq!(rest["records"][0]["value"], r#"{"n":1.50}"#);
-    assert_eq!((&rest["records"][1]["value"], &rest["at_end"]), (&json!({"base64": "/w=="}), &json!(true)));
+    assert_eq!((&rest["records"][1]["value"], &rest["records"][1]["value_encoding"]), (&json!("/w=="), &json!("base64")));
+    assert_eq!(rest["at_end"], true);
     let copy = call(send, &format!(" {}", json!({"records": [record]}))).await;
     assert_eq!(copy["results"], json!([{"partition": 0, "offset": 0, "duplicate": true}]));
     assert_eq!(call(read, "?filter=key+%3D%3D+'k'").await["records"], first["records"]);
 
-    let pull = async || call("POST /v1/queues/{group}/pull", r#" {"topic":"t","limit":10,"wait":"20s"}"#).await;
+    let pull =
+        async || call("POST /v1/queues/{group}/pull", r#" {"topic":"t","limit":10,"wait":"20s"}"#).await;
     let deliveries = pull().await["deliveries"].take();
     assert_eq!((&deliveries[0]["value"], &deliveries[2]["delivery_count"]), (&record["value"], &json!(1)));
-    let settlement = |index: usize, outcome| json!({"delivery_id": deliveries[index]["delivery_id"], "outcome": outcome});
+    let settlement =
+        |index: usize, outcome| json!({"delivery_id": deliveries[index]["delivery_id"], "outcome": outcome});
     let unknown = json!({"delivery_id": "AQID", "outcome": "ack"});
-    let settlements = json!([settlement(0, "ack"), settlement(1, "release"), settlement(2, "reject"), unknown]);
-    let settled = call("POST /v1/queues/{group}/settle", &format!(" {}", json!({"settlements": settlements}))).await;
+    let settlements =
+        json!([settlement(0, "ack"), settlement(1, "release"), settlement(2, "reject"), unknown]);
+    let settled =
+        call("POST /v1/queues/{group}/settle", &format!(" {}", json!({"settlements": settlements}))).await;
     assert_eq!((&settled["failed"], &settled["results"][0]["error"]), (&json!(1), &Value::Null));
     let again = pull().await["deliveries"].take();
     assert_eq!((again.as_array().unwrap().len(), &again[0]["offset"]), (1, &json!(1)));
@@ -84,14 +93,18 @@ async fn a_schema_encodes_and_decodes_json() {
     let schema = json!({"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}).to_string();
     ok(&dev.node, &format!("POST /subjects/t-value/versions {}", json!({"schema": schema}))).await;
     let mut create = flotilla_broker::testing::create("t");
-    create.config.schema_subject = Some(true);
+    create.config.schema_subject = flotilla_types::schema::SubjectName::new("t-value").ok();
     dev.node.broker.create_topic(&flotilla_broker::testing::administrator(), create).await.unwrap();
     let send = |values: &str| format!("POST {RECORDS} {{\"records\":[{values}]}}");
     let (status, body) = rest(&dev.node, &send(r#"{"value":{"n":1}},{"value":{"n":"x"}}"#), &[]).await;
     assert!(status == 400 && body["error"]["message"].as_str().unwrap().starts_with("record 1:"), "{body}");
     ok(&dev.node, &send(r#"{"value":{"n":2}}"#)).await;
     let records = ok(&dev.node, &format!("GET {RECORDS}")).await["records"].take();
-    assert_eq!((records.as_array().unwrap().len(), &records[0]["decoded"]), (1, &json!({"n": 2})), "{records}");
+    assert_eq!(
+        (records.as_array().unwrap().len(), &records[0]["decoded"]),
+        (1, &json!({"n": 2})),
+        "{records}"
+    );
     dev.node.stop().await;
 }
 
@@ -128,7 +141,12 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         ("GET /v1/topics".to_owned(), "", 404, "openapi.json"),
         (format!("DELETE {RECORDS}"), "", 405, "POST or GET"),
         ("POST /v1/queues/g/pull {}".to_owned(), "", 400, "missing field `topic`"),
-        (r#"POST /v1/queues/g/settle {"settlements":[{"delivery_id":"","outcome":"done"}]}"#.to_owned(), "", 400, "done"),
+        (
+            r#"POST /v1/queues/g/settle {"settlements":[{"delivery_id":"","outcome":"done"}]}"#.to_owned(),
+            "",
+            400,
+            "done",
+        ),
         (valid.clone(), "Host: other.example", 421, "other.example"),
         (valid.clone(), "Origin: http://other.example", 403, ""),
         (valid, "Sec-Fetch-Site: cross-site", 403, ""),
@@ -136,10 +154,14 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         let headers = Vec::from_iter(Some(header).filter(|header| !header.is_empty()));
         let (actual, body) = rest(&dev.node, &line, &headers).await;
         let message = body["error"]["message"].as_str();
-        assert!(actual == status && message.is_some_and(|is| is.contains(text)), "{line:.100}: {actual} {body}");
+        assert!(
+            actual == status && message.is_some_and(|is| is.contains(text)),
+            "{line:.100}: {actual} {body}"
+        );
     }
     let stream = tokio::net::TcpStream::connect(dev.node.addresses.web.unwrap()).await.unwrap();
-    let head = format!("POST {RECORDS} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", 100 << 20);
+    let head =
+        format!("POST {RECORDS} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", 100 << 20);
     let response = exchange(stream, &head).await;
     assert!(response.starts_with("HTTP/1.1 413") && response.contains("send fewer records"), "{response}");
     assert_eq!(ok(&dev.node, &get("")).await["records"], json!([]));

@@ -35,11 +35,16 @@ async fn plain_and_compressed_records_are_read_and_acknowledged() {
         ..new_record("a")
     };
     let results = client.send(send(vec![first.clone(), first])).await.unwrap().into_inner().results;
-    assert_eq!(Vec::from_iter(results.iter().map(|sent| (sent.offset, sent.duplicate))), [(0, false), (0, true)]);
+    assert_eq!(
+        Vec::from_iter(results.iter().map(|sent| (sent.offset, sent.duplicate))),
+        [(0, false), (0, true)]
+    );
     let body = Bytes::from(compression::compress(Compression::Zstd, &body(&["b", "c"])));
-    let batch_header = BatchHeader { compression: Compression::Zstd, ..BatchHeader::new(2) }.with_checksum(&body);
+    let batch_header =
+        BatchHeader { compression: Compression::Zstd, ..BatchHeader::new(2) }.with_checksum(&body);
     let batch = Some(flotilla_proto::convert::records::batch_to_wire(&Batch { header: batch_header, body }));
-    let responses = produce(&dev.channel, vec![v1::ProduceRequest { batch, ..request(1, "t", 0, &["x"]) }]).await;
+    let responses =
+        produce(&dev.channel, vec![v1::ProduceRequest { batch, ..request(1, "t", 0, &["x"]) }]).await;
     assert_eq!(responses[0].error, None);
 
     let page = client.read(read()).await.unwrap().into_inner();
@@ -52,7 +57,8 @@ async fn plain_and_compressed_records_are_read_and_acknowledged() {
         let (requests, stream) = mpsc::unbounded();
         // The response's headers arrive before the first message is sent.
         let mut responses = client.subscribe(stream).await.unwrap().into_inner();
-        let open = v1::Subscription { group_id: "g".to_owned(), topics: vec!["t".to_owned()], ..Default::default() };
+        let open =
+            v1::Subscription { group_id: "g".to_owned(), topics: vec!["t".to_owned()], ..Default::default() };
         requests.unbounded_send(v1::SubscribeRequest { open: Some(open), ack_ids: Vec::new() }).unwrap();
         let mut response = responses.message().await.unwrap().unwrap();
         assert!(response.assignment.is_some());
@@ -60,7 +66,9 @@ async fn plain_and_compressed_records_are_read_and_acknowledged() {
             response = responses.message().await.unwrap().unwrap();
         }
         assert_eq!(values(&response.records)[0], expected);
-        requests.unbounded_send(v1::SubscribeRequest { open: None, ack_ids: vec![response.records[0].ack_id] }).unwrap();
+        requests
+            .unbounded_send(v1::SubscribeRequest { open: None, ack_ids: vec![response.records[0].ack_id] })
+            .unwrap();
         requests.close_channel();
         while responses.message().await.unwrap().is_some() {}
     }
@@ -74,7 +82,10 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
     let mut client = MessagingClient::new(dev.channel.clone());
     let large = new_record(vec![7; 900_000]);
     let check = |status: tonic::Status, text: &str| {
-        assert!(status.code() == Code::InvalidArgument && status.message().contains(text), "{text}: {status}");
+        assert!(
+            status.code() == Code::InvalidArgument && status.message().contains(text),
+            "{text}: {status}"
+        );
     };
     for (request, text) in [
         (send(Vec::new()), "has 0 records"),

@@ -35,10 +35,11 @@ fn row(call: &'static str, request: impl Message, needs: &'static [Need], answer
 }
 
 pub(super) fn table() -> Vec<Row> {
-    let mut table: Vec<Row> = [admin(), cluster(), groups(), log(), messaging(), queue(), schemas(), transactions()]
-        .into_iter()
-        .flatten()
-        .collect();
+    let mut table: Vec<Row> =
+        [admin(), cluster(), groups(), log(), messaging(), queue(), schemas(), transactions()]
+            .into_iter()
+            .flatten()
+            .collect();
     table.sort_by_key(|row| row.call);
     table
 }

@@ -94,7 +94,11 @@ async fn every_route_of_the_http_api_authenticates_and_authorizes() {
         ("POST /v1/topics/{topic}/records", r#"{"records":[{"value":"a"}]}"#, &[("write", "topic:t")]),
         ("GET /v1/topics/{topic}/records", "", &[topic_acl]),
         ("POST /v1/queues/{group}/pull", r#"{"topic":"t"}"#, &[topic_acl, group_acl]),
-        ("POST /v1/queues/{group}/settle", r#"{"settlements":[{"delivery_id":"AQID","outcome":"ack"}]}"#, &[group_acl]),
+        (
+            "POST /v1/queues/{group}/settle",
+            r#"{"settlements":[{"delivery_id":"AQID","outcome":"ack"}]}"#,
+            &[group_acl],
+        ),
     ];
     assert!(crate::web::api::ROUTES.iter().map(|route| route.0).eq(cases.map(|case| case.0)));
     let (dev, _) = strict(AuthMode::Required).await;
