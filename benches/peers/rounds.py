@@ -23,6 +23,7 @@ SERVERS = {
     "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same, with `flotilla bench` as the load generator"),
     "flotilla-tls": ("flotilla.sh", "tls", "flotilla", "Flotilla, Rust client, TLS", "the same; with TLS between nodes too"),
     "flotilla-kafka": ("flotilla.sh", "kafka", "kafka", "Flotilla, Kafka client", "the same, through the Kafka listener"),
+    "flotilla-send": ("flotilla.sh", "", "flotilla-send", "Flotilla, Messaging.Send", "the same, with 100 records per call to one node"),
     "flotilla-previous": ("flotilla.sh", "previous", "flotilla", "Flotilla, previous release", "the same"),
     "kafka-fsync": ("kafka.sh", "fsync", "kafka", "Kafka, fsync per append",
                     "RF 3, min ISR 2, acks=all, `log.flush.interval.messages=1`: synced on all in-sync replicas"),
@@ -41,7 +42,7 @@ FILL_FACTOR = 5
 # A start script waits for up to four conditions in turn, each for READY_WAIT seconds.
 START_TIMEOUT = 60 + 4 * int(os.environ.get("READY_WAIT", 240))
 # Runs only where it is named.
-ASIDE = ("flotilla-tls", "flotilla-previous")
+ASIDE = ("flotilla-tls", "flotilla-send", "flotilla-previous")
 
 a = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 a.add_argument("--rounds", type=int, default=3)
@@ -365,6 +366,8 @@ def failed(run):
 
 
 def does(server: str, work: str) -> bool:
+    if server == "flotilla-send":
+        return work in ("a1", "a12", "s1", "s12")
     if work.startswith("k") and server in OWN_CLIENT:
         return False  # the window of `flotilla bench` applies to each partition
     return work not in QUEUES or server in WITH_QUEUES

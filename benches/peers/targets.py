@@ -82,6 +82,7 @@ def _targets() -> list[Target]:
         ("s", "flotilla", "Records of 100 bytes", "Kafka without fsync", "kafka-default", 2),
         ("d", "flotilla", "Catch-up read", "Kafka", "kafka-default", 1),
         ("d", "flotilla-rust", "Catch-up read, Rust client", "Kafka", "kafka-default", 1),
+        ("a", "flotilla-send", "Produce with Send", "the Rust client", "flotilla-rust", 0.5),
         ("a", "flotilla-kafka", "Produce, Kafka client", "Kafka without fsync", "kafka-default", 2),
         ("a", "flotilla-kafka", "Produce, Kafka client", "Flotilla's gRPC API", "flotilla", 0.85),
         ("d", "flotilla-kafka", "Catch-up read, Kafka client", "Kafka", "kafka-default", 1),

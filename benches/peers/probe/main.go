@@ -36,7 +36,7 @@ type Driver interface {
 }
 
 var (
-	driver   = flag.String("driver", "nats", "nats | kafka | amqp | flotilla")
+	driver   = flag.String("driver", "nats", "nats | kafka | amqp | flotilla | flotilla-send")
 	urls     = flag.String("urls", "", "comma-separated server addresses")
 	topic    = flag.String("topic", "t", "topic / stream / queue name")
 	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
@@ -105,6 +105,8 @@ func main() {
 		d, err = newAmqp(us)
 	case "flotilla":
 		d, err = newFlotilla(us)
+	case "flotilla-send":
+		d = sendDriver{&flotillaDrv{us}}
 	default:
 		err = fmt.Errorf("unknown driver %q", *driver)
 	}
