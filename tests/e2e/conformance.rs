@@ -43,7 +43,12 @@ macro_rules! package {
     };
 }
 
-package!(python, super::python_driver("driver"), super::Subject::Python(super::python_driver("endings")), super::python_driver("behaviors"));
+package!(
+    python,
+    super::python_driver("driver"),
+    super::Subject::Python(super::python_driver("endings")),
+    super::python_driver("behaviors")
+);
 package!(
     typescript,
     super::typescript_driver("driver"),

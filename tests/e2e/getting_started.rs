@@ -162,7 +162,11 @@ async fn the_commands_print_what_the_page_shows() {
 #[ignore = "needs Jaeger: scripts/soak once shipped"]
 async fn the_commands_that_use_jaeger_print_what_the_page_shows() {
     let jaeger = Jaeger::start().await;
-    follow_the_page(Some("jaeger"), &[("http://127.0.0.1:4317", &jaeger.endpoint), ("127.0.0.1:16686", &jaeger.page)]).await;
+    follow_the_page(
+        Some("jaeger"),
+        &[("http://127.0.0.1:4317", &jaeger.endpoint), ("127.0.0.1:16686", &jaeger.page)],
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

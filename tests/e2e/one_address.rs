@@ -64,12 +64,22 @@ impl Stubs<'_> {
 
     async fn read(&self) -> Infallible {
         let mut wire = Wire::to(self.address);
-        let mut request = v1::ReadRequest { topic: TOPIC.to_owned(), max_records: 1000, max_wait_ms: 1000, ..Default::default() };
+        let mut request = v1::ReadRequest {
+            topic: TOPIC.to_owned(),
+            max_records: 1000,
+            max_wait_ms: 1000,
+            ..Default::default()
+        };
         loop {
-            let page = until("a read", async || wire.messaging.read(request.clone()).await).await.into_inner();
+            let page =
+                until("a read", async || wire.messaging.read(request.clone()).await).await.into_inner();
             for record in &page.records {
                 let records = vec![(record.offset as u64, decode(record.value()))];
-                self.history.add(READER, Stage::Ok, Operation::Poll { partition: record.partition as u32, records });
+                self.history.add(
+                    READER,
+                    Stage::Ok,
+                    Operation::Poll { partition: record.partition as u32, records },
+                );
             }
             self.read.fetch_add(page.records.len() as u64, Ordering::Relaxed);
             request.cursor = page.cursor;
@@ -90,7 +100,9 @@ impl Stubs<'_> {
         loop {
             tokio::time::sleep(PAUSE).await;
             let (requests, stream) = mpsc::unbounded();
-            requests.unbounded_send(v1::SubscribeRequest { open: Some(open.clone()), ack_ids: Vec::new() }).unwrap();
+            requests
+                .unbounded_send(v1::SubscribeRequest { open: Some(open.clone()), ack_ids: Vec::new() })
+                .expect("the stream is open");
             let Ok(mut responses) = wire.messaging.subscribe(stream).await else { continue };
             while let Ok(Some(response)) = responses.get_mut().message().await {
                 for record in &response.records {
@@ -125,7 +137,10 @@ async fn each_node_is_killed_behind_a_proxy() {
     let proxy = Proxy::start(cluster.endpoints()).await;
     Wire::to(&proxy.address).create_topic(TOPIC, PARTITIONS as i32, 3, v1::TopicConfig::default()).await;
     let client = Client::connect_with_forwarding([&proxy.address], Options::default()).await.unwrap();
-    let library = Running::with_client(&client, Load { producers: 1, pause: Duration::from_millis(2), ..Load::to(TOPIC, PARTITIONS) });
+    let library = Running::with_client(
+        &client,
+        Load { producers: 1, pause: Duration::from_millis(2), ..Load::to(TOPIC, PARTITIONS) },
+    );
     let history = library.history.clone();
     let (is_stopped, calls, read, subscribed) = Default::default();
     let stubs = Stubs { address: &proxy.address, history: &history, is_stopped, calls, read, subscribed };
@@ -163,11 +178,16 @@ async fn each_node_is_killed_behind_a_proxy() {
 }
 
 fn use_the_cli(address: &str) {
-    let run = |line: &str, input| run_at(address, &line.split(' ').collect::<Vec<_>>(), input).succeeded().out;
+    let run =
+        |line: &str, input| run_at(address, &line.split(' ').collect::<Vec<_>>(), input).succeeded().out;
     run("topic create jobs --partitions 3 --forward", "");
     run("produce jobs --forward", "1\n2\n3\n");
-    for line in ["consume jobs --from start -n 3", "consume jobs -g readers -n 3", "queue receive jobs -g workers -n 3"] {
+    for line in [
+        "consume jobs --from start -n 3",
+        "consume jobs -g readers -n 3",
+        "queue receive jobs -g workers -n 3",
+    ] {
         let output = run(&format!("{line} --forward"), "");
-        assert_eq!(BTreeSet::from_iter(output.lines()), ["1", "2", "3"].into(), "{line}");
+        assert_eq!(output.lines().collect::<BTreeSet<_>>(), ["1", "2", "3"].into(), "{line}");
     }
 }

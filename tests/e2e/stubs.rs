@@ -22,7 +22,8 @@ async fn go_and_java_produce_consume_and_work_a_queue() {
         ("java/src/main/java/Orders.java", java),
     ];
     for (source, program) in &mut programs {
-        let text = std::fs::read_to_string(flotilla_tests::root().join("proto/examples").join(*source)).unwrap();
+        let text =
+            std::fs::read_to_string(flotilla_tests::root().join("proto/examples").join(*source)).unwrap();
         assert!(text.lines().count() <= 40, "{source} has more than 40 lines");
         program.arg(&proxy.address);
         // Each run uses another node. A lost acknowledgement would show as a second record in the next run.

@@ -107,7 +107,7 @@ impl Gateway {
                     return;
                 }
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         let result = tokio::select! {
             biased;

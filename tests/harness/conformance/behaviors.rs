@@ -39,7 +39,11 @@ const BEHAVIORS: &[(&str, &str, &[Effect])] = &[
     ("policy", r#"{"lease_ms":45000,"max_deliveries":7,"order":"key"}"#, &[Policy]),
     ("depth", r#"{"available":15,"acquired":3}"#, &[]),
     ("lag", r#"{"lag":12}"#, &[Committed(8)]),
-    ("dead-letters", r#"{"listed":20,"reason":"bad","replayed":5,"purged":15}"#, &[Available(0), NoDeadLetters]),
+    (
+        "dead-letters",
+        r#"{"listed":20,"reason":"bad","replayed":5,"purged":15}"#,
+        &[Available(0), NoDeadLetters],
+    ),
     ("batch", r#"{"received":20}"#, &[Available(9), DeadLetter(1, "bad")]),
     ("transaction", r#"{"copied":20}"#, &[Copied, Committed(RECORDS)]),
     ("transaction-jobs", r#"{"copied":20}"#, &[Copied, Available(0)]),
@@ -53,17 +57,28 @@ pub async fn run(driver: &Driver) {
         let mut cluster = if is_behind_proxy { Cluster::unreachable(3) } else { Cluster::new(1, "") };
         cluster.start_all().await;
         let (proxy, node) = (Proxy::start(cluster.endpoints()).await, cluster.nodes[0].client());
-        let client = Client::connect_with_forwarding([&node], Options::default()).await.expect("a node responds");
+        let client =
+            Client::connect_with_forwarding([&node], Options::default()).await.expect("a node responds");
         let mut wire = Wire::to(&node);
-        for (name, output, effects) in BEHAVIORS.iter().filter(|(name, ..)| (*name == "forward") == is_behind_proxy) {
+        for (name, output, effects) in
+            BEHAVIORS.iter().filter(|(name, ..)| (*name == "forward") == is_behind_proxy)
+        {
             create_topics(&mut wire, name, cluster.nodes.len() as i32).await;
             let arguments = [*name, if is_behind_proxy { &proxy.address } else { &node }, *name];
-            let server = std::path::absolute(&binaries::plain().server).expect("the working directory exists");
+            let server =
+                std::path::absolute(&binaries::plain().server).expect("the working directory exists");
             let mut program = driver.with_arguments(&arguments);
             let ended = command::ended(program.env("FLOTILLA_SERVER", server), &arguments, "");
-            assert_eq!(ended.json(), serde_json::from_str::<Value>(output).expect("the table has JSON"), "{name}");
+            assert_eq!(
+                ended.json(),
+                serde_json::from_str::<Value>(output).expect("the table has JSON"),
+                "{name}"
+            );
             for effect in *effects {
-                until(&format!("{effect:?} after {name}"), async || verify(&client, &node, name, *effect).await).await;
+                until(&format!("{effect:?} after {name}"), async || {
+                    verify(&client, &node, name, *effect).await
+                })
+                .await;
             }
         }
         cluster.assert_healthy();
@@ -79,12 +94,22 @@ async fn create_topics(wire: &mut Wire, name: &str, replicas: i32) {
         wire.create_topic(topic, 1, replicas, v1::TopicConfig::default()).await;
     }
     let records = values().map(|value| v1::NewRecord { value, ..v1::NewRecord::default() }).collect();
-    wire.messaging.send(v1::SendRequest { topic: name.to_owned(), records }).await.expect("the records are stored");
+    wire.messaging
+        .send(v1::SendRequest { topic: name.to_owned(), records })
+        .await
+        .expect("the records are stored");
 }
 
-async fn verify(client: &Client, node: &str, name: &str, effect: Effect) -> Result<(), Box<dyn std::error::Error>> {
+async fn verify(
+    client: &Client,
+    node: &str,
+    name: &str,
+    effect: Effect,
+) -> Result<(), Box<dyn std::error::Error>> {
     let admin = client.admin();
-    let check = |holds: bool, actual: &dyn std::fmt::Debug| if holds { Ok(()) } else { Err(format!("{actual:?}").into()) };
+    let check = |holds: bool, actual: &dyn std::fmt::Debug| {
+        if holds { Ok(()) } else { Err(format!("{actual:?}").into()) }
+    };
     match effect {
         Available(count) => {
             let depth = admin.queue_stats(name, Some(name)).await?.pop().ok_or("no partition")?.depth?;
@@ -92,7 +117,10 @@ async fn verify(client: &Client, node: &str, name: &str, effect: Effect) -> Resu
         }
         DeadLetter(offset, reason) => {
             let letters = admin.dead_letters(name, name, "", 100).await?.dead_letters;
-            check(matches!(&letters[..], [only] if only.offset.get() == offset && only.reason.contains(reason)), &letters)
+            check(
+                matches!(&letters[..], [only] if only.offset.get() == offset && only.reason.contains(reason)),
+                &letters,
+            )
         }
         NoDeadLetters => {
             let letters = admin.dead_letters(name, name, "", 100).await?.dead_letters;

@@ -92,7 +92,7 @@ pub(super) struct ServedStream {
 pub struct WorkerStream(Location);
 
 enum Location {
-    Local(Receiver),
+    Local(Box<Receiver>),
     Remote(RemoteStream),
 }
 
@@ -132,7 +132,7 @@ impl Gateway {
                 .queues
                 .receive(context, open)
                 .await
-                .map(|receiver| WorkerStream(Location::Local(receiver)));
+                .map(|receiver| WorkerStream(Location::Local(Box::new(receiver))));
         };
         let Open { group, member, partitions, held, filter, options } = open;
         let request = OpenStream {

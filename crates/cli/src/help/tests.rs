@@ -97,7 +97,7 @@ const COMMANDS: &[(&str, &str)] = &[
 
 /// Every global option.
 const GLOBALS: &str = "--endpoints a:1 --profile p -X call_timeout=1s --token-file t --cafile ca --cert c --cert-key k \
-    --no-progress --otlp o --trace-ratio 1 --verbose";
+    --forward --no-progress --otlp o --trace-ratio 1 --verbose";
 
 /// Undoes line wrapping, which depends on the terminal.
 fn unwrapped(text: &str) -> String {
@@ -201,6 +201,7 @@ fn global_options_are_parsed_before_and_after_every_command() {
                 cafile,
                 cert,
                 cert_key,
+                forward,
                 no_progress,
                 otlp,
                 trace_ratio,
@@ -213,7 +214,7 @@ fn global_options_are_parsed_before_and_after_every_command() {
                 "{line}"
             );
             assert_eq!(set, ["call_timeout=1s"], "{line}");
-            assert!(no_progress && verbose, "{line}");
+            assert!(forward && no_progress && verbose, "{line}");
         }
     }
 }

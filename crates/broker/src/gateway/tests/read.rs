@@ -16,7 +16,7 @@ async fn a_cursor_continues_on_any_node_and_within_a_batch() {
     let cluster = start(3).await;
     send_numbers(cluster.broker(NodeId(1)), 0..1500, 3).await;
     let (mut all, mut cursor) = (Vec::new(), String::new());
-    for broker in Vec::from_iter(cluster.brokers()).into_iter().cycle().take(22) {
+    for broker in (0..22).map(|call| cluster.broker(NodeId(call % 3 + 1))) {
         let page = read(broker, Read { max_records: 70, ..after(&cursor) }).await.unwrap();
         assert_eq!(page.records.len(), 70.min(1500 - all.len()));
         all.extend(numbers(&page));
@@ -24,7 +24,7 @@ async fn a_cursor_continues_on_any_node_and_within_a_batch() {
         cursor = page.cursor;
     }
     all.sort_by_key(|number| number % 3);
-    assert_eq!(all, Vec::from_iter((0..3).flat_map(|first| (first..1500).step_by(3))));
+    assert_eq!(all, (0..3).flat_map(|first| (first..1500).step_by(3)).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
@@ -33,7 +33,7 @@ async fn the_start_the_partition_and_the_filter_select_records() {
     let (_, broker) = leader_and_other(&cluster);
     let keyed =
         |number: u32| NewRecord { key: Some(vec![b'a' + number as u8]), ..record(number % 2, number) };
-    send(&broker, &Vec::from_iter((0..6).map(keyed))).await.unwrap();
+    send(&broker, &(0..6).map(keyed).collect::<Vec<_>>()).await.unwrap();
     let from = |from: &str| Read { from: from.to_owned(), ..after("") };
     for (request, expected) in [
         (from("start"), &[0, 1, 2, 3, 4, 5][..]),

@@ -83,7 +83,7 @@ async fn concurrent_requests_survive_the_loss_of_the_leader() {
         });
         let mut numbers: Vec<_> = read_all(&broker).await.iter().map(number).collect();
         numbers.sort_by_key(|number| number / 5);
-        assert_eq!(numbers, Vec::from_iter(0..500), "killed: {is_killed}");
+        assert_eq!(numbers, (0..500).collect::<Vec<_>>(), "killed: {is_killed}");
     }
 }
 
@@ -121,7 +121,7 @@ async fn records_are_split_at_the_batch_limit_and_keep_their_order() {
     let cluster = start_with(CreateTopic { config, ..create("orders") }).await;
     let (_, broker) = leader_and_other(&cluster);
     send_numbers(&broker, 0..5000, 1).await;
-    assert_eq!(Vec::from_iter(read_all(&broker).await.iter().map(number)), Vec::from_iter(0..5000));
+    assert_eq!(read_all(&broker).await.iter().map(number).collect::<Vec<_>>(), (0..5000).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]

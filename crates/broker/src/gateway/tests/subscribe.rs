@@ -84,7 +84,7 @@ async fn the_next_member_continues_after_the_last_acknowledgement() {
     for (first, broker) in (0..).step_by(2).zip(cluster.brokers()) {
         let mut caller = subscribe(broker, request()).await.unwrap();
         let (ids, numbers) = caller.drain().await.unwrap();
-        assert_eq!(numbers, Vec::from_iter(first..6));
+        assert_eq!(numbers, (first..6).collect::<Vec<_>>());
         caller.ack(&ids[..2]);
         if first == 0 {
             // The end of the stream confirms the commit.

@@ -17,6 +17,7 @@ fn request(body: Vec<u8>, record_count: u32, compression: Compression) -> Reques
         has_checksum: true,
         expected_offset: None,
         transactional_id: None,
+        default_dedup_window: None,
         timeout: Duration::ZERO,
         trace: None,
     }

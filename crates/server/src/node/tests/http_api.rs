@@ -64,7 +64,10 @@ async fn records_are_sent_read_and_settled_as_the_openapi_document_says() {
     );
     let rest = call(read, &format!("?cursor={}", first["cursor"].as_str().unwrap())).await;
     assert_eq!(rest["records"][0]["value"], r#"{"n":1.50}"#);
-    assert_eq!((&rest["records"][1]["value"], &rest["records"][1]["value_encoding"]), (&json!("/w=="), &json!("base64")));
+    assert_eq!(
+        (&rest["records"][1]["value"], &rest["records"][1]["value_encoding"]),
+        (&json!("/w=="), &json!("base64"))
+    );
     assert_eq!(rest["at_end"], true);
     let copy = call(send, &format!(" {}", json!({"records": [record]}))).await;
     assert_eq!(copy["results"], json!([{"partition": 0, "offset": 0, "duplicate": true}]));
@@ -151,7 +154,7 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         (valid.clone(), "Origin: http://other.example", 403, ""),
         (valid, "Sec-Fetch-Site: cross-site", 403, ""),
     ] {
-        let headers = Vec::from_iter(Some(header).filter(|header| !header.is_empty()));
+        let headers = header.lines().collect::<Vec<_>>();
         let (actual, body) = rest(&dev.node, &line, &headers).await;
         let message = body["error"]["message"].as_str();
         assert!(
@@ -175,5 +178,5 @@ fn the_openapi_document_has_every_route() {
         let methods = item.as_object().unwrap().keys().filter(|key| *key != "parameters");
         methods.map(move |method| format!("{} {path}", method.to_uppercase()))
     });
-    assert_eq!(BTreeSet::from_iter(documented), ROUTES.iter().map(|route| route.0.to_owned()).collect());
+    assert_eq!(documented.collect::<BTreeSet<_>>(), ROUTES.iter().map(|route| route.0.to_owned()).collect());
 }

@@ -36,7 +36,7 @@ async fn plain_and_compressed_records_are_read_and_acknowledged() {
     };
     let results = client.send(send(vec![first.clone(), first])).await.unwrap().into_inner().results;
     assert_eq!(
-        Vec::from_iter(results.iter().map(|sent| (sent.offset, sent.duplicate))),
+        results.iter().map(|sent| (sent.offset, sent.duplicate)).collect::<Vec<_>>(),
         [(0, false), (0, true)]
     );
     let body = Bytes::from(compression::compress(Compression::Zstd, &body(&["b", "c"])));

@@ -28,6 +28,7 @@ async fn stored(site: &Site, page: &Page) -> NewRecord {
     let headers = record.headers.into_iter().filter(|header| header.key != TRACEPARENT);
     NewRecord {
         partition: Some(partition),
+        timestamp: None,
         key: record.key.map(Vec::from),
         value: record.value.map(Vec::from),
         headers: headers.map(|header| (header.key, header.value.into())).collect(),
@@ -61,6 +62,7 @@ async fn a_record_has_the_submitted_fields_and_a_trace() {
     let headers: [(&str, &[u8]); 3] = [("a", b"1"), ("a", b"\xff="), ("routing-key", b"eu.paid")];
     let expected = NewRecord {
         partition: Some(PartitionId(3)),
+        timestamp: None,
         key: Some("abc".into()),
         value: Some("confidential\n".into()),
         headers: headers.map(|(name, value)| (name.to_owned(), value.to_vec())).into(),
