@@ -182,11 +182,7 @@ fn use_the_cli(address: &str) {
         |line: &str, input| run_at(address, &line.split(' ').collect::<Vec<_>>(), input).succeeded().out;
     run("topic create jobs --partitions 3 --forward", "");
     run("produce jobs --forward", "1\n2\n3\n");
-    for line in [
-        "consume jobs --from start -n 3",
-        "consume jobs -g readers -n 3",
-        "queue receive jobs -g workers -n 3",
-    ] {
+    for line in ["consume jobs -n 3", "consume jobs -g readers -n 3", "queue receive jobs -g workers -n 3"] {
         let output = run(&format!("{line} --forward"), "");
         assert_eq!(output.lines().collect::<BTreeSet<_>>(), ["1", "2", "3"].into(), "{line}");
     }

@@ -7,6 +7,7 @@ mod events;
 mod needs;
 pub(crate) mod observer;
 mod relay;
+mod subscription;
 
 pub use api::{
     AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, TopicEdit,

@@ -1,18 +1,18 @@
 //! Serves records on any node, for clients that cannot or do not want to connect to partition leaders.
 //!
 //! `produce`, `fetch` and `receive` forward the requests of the client libraries to the leaders. On top of them, `send`,
-//! `read` and `subscribe` do the work of a library: batching, retries, decompression and group membership.
+//! `read` and `subscribe` do the work of a library: batching, retries, decompression and the tracking of acknowledgements.
 //!
 //! The node that receives a request authorizes it and charges the quota. The leader validates it like any other.
 
 mod cursor;
-mod feed;
+pub(crate) mod feed;
 pub(crate) mod fetch;
 pub(crate) mod produce;
 mod read;
 pub(crate) mod receive;
 mod send;
-mod subscribe;
+pub(crate) mod subscribe;
 
 pub use feed::{ReadLimits, Skipped};
 pub use produce::{Forwarded, Rejected};
@@ -48,7 +48,7 @@ pub(crate) const HANDLERS: &[Handler<Gateway>] = &[
 /// A request ends this long before the caller's deadline, so that the caller receives its result.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 
-type Partition = (TopicName, PartitionId);
+pub(crate) type Partition = (TopicName, PartitionId);
 
 pub(crate) struct Gateway {
     core: Arc<Core>,
@@ -150,12 +150,12 @@ fn failed(error: impl Describe) -> Error {
     Error::remote(error.describe())
 }
 
-fn unavailable(message: String) -> Failure {
+pub(crate) fn unavailable(message: String) -> Failure {
     Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(50))
 }
 
 /// The error for a caller that knows no leaders, and so must not be redirected to one.
-fn without_redirect(failure: Failure) -> Failure {
+pub(crate) fn without_redirect(failure: Failure) -> Failure {
     match failure.reason {
         Reason::NotLeader | Reason::NotCoordinator => {
             Failure { reason: Reason::LeaderNotAvailable, action: Action::Retry, leader: None, ..failure }

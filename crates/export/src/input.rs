@@ -104,10 +104,7 @@ fn read_schema_id(fields: &mut Map<String, Value>) -> Result<Option<i32>, String
 
 /// The times of a copy of a stored record are kept even if they appear to be in another unit.
 fn read_record(mut fields: Map<String, Value>, is_copy: bool) -> Result<Input, String> {
-    // A value that was forgotten must not delete anything as a tombstone.
-    if !fields.contains_key("value") {
-        return Err("missing value; use null for a tombstone".to_owned());
-    }
+    let has_value = fields.contains_key("value");
     let input = Input {
         key: content(&mut fields, "key", "key_encoding")?,
         value: content(&mut fields, "value", "value_encoding")?,
@@ -120,6 +117,8 @@ fn read_record(mut fields: Map<String, Value>, is_copy: bool) -> Result<Input, S
     };
     match input.stored.keys().find(|name| !STORED.contains(&name.as_str())) {
         Some(unknown) => Err(format!("{unknown:?} is not a record field, expected {READ}")),
+        // A value that was forgotten must not delete anything as a tombstone.
+        None if !has_value => Err("missing value; use null for a tombstone".to_owned()),
         None => Ok(input),
     }
 }

@@ -27,6 +27,7 @@ pub mod queue;
 mod recovery;
 mod schemas;
 mod scrub;
+mod send_size;
 mod size;
 mod spans;
 pub mod status;
@@ -119,7 +120,7 @@ pub fn routes(
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?);
     let router = routes.into_axum_router().layer(tower::util::MapResponseLayer::new(fetch_frames::attach));
-    let router = router.layer(axum::middleware::from_fn(messaging::explain_size));
+    let router = router.layer(axum::middleware::from_fn(send_size::explain));
     let router = match authenticator {
         None => router,
         Some(authenticator) => {

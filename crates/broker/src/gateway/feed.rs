@@ -41,7 +41,7 @@ pub struct Skipped {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(crate) struct Position {
     /// The next offset to return.
     pub offset: Offset,
     /// The leader epoch in which the offset was reached.
@@ -81,7 +81,7 @@ struct Decoded {
     records: VecDeque<Located>,
 }
 
-pub(super) struct Feed {
+pub(crate) struct Feed {
     pub filter: Option<Filter>,
     pub skipped: Vec<Skipped>,
     limits: ReadLimits,
@@ -92,7 +92,7 @@ pub(super) struct Feed {
 
 /// The records of one response.
 #[derive(Default)]
-pub(super) struct Taken {
+pub(crate) struct Taken {
     pub records: Vec<(TopicName, Record)>,
     pub bytes: usize,
 }
@@ -311,7 +311,7 @@ fn too_large(offset: Offset, bytes: usize, max_bytes: usize) -> Failure {
         .with("limit", max_bytes)
 }
 
-pub(super) fn about((topic, partition): &Partition, failure: Failure) -> Failure {
+pub(crate) fn about((topic, partition): &Partition, failure: Failure) -> Failure {
     let message = format!("partition {topic}/{partition}: {}", failure.message);
     Failure { message, ..failure }.with("partition", partition)
 }

@@ -35,7 +35,7 @@ declare_request! {
         /// Returns only watermarks and errors.
         validate_only: bool,
     }
-    wire: Wire::new("ForwardFetch", "Fetched"),
+    wire: Wire::new("Fetch", "Fetched"),
     handle: |request, gateway: &Gateway| -> Vec<FetchedPartition> { gateway.fetch_here(request).await }
 }
 
@@ -45,7 +45,7 @@ declare_request! {
         #[serde(with = "IsolationDto")]
         isolation: Isolation,
     }
-    wire: Wire::new("ForwardOffsets", "Offsets"),
+    wire: Wire::new("ListOffsets", "Offsets"),
     handle: |ForwardOffsets { queries, isolation }, gateway: &Gateway| -> Vec<Found> {
         gateway.reader.list_offsets(&Context::administrator(), offsets::Request { queries, isolation }).await.map_err(failed)
     }

@@ -64,7 +64,7 @@ declare_request! {
         /// The client's context, for a batch that the sender does not trace.
         traceparent: String,
     }
-    wire: Wire::new("ForwardProduce", "Appended"),
+    wire: Wire::new("Produce", "Appended"),
     handle: |request, gateway: &Gateway| -> Result<Answer, Rejected> { Ok(gateway.append_here(request).await) }
 }
 

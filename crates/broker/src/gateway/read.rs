@@ -148,7 +148,7 @@ impl Gateway {
     }
 
     /// Runs a request of a [`Feed`]. The caller applies the ACLs and the quota.
-    pub(super) async fn poll(&self, request: &fetch::Request) -> Vec<FetchedPartition> {
+    pub async fn poll(&self, request: &fetch::Request) -> Vec<FetchedPartition> {
         if request.partitions.is_empty() {
             tokio::time::sleep(request.max_wait).await;
         }

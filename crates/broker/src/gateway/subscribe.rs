@@ -1,23 +1,15 @@
-//! A consumer group member that runs on the node, on behalf of a caller that only acknowledges records.
-//!
-//! Each member is a task, so its heartbeats continue while the caller does not read, and it can commit and leave after
-//! the caller has gone. `ledger` decides what is committed, and `member` talks to the coordinator and the leaders.
+//! A request to consume in a group, for a caller that only acknowledges records. `ledger` decides what is committed.
 
-mod ledger;
-mod member;
+pub(crate) mod ledger;
 
 use super::feed::{ReadLimits, Skipped};
-use super::{Partition, count_or};
+use super::{Gateway, Partition, count_or};
 use crate::admin::Error;
-use crate::broker::Broker;
 use crate::browse::Record;
-use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, GroupId, MemberId, Reason, TopicName, duration, limits};
 use futures::stream::BoxStream;
-use member::Member;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -69,22 +61,16 @@ pub struct Update {
     pub skipped: Vec<Skipped>,
 }
 
-impl Subscribe {
-    /// Validates the request, and starts the member. The caller has authorized it.
-    pub(crate) async fn start(
-        mut self,
-        broker: &Arc<Broker>,
-        context: &Context,
-        acks: Acks,
-    ) -> Result<Subscribed, Error> {
-        let core = &broker.core;
-        self.max_unacknowledged = count_or(
+impl Gateway {
+    /// Validates a request, and applies its defaults. Returns the timeout for acknowledgements.
+    pub async fn admit_subscription(&self, request: &mut Subscribe) -> Result<Duration, Error> {
+        request.max_unacknowledged = count_or(
             "max_unacknowledged",
-            self.max_unacknowledged,
+            request.max_unacknowledged,
             DEFAULT_UNACKNOWLEDGED,
             UNACKNOWLEDGED_MAX,
         )?;
-        let ack_timeout = self.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
+        let ack_timeout = request.ack_timeout.unwrap_or(DEFAULT_ACK_TIMEOUT);
         if !(ACK_TIMEOUT_MIN..=ACK_TIMEOUT_MAX).contains(&ack_timeout) {
             let range = format!(
                 "expected {} to {}",
@@ -93,20 +79,20 @@ impl Subscribe {
             );
             return Err(Error::invalid("ack_timeout", ack_timeout, range));
         }
-        if !(1..=limits::SUBSCRIPTION_MAX_TOPICS).contains(&self.topics.len()) {
+        if !(1..=limits::SUBSCRIPTION_MAX_TOPICS).contains(&request.topics.len()) {
             let message = format!(
                 "the subscription has {} topics, expected 1 to {}",
-                self.topics.len(),
+                request.topics.len(),
                 limits::SUBSCRIPTION_MAX_TOPICS
             );
             return Err(Error::remote(
                 Failure::new(Reason::InvalidArgument, message).with("field", "topics"),
             ));
         }
-        for topic in &self.topics {
-            broker.gateway.find_topic(topic).await?;
+        for topic in &request.topics {
+            self.find_topic(topic).await?;
         }
-        if core.metrics.subscriptions.get() >= SUBSCRIPTIONS_MAX {
+        if self.core.metrics.subscriptions.get() >= SUBSCRIPTIONS_MAX {
             let message = format!(
                 "the node has {SUBSCRIPTIONS_MAX} subscriptions, which is its limit; use another node"
             );
@@ -114,13 +100,6 @@ impl Subscribe {
                 Failure::new(Reason::Overloaded, message).retry_after(Duration::from_secs(1)),
             ));
         }
-        let (updates, subscribed) = mpsc::channel(1);
-        let member = Member::new(Arc::clone(broker), context, self, ack_timeout);
-        core.background.spawn(async move {
-            if let Err(failure) = member.run(acks, &updates).await {
-                updates.send(Err(super::without_redirect(failure))).await.ok();
-            }
-        });
-        Ok(subscribed)
+        Ok(ack_timeout)
     }
 }

@@ -3,9 +3,7 @@
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire::{group_id, named};
 use crate::grpc::queue::wire::filter_from_wire;
-use crate::grpc::{Api, count, status};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response as HttpResponse};
+use crate::grpc::{Api, count};
 use flotilla_broker::browse::Record;
 use flotilla_broker::gateway::{Read, ReadLimits, ReadPage, Skipped, Subscribe, Update};
 use flotilla_broker::produce::{NewRecord, Sent};
@@ -13,11 +11,11 @@ use flotilla_proto::convert::{self, Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::messaging_server::Messaging;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, MemberId, Reason, TopicName};
+use flotilla_types::{MemberId, TopicName};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::time::Duration;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 #[tonic::async_trait]
 impl Messaging for Api {
@@ -76,22 +74,6 @@ impl Messaging for Api {
             }))
         };
         Ok(Response::new(futures::TryFutureExt::try_flatten_stream(open).boxed()))
-    }
-}
-
-/// Middleware that reports an oversized `Send` like any other invalid request. tonic reports it as `OUT_OF_RANGE`.
-pub(super) async fn explain_size(request: axum::extract::Request, next: Next) -> HttpResponse {
-    let is_send = request.uri().path() == "/flotilla.v1.Messaging/Send";
-    let response = next.run(request).await;
-    match is_send.then(|| Status::from_header_map(response.headers())).flatten() {
-        Some(refused) if refused.code() == Code::OutOfRange => {
-            let message =
-                format!("the request is too large; send fewer records in each call ({})", refused.message());
-            let response = status::from_failure(&Failure::new(Reason::BatchTooLarge, message))
-                .into_http::<tonic::body::Body>();
-            response.map(axum::body::Body::new).into_response()
-        }
-        _ => response,
     }
 }
 

@@ -1,28 +1,27 @@
 //! The HTTP API for records and queues, below `/v1`. Records have the JSON form of the CLI.
 
 mod error;
+mod json;
 mod parameters;
 mod queues;
 mod records;
 
 pub(super) use error::to_response;
+pub(super) use parameters::WAIT_MAX;
 
 use super::body::SizeLimit;
 use super::error::{Code, Error};
 use super::route::Route;
 use flotilla_broker::{Broker, Context};
 use http::request::Parts;
+use json::parse;
 use parameters::Parameters;
-use serde::de::DeserializeOwned;
-use std::time::Duration;
 
 /// The largest record fits even if all of its bytes are escaped.
 pub(super) const BODY: SizeLimit = SizeLimit {
     max_bytes: flotilla_export::json::ENCODED_MAX_BYTES,
     remedy: "send fewer records in each request",
 };
-/// The time that a long poll may add to `limits.deadline`.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 pub(crate) const OPENAPI: &str = include_str!("api/openapi.json");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +42,17 @@ pub(crate) const ROUTES: &[(&str, Call)] = &[
 ];
 
 impl Call {
+    /// The query parameters of a call.
+    const fn query_parameters(self) -> &'static [&'static str] {
+        match self {
+            Self::Send => &["raw"],
+            Self::Read => {
+                &["from", "cursor", "limit", "wait", "partition", "filter", "max_bytes", "skip_deleted"]
+            }
+            Self::OpenApi | Self::Pull | Self::Settle => &[],
+        }
+    }
+
     pub(super) const fn is_long_poll(self) -> bool {
         matches!(self, Self::Read | Self::Pull)
     }
@@ -81,7 +91,7 @@ pub(super) async fn handle(
     let group = || {
         parameters::name("group", route.parameter("group").unwrap_or_default(), flotilla_types::GroupId::new)
     };
-    let parameters = Parameters::parse(query, parameters::of(route.call))?;
+    let parameters = Parameters::parse(query, route.call.query_parameters())?;
     match route.call {
         Call::OpenApi => Ok(OPENAPI.to_owned()),
         Call::Send => records::send(broker, context, topic()?, &parameters, body).await,
@@ -89,31 +99,4 @@ pub(super) async fn handle(
         Call::Pull => queues::pull(broker, context, group()?, parse(&body)?).await,
         Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await,
     }
-}
-
-fn invalid(message: impl AsRef<str>) -> Error {
-    Error::new(Code::BadRequest, message)
-}
-
-/// Editors on Windows start a file with a byte order mark.
-fn without_mark(body: &[u8]) -> &[u8] {
-    body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
-}
-
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    let body = without_mark(body);
-    if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
-        return Err(invalid("the body is encoded in UTF-16, expected UTF-8"));
-    }
-    // serde would read the fields of a struct from an array.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(invalid("the body is not a JSON object; GET /v1/openapi.json describes it"));
-    }
-    serde_json::from_slice(body).map_err(|error| {
-        invalid(if error.is_data() {
-            format!("invalid body: {error}")
-        } else {
-            format!("malformed JSON: {error}")
-        })
-    })
 }

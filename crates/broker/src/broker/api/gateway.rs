@@ -4,6 +4,7 @@ use crate::access::quotas::Used;
 use crate::admin::Error;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic, transactional_id};
+use crate::broker::subscription::Member;
 use crate::context::Context;
 use crate::gateway::{Acks, Forwarded, Read, ReadPage, Rejected, Subscribe, Subscribed, WorkerStream};
 use crate::produce::{self, NewRecord, Sent};
@@ -42,12 +43,13 @@ impl Broker {
     pub async fn subscribe(
         self: Arc<Self>,
         context: &Context,
-        request: Subscribe,
+        mut request: Subscribe,
         acks: Acks,
     ) -> Result<Subscribed, Error> {
         let topics = request.topics.iter().map(|name| topic(Operation::Read, name));
         self.core.permit(context, topics.chain([group(Operation::Read, &request.group)]))?;
-        request.start(&self, context, acks).await
+        let ack_timeout = self.gateway.admit_subscription(&mut request).await?;
+        Ok(Member::new(self, context, request, ack_timeout).spawn(acks))
     }
 
     /// Like [`Broker::admit`] and [`Broker::produce`], for a partition on any node. Also returns the throttle time.

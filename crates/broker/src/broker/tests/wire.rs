@@ -606,9 +606,9 @@ impl Samples {
             "traceparent": "",
         });
         let answer = json!({"base_offset": 4, "append_time": 1001, "log_start": 3, "duplicate": true});
-        self.add("ForwardProduce", of::<ForwardProduce>(&produce), json!({"Ok": answer}));
+        self.add("Produce", of::<ForwardProduce>(&produce), json!({"Ok": answer}));
         let rejected = json!({"failure": failure(), "records": [{"index": 2, "failure": failure()}]});
-        self.add("ForwardProduce.Rejected", of::<ForwardProduce>(produce), json!({"Err": rejected}));
+        self.add("Produce.Rejected", of::<ForwardProduce>(produce), json!({"Err": rejected}));
         let fetch = json!({
             "partitions": [{"topic": "orders", "partition": 1, "topic_id": 7, "offset": 4, "leader_epoch": 3,
             "last_fetched_epoch": 2, "max_bytes": 100}], "min_bytes": 1, "max_bytes": 200, "max_wait": secs(5),
@@ -620,13 +620,13 @@ impl Samples {
             "header": header, "body": "CgA="}], "next_offset": 6, "diverging_offset": 5, "sparse": true,
             "compacted": true, "scanned_bytes": 60, "error": failure(),
         });
-        self.add("ForwardFetch", of::<ForwardFetch>(fetch), [fetched]);
+        self.add("Fetch", of::<ForwardFetch>(fetch), [fetched]);
         let query = json!({"topic": "orders", "partition": 1, "position": "Latest"});
         let found = json!({
             "topic": "orders", "partition": 1, "offset": 4, "timestamp": 1001, "leader_epoch": 3, "error": failure(),
         });
         let offsets = json!({"queries": [query], "isolation": "ReadUncommitted"});
-        self.add("ForwardOffsets", of::<ForwardOffsets>(offsets), [found]);
+        self.add("ListOffsets", of::<ForwardOffsets>(offsets), [found]);
         let open = json!({
             "group": "g", "member": "m", "partitions": [["orders", 1]], "held": ["AQID"], "filter": "true",
             "options": {"confirms_start": true, "report_group": true, "report_idle": true, "require_group": true,

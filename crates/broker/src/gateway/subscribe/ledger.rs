@@ -20,7 +20,7 @@ struct Owned {
     revoked: Option<(Position, Monotonic)>,
 }
 
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     pub feed: Feed,
     owned: BTreeMap<Partition, Owned>,
     /// The partition of each unacknowledged record, by ID.
@@ -32,7 +32,7 @@ pub(super) struct Ledger {
 }
 
 /// An offset to commit, and the assignment epoch of its partition.
-pub(super) type Commit = (Partition, u64, OffsetCommit);
+pub(crate) type Commit = (Partition, u64, OffsetCommit);
 
 impl Ledger {
     pub fn new(feed: Feed) -> Self {

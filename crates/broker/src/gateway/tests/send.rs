@@ -150,7 +150,7 @@ async fn an_older_leader_needs_an_upgrade() {
     let cluster = start(1).await;
     let (_, broker) = leader_and_other(&cluster);
     let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
-    let name = "ForwardProduce".to_owned();
+    let name = "Produce".to_owned();
     cluster.replace_script(Some(Script { from: broker.node(), name, replies, attempts: 0 }));
     assert_fails(send(&broker, &[record(0, 0)]).await, Reason::UnsupportedVersion, "needs an upgrade");
 }

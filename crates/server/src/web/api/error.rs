@@ -26,6 +26,10 @@ pub(super) fn failed(error: impl Describe) -> Error {
     Error { code, failure: Box::new(failure) }
 }
 
+pub(super) fn invalid(message: impl AsRef<str>) -> Error {
+    Error::new(Code::BadRequest, message)
+}
+
 pub(super) fn to_json(failure: &Failure) -> Value {
     let metadata: Map<_, _> =
         failure.metadata.iter().map(|(key, value)| ((*key).to_owned(), json!(value))).collect();

@@ -1,6 +1,6 @@
 //! The parameters in the path and in the query of a request.
 
-use super::{Call, WAIT_MAX, invalid};
+use super::error::invalid;
 use crate::web::error::Error;
 use flotilla_types::duration;
 use percent_encoding::percent_decode_str;
@@ -8,16 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// The query parameters of a call.
-pub(super) const fn of(call: Call) -> &'static [&'static str] {
-    match call {
-        Call::Send => &["raw"],
-        Call::Read => {
-            &["from", "cursor", "limit", "wait", "partition", "filter", "max_bytes", "skip_deleted"]
-        }
-        Call::OpenApi | Call::Pull | Call::Settle => &[],
-    }
-}
+/// The time that a long poll may add to `limits.deadline`.
+pub(in crate::web) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Parameters(BTreeMap<&'static str, String>);
 

@@ -1,8 +1,8 @@
 //! Leases and settles the records of a queue group.
 
-use super::error::{failed, to_json};
+use super::error::{failed, invalid, to_json};
+use super::parameters;
 use super::records::write_records;
-use super::{invalid, parameters};
 use crate::web::error::Error;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flotilla_broker::browse::Record;

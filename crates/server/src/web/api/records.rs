@@ -1,8 +1,8 @@
 //! Sends and reads the records of a topic.
 
-use super::error::{failed, to_json};
+use super::error::{failed, invalid, to_json};
+use super::json::{parse, without_mark};
 use super::parameters::{self, Parameters};
-use super::{invalid, parse, without_mark};
 use crate::web::error::Error;
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::gateway::{Read, ReadLimits};

@@ -1,13 +1,15 @@
-//! The event loop of a subscription. One heartbeat, one commit and one fetch are in flight at a time.
+//! A consumer group member that runs on the node, and calls the broker's API on behalf of a subscription's caller.
+//!
+//! Each member is a task, so its heartbeats continue while the caller does not read, and it can commit and leave after
+//! the caller has gone. One heartbeat, one commit and one fetch are in flight at a time.
 
-use super::ledger::{Commit, Ledger};
-use super::{Acks, Subscribe, Update};
 use crate::access::quotas::Used;
 use crate::broker::Broker;
 use crate::context::Context;
 use crate::fetch::FetchedPartition;
 use crate::gateway::feed::{self, Feed};
-use crate::gateway::unavailable;
+use crate::gateway::subscribe::ledger::{Commit, Ledger};
+use crate::gateway::{Acks, Subscribe, Subscribed, Update, unavailable, without_redirect};
 use crate::groups::{
     CommitOffsets, FilterRequest, Heartbeat, HeartbeatAnswer, Leave, PartitionFailure, Subscription,
 };
@@ -100,7 +102,17 @@ impl Member {
         }
     }
 
-    pub async fn run(
+    pub fn spawn(self, acks: Acks) -> Subscribed {
+        let (core, (updates, subscribed)) = (Arc::clone(&self.broker.core), mpsc::channel(1));
+        core.background.spawn(async move {
+            if let Err(failure) = self.run(acks, &updates).await {
+                updates.send(Err(without_redirect(failure))).await.ok();
+            }
+        });
+        subscribed
+    }
+
+    async fn run(
         mut self,
         mut acks: Acks,
         updates: &mpsc::Sender<Result<Update, Failure>>,
