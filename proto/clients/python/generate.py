@@ -1,11 +1,14 @@
-"""Regenerates src/flotilla_client/_proto from proto/flotilla/v1. With --check, only compares it."""
+"""Regenerates src/flotilla_client/_proto from proto/flotilla/v1. With --check, only compares it.
 
+Generated code requires a Protobuf runtime that is at least as new as its protoc, so this uses the one in tests/lowest.txt.
+That has no wheels for recent versions of Python, so --check compares only the descriptors, with the installed protoc.
+"""
+
+import re
+import subprocess
 import sys
 import tempfile
-from importlib import resources
 from pathlib import Path
-
-from grpc_tools import protoc
 
 HERE = Path(__file__).resolve().parent
 PACKAGE = "flotilla_client/_proto"
@@ -18,38 +21,47 @@ REPLACEMENTS = {
     # The checksum covers the body as it was sent, which encoding it again may not reproduce.
     "Records records = 11;": "bytes records = 11;",
 }
+OLD_PROTOC = ("bash", "-c", '. scripts/prepare && . scripts/prepare-clients && run_lowest_protoc "$@"', "generate.py")
+INSTALLED_PROTOC = (sys.executable, "-m", "grpc_tools.protoc")
 
 
-def _generate(root: Path) -> None:
-    (root / PACKAGE).mkdir(parents=True)
-    for name in FILES:
-        text = (HERE.parents[1] / f"flotilla/v1/{name}.proto").read_text("utf-8")
-        for old, new in REPLACEMENTS.items():
-            text = text.replace(old, new)
-        (root / PACKAGE / f"{name}.proto").write_text(text, "utf-8")
-    options = [f"-I{root}", f"-I{resources.files('grpc_tools') / '_proto'}", f"--python_out={root}", f"--pyi_out={root}"]
-    if protoc.main(["protoc", *options, *(f"{PACKAGE}/{name}.proto" for name in FILES)]):
-        sys.exit("protoc failed")
+def _generate(protoc: tuple[str, ...]) -> dict[str, bytes]:
+    with tempfile.TemporaryDirectory() as directory:
+        root = Path(directory)
+        (root / PACKAGE).mkdir(parents=True)
+        for name in FILES:
+            text = (HERE.parents[1] / f"flotilla/v1/{name}.proto").read_text("utf-8")
+            for old, new in REPLACEMENTS.items():
+                text = text.replace(old, new)
+            (root / PACKAGE / f"{name}.proto").write_text(text, "utf-8")
+        options = [f"-I{root}", f"--python_out={root}", f"--pyi_out={root}"]
+        if subprocess.call([*protoc, *options, *(f"{PACKAGE}/{name}.proto" for name in FILES)], cwd=HERE.parents[2]):
+            sys.exit("protoc failed")
+        return _modules(root)
 
 
 def _modules(root: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in (root / PACKAGE).glob("*_pb2.py*")}
 
 
+def _descriptors(modules: dict[str, bytes]) -> dict[str, list[bytes]]:
+    return {name: re.findall(rb"AddSerializedFile\(.*", code) for name, code in modules.items()}
+
+
 def _main(arguments: list[str]) -> None:
-    if arguments not in ([], ["--check"]):
+    old = _modules(HERE / "src")
+    if arguments == ["--check"]:
+        is_too_new = any(b"runtime_version" in code for code in old.values())
+        if is_too_new or _descriptors(old) != _descriptors(_generate(INSTALLED_PROTOC)):
+            sys.exit(f"{HERE / 'src' / PACKAGE} is out of date; run scripts/generate-clients")
+    elif arguments:
         sys.exit(__doc__)
-    with tempfile.TemporaryDirectory() as directory:
-        _generate(Path(directory))
-        new, old = _modules(Path(directory)), _modules(HERE / "src")
-    for name in sorted(name for name in new | old if new.get(name) != old.get(name)):
-        path = HERE / "src" / PACKAGE / name
-        if arguments:
-            sys.exit(f"{path} is out of date; run scripts/generate-clients")
-        elif name in new:
-            path.write_bytes(new[name])
-        else:
-            path.unlink()
+    else:
+        new = _generate(OLD_PROTOC)
+        for name in old.keys() - new.keys():
+            (HERE / "src" / PACKAGE / name).unlink()
+        for name, code in new.items():
+            (HERE / "src" / PACKAGE / name).write_bytes(code)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,3 @@
-import datetime
-
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import field_mask_pb2 as _field_mask_pb2
@@ -8,8 +6,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -40,7 +37,7 @@ class Topic(_message.Message):
     create_time: _timestamp_pb2.Timestamp
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
     warnings: Warnings
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., warnings: _Optional[_Union[Warnings, _Mapping]] = ...) -> None: ...
 
 class Warnings(_message.Message):
     __slots__ = ("messages",)
@@ -58,7 +55,7 @@ class CheckTopicUsageRequest(_message.Message):
     trim: bool
     deliver_after: _duration_pb2.Duration
     filter: str
-    def __init__(self, topic: _Optional[str] = ..., trim: _Optional[bool] = ..., deliver_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., trim: bool = ..., deliver_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
     __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message")
@@ -126,7 +123,7 @@ class TopicConfig(_message.Message):
     max_retention_delay: _duration_pb2.Duration
     schema_framing: TopicConfig.SchemaFraming
     schema_message: str
-    def __init__(self, retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ...) -> None: ...
+    def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction")
@@ -152,7 +149,7 @@ class PartitionState(_message.Message):
         match_index: int
         lag: _duration_pb2.Duration
         online: bool
-        def __init__(self, node_id: _Optional[int] = ..., role: _Optional[_Union[PartitionState.Replica.Role, str]] = ..., match_index: _Optional[int] = ..., lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., online: _Optional[bool] = ...) -> None: ...
+        def __init__(self, node_id: _Optional[int] = ..., role: _Optional[_Union[PartitionState.Replica.Role, str]] = ..., match_index: _Optional[int] = ..., lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., online: bool = ...) -> None: ...
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     LEADER_NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -193,7 +190,7 @@ class CreateTopicRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     topic: Topic
     validate_only: bool
-    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
 
 class GetTopicRequest(_message.Message):
     __slots__ = ("topic",)
@@ -227,7 +224,7 @@ class UpdateTopicRequest(_message.Message):
     topic: Topic
     update_mask: _field_mask_pb2.FieldMask
     validate_only: bool
-    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
     __slots__ = ("topic",)
@@ -351,7 +348,7 @@ class Acl(_message.Message):
     resource: str
     operations: _containers.RepeatedScalarFieldContainer[str]
     deny: bool
-    def __init__(self, acl_id: _Optional[str] = ..., principal: _Optional[str] = ..., resource_type: _Optional[_Union[Acl.ResourceType, str]] = ..., resource: _Optional[str] = ..., operations: _Optional[_Iterable[str]] = ..., deny: _Optional[bool] = ...) -> None: ...
+    def __init__(self, acl_id: _Optional[str] = ..., principal: _Optional[str] = ..., resource_type: _Optional[_Union[Acl.ResourceType, str]] = ..., resource: _Optional[str] = ..., operations: _Optional[_Iterable[str]] = ..., deny: bool = ...) -> None: ...
 
 class CreateAclRequest(_message.Message):
     __slots__ = ("acl",)
@@ -409,7 +406,7 @@ class CheckAccessResponse(_message.Message):
     ACL_FIELD_NUMBER: _ClassVar[int]
     allowed: bool
     acl: Acl
-    def __init__(self, allowed: _Optional[bool] = ..., acl: _Optional[_Union[Acl, _Mapping]] = ...) -> None: ...
+    def __init__(self, allowed: bool = ..., acl: _Optional[_Union[Acl, _Mapping]] = ...) -> None: ...
 
 class Token(_message.Message):
     __slots__ = ("token_id", "principal", "create_time", "expire_time", "revoke_time")
@@ -423,7 +420,7 @@ class Token(_message.Message):
     create_time: _timestamp_pb2.Timestamp
     expire_time: _timestamp_pb2.Timestamp
     revoke_time: _timestamp_pb2.Timestamp
-    def __init__(self, token_id: _Optional[str] = ..., principal: _Optional[str] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., expire_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., revoke_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, token_id: _Optional[str] = ..., principal: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., expire_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., revoke_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class CreateTokenRequest(_message.Message):
     __slots__ = ("principal", "lifetime")
@@ -431,7 +428,7 @@ class CreateTokenRequest(_message.Message):
     LIFETIME_FIELD_NUMBER: _ClassVar[int]
     principal: str
     lifetime: _duration_pb2.Duration
-    def __init__(self, principal: _Optional[str] = ..., lifetime: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., lifetime: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class CreateTokenResponse(_message.Message):
     __slots__ = ("token", "secret")
@@ -467,7 +464,7 @@ class RotateTokenRequest(_message.Message):
     token_id: str
     overlap: _duration_pb2.Duration
     lifetime: _duration_pb2.Duration
-    def __init__(self, token_id: _Optional[str] = ..., overlap: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., lifetime: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, token_id: _Optional[str] = ..., overlap: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lifetime: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class RevokeTokenRequest(_message.Message):
     __slots__ = ("token_id",)

@@ -1,5 +1,3 @@
-import datetime
-
 from flotilla_client._proto import admin_pb2 as _admin_pb2
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import records_pb2 as _records_pb2
@@ -10,8 +8,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -29,7 +26,7 @@ class Node(_message.Message):
     version: str
     online: bool
     draining: bool
-    def __init__(self, node_id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack_id: _Optional[str] = ..., version: _Optional[str] = ..., online: _Optional[bool] = ..., draining: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack_id: _Optional[str] = ..., version: _Optional[str] = ..., online: bool = ..., draining: bool = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
     __slots__ = ("topics",)
@@ -49,7 +46,7 @@ class Metadata(_message.Message):
         topic_id: str
         leaders: _containers.RepeatedCompositeFieldContainer[_errors_pb2.Leader]
         deleted: bool
-        def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., leaders: _Optional[_Iterable[_Union[_errors_pb2.Leader, _Mapping]]] = ..., deleted: _Optional[bool] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., leaders: _Optional[_Iterable[_Union[_errors_pb2.Leader, _Mapping]]] = ..., deleted: bool = ...) -> None: ...
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_NODE_ID_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
@@ -137,7 +134,7 @@ class MoveReplicasRequest(_message.Message):
     node_ids: _containers.RepeatedScalarFieldContainer[int]
     validate_only: bool
     unpin: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: _Optional[bool] = ..., unpin: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: bool = ..., unpin: bool = ...) -> None: ...
 
 class DrainNodeRequest(_message.Message):
     __slots__ = ("node_id", "cancel", "node_ids", "validate_only")
@@ -149,7 +146,7 @@ class DrainNodeRequest(_message.Message):
     cancel: bool
     node_ids: _containers.RepeatedScalarFieldContainer[int]
     validate_only: bool
-    def __init__(self, node_id: _Optional[int] = ..., cancel: _Optional[bool] = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., cancel: bool = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: bool = ...) -> None: ...
 
 class AddNodeRequest(_message.Message):
     __slots__ = ("node", "validate_only")
@@ -157,7 +154,7 @@ class AddNodeRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     node: Node
     validate_only: bool
-    def __init__(self, node: _Optional[_Union[Node, _Mapping]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node: _Optional[_Union[Node, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
 
 class RemoveNodeRequest(_message.Message):
     __slots__ = ("node_id", "node_ids", "validate_only")
@@ -167,7 +164,7 @@ class RemoveNodeRequest(_message.Message):
     node_id: int
     node_ids: _containers.RepeatedScalarFieldContainer[int]
     validate_only: bool
-    def __init__(self, node_id: _Optional[int] = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., node_ids: _Optional[_Iterable[int]] = ..., validate_only: bool = ...) -> None: ...
 
 class WatchMovesRequest(_message.Message):
     __slots__ = ("node_ids", "topic", "partition")
@@ -243,7 +240,7 @@ class ShardMove(_message.Message):
     bytes_per_second: int
     time_left: _duration_pb2.Duration
     waiting: str
-    def __init__(self, shard_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., reason: _Optional[_Union[ShardMove.Cause, str]] = ..., from_node_ids: _Optional[_Iterable[int]] = ..., to_node_ids: _Optional[_Iterable[int]] = ..., start_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., size_bytes: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., bytes_per_second: _Optional[int] = ..., time_left: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., waiting: _Optional[str] = ...) -> None: ...
+    def __init__(self, shard_id: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., reason: _Optional[_Union[ShardMove.Cause, str]] = ..., from_node_ids: _Optional[_Iterable[int]] = ..., to_node_ids: _Optional[_Iterable[int]] = ..., start_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., size_bytes: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., bytes_per_second: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., waiting: _Optional[str] = ...) -> None: ...
 
 class CancelMovesRequest(_message.Message):
     __slots__ = ("topic", "partition", "all")
@@ -253,7 +250,7 @@ class CancelMovesRequest(_message.Message):
     topic: str
     partition: int
     all: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., all: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., all: bool = ...) -> None: ...
 
 class CancelMovesResponse(_message.Message):
     __slots__ = ("shards", "warnings")
@@ -271,7 +268,7 @@ class UpdateBalancerRequest(_message.Message):
     enabled: bool
     bytes_per_second: int
     validate_only: bool
-    def __init__(self, enabled: _Optional[bool] = ..., bytes_per_second: _Optional[int] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, enabled: bool = ..., bytes_per_second: _Optional[int] = ..., validate_only: bool = ...) -> None: ...
 
 class UpdateBalancerResponse(_message.Message):
     __slots__ = ("balancer", "moves", "warnings")
@@ -291,7 +288,7 @@ class Balancer(_message.Message):
     enabled: bool
     paused_for: _duration_pb2.Duration
     bytes_per_second: int
-    def __init__(self, enabled: _Optional[bool] = ..., paused_for: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
+    def __init__(self, enabled: bool = ..., paused_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
 
 class ListNodesRequest(_message.Message):
     __slots__ = ()
@@ -367,7 +364,7 @@ class CheckStopResponse(_message.Message):
     can_stop: bool
     shards: int
     reasons: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, can_stop: _Optional[bool] = ..., shards: _Optional[int] = ..., reasons: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, can_stop: bool = ..., shards: _Optional[int] = ..., reasons: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HealNodeRequest(_message.Message):
     __slots__ = ("node_id",)
@@ -397,7 +394,7 @@ class MoveProgress(_message.Message):
     error: _errors_pb2.Error
     waiting: str
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, partitions_total: _Optional[int] = ..., partitions_done: _Optional[int] = ..., bytes_total: _Optional[int] = ..., bytes_done: _Optional[int] = ..., finished: _Optional[bool] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., waiting: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, partitions_total: _Optional[int] = ..., partitions_done: _Optional[int] = ..., bytes_total: _Optional[int] = ..., bytes_done: _Optional[int] = ..., finished: bool = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., waiting: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WatchEventsRequest(_message.Message):
     __slots__ = ("kinds", "recent")
@@ -428,7 +425,7 @@ class Event(_message.Message):
     message: str
     attributes: _containers.ScalarMap[str, str]
     trace_id: str
-    def __init__(self, time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., node_id: _Optional[int] = ..., message: _Optional[str] = ..., attributes: _Optional[_Mapping[str, str]] = ..., trace_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., node_id: _Optional[int] = ..., message: _Optional[str] = ..., attributes: _Optional[_Mapping[str, str]] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class GetFeaturesRequest(_message.Message):
     __slots__ = ()
@@ -474,7 +471,7 @@ class Features(_message.Message):
         online: bool
         min_level: int
         max_level: int
-        def __init__(self, node_id: _Optional[int] = ..., online: _Optional[bool] = ..., min_level: _Optional[int] = ..., max_level: _Optional[int] = ...) -> None: ...
+        def __init__(self, node_id: _Optional[int] = ..., online: bool = ..., min_level: _Optional[int] = ..., max_level: _Optional[int] = ...) -> None: ...
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     TARGET_LEVEL_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -487,7 +484,7 @@ class Features(_message.Message):
     finalize_in: _duration_pb2.Duration
     detail: str
     nodes: _containers.RepeatedCompositeFieldContainer[Features.NodeLevels]
-    def __init__(self, level: _Optional[int] = ..., target_level: _Optional[int] = ..., state: _Optional[_Union[Features.State, str]] = ..., finalize_in: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., detail: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Features.NodeLevels, _Mapping]]] = ...) -> None: ...
+    def __init__(self, level: _Optional[int] = ..., target_level: _Optional[int] = ..., state: _Optional[_Union[Features.State, str]] = ..., finalize_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., detail: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[Features.NodeLevels, _Mapping]]] = ...) -> None: ...
 
 class ScrubRequest(_message.Message):
     __slots__ = ("topic", "page_token")
@@ -541,7 +538,7 @@ class ApplyRecoveryRequest(_message.Message):
     ACCEPT_DATA_LOSS_FIELD_NUMBER: _ClassVar[int]
     plan_id: str
     accept_data_loss: bool
-    def __init__(self, plan_id: _Optional[str] = ..., accept_data_loss: _Optional[bool] = ...) -> None: ...
+    def __init__(self, plan_id: _Optional[str] = ..., accept_data_loss: bool = ...) -> None: ...
 
 class RecoveryPlan(_message.Message):
     __slots__ = ("plan_id", "lost_node_ids", "shards", "skipped_shards", "groups", "transactions")
@@ -559,7 +556,7 @@ class RecoveryPlan(_message.Message):
         empty: bool
         last_contact_time: _timestamp_pb2.Timestamp
         partition: RecoveryPlan.PartitionLoss
-        def __init__(self, shard_id: _Optional[int] = ..., log: _Optional[str] = ..., node_id: _Optional[int] = ..., empty: _Optional[bool] = ..., last_contact_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partition: _Optional[_Union[RecoveryPlan.PartitionLoss, _Mapping]] = ...) -> None: ...
+        def __init__(self, shard_id: _Optional[int] = ..., log: _Optional[str] = ..., node_id: _Optional[int] = ..., empty: bool = ..., last_contact_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., partition: _Optional[_Union[RecoveryPlan.PartitionLoss, _Mapping]] = ...) -> None: ...
     class PartitionLoss(_message.Message):
         __slots__ = ("topic", "partition", "first_missing_offset", "end_offset", "known_lost_end_offset", "last_record_time", "lost_ranges")
         TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -576,7 +573,7 @@ class RecoveryPlan(_message.Message):
         known_lost_end_offset: int
         last_record_time: _timestamp_pb2.Timestamp
         lost_ranges: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.OffsetRange]
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_missing_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_lost_end_offset: _Optional[int] = ..., last_record_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., lost_ranges: _Optional[_Iterable[_Union[RecoveryPlan.OffsetRange, _Mapping]]] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_missing_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_lost_end_offset: _Optional[int] = ..., last_record_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lost_ranges: _Optional[_Iterable[_Union[RecoveryPlan.OffsetRange, _Mapping]]] = ...) -> None: ...
     class OffsetRange(_message.Message):
         __slots__ = ("start_offset", "end_offset")
         START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -618,7 +615,7 @@ class RecoveryPlan(_message.Message):
         commit: bool
         uncertain: bool
         participants: _containers.RepeatedScalarFieldContainer[str]
-        def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., commit: _Optional[bool] = ..., uncertain: _Optional[bool] = ..., participants: _Optional[_Iterable[str]] = ...) -> None: ...
+        def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., commit: bool = ..., uncertain: bool = ..., participants: _Optional[_Iterable[str]] = ...) -> None: ...
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
     LOST_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -637,7 +634,7 @@ class ResetLogTimeRequest(_message.Message):
     __slots__ = ("validate_only",)
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     validate_only: bool
-    def __init__(self, validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, validate_only: bool = ...) -> None: ...
 
 class ResetLogTimeResponse(_message.Message):
     __slots__ = ("cluster_time", "logs", "missing_nodes")
@@ -647,11 +644,11 @@ class ResetLogTimeResponse(_message.Message):
         AHEAD_FIELD_NUMBER: _ClassVar[int]
         name: str
         ahead: _duration_pb2.Duration
-        def __init__(self, name: _Optional[str] = ..., ahead: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+        def __init__(self, name: _Optional[str] = ..., ahead: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
     CLUSTER_TIME_FIELD_NUMBER: _ClassVar[int]
     LOGS_FIELD_NUMBER: _ClassVar[int]
     MISSING_NODES_FIELD_NUMBER: _ClassVar[int]
     cluster_time: _timestamp_pb2.Timestamp
     logs: _containers.RepeatedCompositeFieldContainer[ResetLogTimeResponse.Log]
     missing_nodes: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, cluster_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., logs: _Optional[_Iterable[_Union[ResetLogTimeResponse.Log, _Mapping]]] = ..., missing_nodes: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, cluster_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., logs: _Optional[_Iterable[_Union[ResetLogTimeResponse.Log, _Mapping]]] = ..., missing_nodes: _Optional[_Iterable[int]] = ...) -> None: ...

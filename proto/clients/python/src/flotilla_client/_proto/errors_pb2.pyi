@@ -1,12 +1,9 @@
-import datetime
-
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -157,7 +154,7 @@ class Error(_message.Message):
     leader: Leader
     metadata: _containers.ScalarMap[str, str]
     outcome_unknown: bool
-    def __init__(self, reason: _Optional[_Union[ErrorReason, str]] = ..., action: _Optional[_Union[ErrorAction, str]] = ..., message: _Optional[str] = ..., retry_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., outcome_unknown: _Optional[bool] = ...) -> None: ...
+    def __init__(self, reason: _Optional[_Union[ErrorReason, str]] = ..., action: _Optional[_Union[ErrorAction, str]] = ..., message: _Optional[str] = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., outcome_unknown: bool = ...) -> None: ...
 
 class PartitionError(_message.Message):
     __slots__ = ("topic", "partition", "error")

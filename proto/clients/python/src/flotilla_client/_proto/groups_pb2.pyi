@@ -1,5 +1,3 @@
-import datetime
-
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import log_pb2 as _log_pb2
 from flotilla_client._proto import queue_pb2 as _queue_pb2
@@ -11,8 +9,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -49,7 +46,7 @@ class HeartbeatRequest(_message.Message):
         rack_id: str
         rebalance_timeout: _duration_pb2.Duration
         client_id: str
-        def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_regex: _Optional[str] = ..., assignor: _Optional[str] = ..., rack_id: _Optional[str] = ..., rebalance_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., client_id: _Optional[str] = ...) -> None: ...
+        def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_regex: _Optional[str] = ..., assignor: _Optional[str] = ..., rack_id: _Optional[str] = ..., rebalance_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., client_id: _Optional[str] = ...) -> None: ...
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_TYPE_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -78,7 +75,7 @@ class HeartbeatRequest(_message.Message):
     supports_filter: bool
     filter: _log_pb2.Filter
     restore_filter: bool
-    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., instance_id: _Optional[str] = ..., subscription: _Optional[_Union[HeartbeatRequest.Subscription, _Mapping]] = ..., owned: _Optional[_Union[_records_pb2.TopicPartitions, _Mapping]] = ..., leave: _Optional[_Union[HeartbeatRequest.Leave, str]] = ..., max_wait_ms: _Optional[int] = ..., heartbeat_number: _Optional[int] = ..., start_at_end: _Optional[bool] = ..., supports_filter: _Optional[bool] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., restore_filter: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., instance_id: _Optional[str] = ..., subscription: _Optional[_Union[HeartbeatRequest.Subscription, _Mapping]] = ..., owned: _Optional[_Union[_records_pb2.TopicPartitions, _Mapping]] = ..., leave: _Optional[_Union[HeartbeatRequest.Leave, str]] = ..., max_wait_ms: _Optional[int] = ..., heartbeat_number: _Optional[int] = ..., start_at_end: bool = ..., supports_filter: bool = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., restore_filter: bool = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("member_epoch", "heartbeat_interval", "assignment", "session_timeout", "rebalance_timeout")
@@ -92,7 +89,7 @@ class HeartbeatResponse(_message.Message):
     assignment: Assignment
     session_timeout: _duration_pb2.Duration
     rebalance_timeout: _duration_pb2.Duration
-    def __init__(self, member_epoch: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., assignment: _Optional[_Union[Assignment, _Mapping]] = ..., session_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., rebalance_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, member_epoch: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., assignment: _Optional[_Union[Assignment, _Mapping]] = ..., session_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rebalance_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class Assignment(_message.Message):
     __slots__ = ("group_epoch", "entries", "filter")
@@ -167,7 +164,7 @@ class FetchOffsetsRequest(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[_records_pb2.TopicPartition]
     require_stable: bool
     member_epoch: int
-    def __init__(self, group_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., require_stable: _Optional[bool] = ..., member_epoch: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., require_stable: bool = ..., member_epoch: _Optional[int] = ...) -> None: ...
 
 class FetchOffsetsResponse(_message.Message):
     __slots__ = ("offsets", "errors")
@@ -236,7 +233,7 @@ class Group(_message.Message):
         rack_id: str
         topics: _containers.RepeatedScalarFieldContainer[str]
         topic_regex: str
-        def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., peer_address: _Optional[str] = ..., member_epoch: _Optional[int] = ..., state: _Optional[_Union[Group.Member.State, str]] = ..., assigned: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., target: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., last_heartbeat: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., rack_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., topic_regex: _Optional[str] = ...) -> None: ...
+        def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., peer_address: _Optional[str] = ..., member_epoch: _Optional[int] = ..., state: _Optional[_Union[Group.Member.State, str]] = ..., assigned: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., target: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., last_heartbeat: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., rack_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., topic_regex: _Optional[str] = ...) -> None: ...
     class Position(_message.Message):
         __slots__ = ("topic", "partition", "committed_offset", "end_offset", "lag", "time_lag", "member_id", "start_offset", "acquired", "delayed", "blocked_keys", "dead_lettered")
         TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -263,7 +260,7 @@ class Group(_message.Message):
         delayed: int
         blocked_keys: int
         dead_lettered: int
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., committed_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., lag: _Optional[int] = ..., time_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., member_id: _Optional[str] = ..., start_offset: _Optional[int] = ..., acquired: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., dead_lettered: _Optional[int] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., committed_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., lag: _Optional[int] = ..., time_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., member_id: _Optional[str] = ..., start_offset: _Optional[int] = ..., acquired: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., dead_lettered: _Optional[int] = ...) -> None: ...
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_TYPE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -302,7 +299,7 @@ class Group(_message.Message):
     filter: _log_pb2.Filter
     max_rate: _queue_pb2.Rate
     canary_percent: float
-    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., state: _Optional[_Union[Group.State, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_node_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Group.Member, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[Group.Position, _Mapping]]] = ..., queue_policy: _Optional[_Union[_queue_pb2.QueuePolicy, _Mapping]] = ..., paused_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., member_count: _Optional[int] = ..., lag: _Optional[int] = ..., topic_regex: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[_Union[Group.Warning, _Mapping]]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[_queue_pb2.Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., state: _Optional[_Union[Group.State, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_node_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Group.Member, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[Group.Position, _Mapping]]] = ..., queue_policy: _Optional[_Union[_queue_pb2.QueuePolicy, _Mapping]] = ..., paused_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., member_count: _Optional[int] = ..., lag: _Optional[int] = ..., topic_regex: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[_Union[Group.Warning, _Mapping]]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[_queue_pb2.Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
     __slots__ = ("page_size", "page_token", "filter", "group_types")
@@ -324,7 +321,7 @@ class ListGroupsResponse(_message.Message):
     groups: _containers.RepeatedCompositeFieldContainer[Group]
     next_page_token: str
     partial: bool
-    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., partial: _Optional[bool] = ...) -> None: ...
+    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., partial: bool = ...) -> None: ...
 
 class GetGroupRequest(_message.Message):
     __slots__ = ("group_id",)
@@ -346,7 +343,7 @@ class DeleteGroupRequest(_message.Message):
     FORCE_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     force: bool
-    def __init__(self, group_id: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class DeleteGroupResponse(_message.Message):
     __slots__ = ()
@@ -393,7 +390,7 @@ class SeekGroupRequest(_message.Message):
     like_group: str
     offsets: SeekGroupRequest.OffsetList
     validate_only: bool
-    def __init__(self, group_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., earliest: _Optional[bool] = ..., latest: _Optional[bool] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., shift_by: _Optional[int] = ..., like_group: _Optional[str] = ..., offsets: _Optional[_Union[SeekGroupRequest.OffsetList, _Mapping]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., earliest: bool = ..., latest: bool = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., shift_by: _Optional[int] = ..., like_group: _Optional[str] = ..., offsets: _Optional[_Union[SeekGroupRequest.OffsetList, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
 
 class SeekGroupResponse(_message.Message):
     __slots__ = ("moves", "errors")
@@ -436,7 +433,7 @@ class ExplainGroupResponse(_message.Message):
         cause: str
         detail: str
         since: _timestamp_pb2.Timestamp
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., cause: _Optional[str] = ..., detail: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., cause: _Optional[str] = ..., detail: _Optional[str] = ..., since: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
     findings: _containers.RepeatedCompositeFieldContainer[ExplainGroupResponse.Finding]
     def __init__(self, findings: _Optional[_Iterable[_Union[ExplainGroupResponse.Finding, _Mapping]]] = ...) -> None: ...

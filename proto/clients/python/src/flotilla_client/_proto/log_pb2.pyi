@@ -3,8 +3,7 @@ from flotilla_client._proto import records_pb2 as _records_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -59,7 +58,7 @@ class ProduceResponse(_message.Message):
     duplicate: bool
     record_errors: _containers.RepeatedCompositeFieldContainer[ProduceResponse.RecordError]
     throttle_time_ms: int
-    def __init__(self, correlation_id: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., log_append_time: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: _Optional[bool] = ..., record_errors: _Optional[_Iterable[_Union[ProduceResponse.RecordError, _Mapping]]] = ..., throttle_time_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, correlation_id: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., log_append_time: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., record_errors: _Optional[_Iterable[_Union[ProduceResponse.RecordError, _Mapping]]] = ..., throttle_time_ms: _Optional[int] = ...) -> None: ...
 
 class FetchRequest(_message.Message):
     __slots__ = ("partitions", "min_bytes", "max_bytes", "max_wait_ms", "isolation_level", "filter", "sparse")
@@ -77,7 +76,7 @@ class FetchRequest(_message.Message):
     isolation_level: _records_pb2.IsolationLevel
     filter: Filter
     sparse: bool
-    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_records_pb2.IsolationLevel, str]] = ..., filter: _Optional[_Union[Filter, _Mapping]] = ..., sparse: _Optional[bool] = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_records_pb2.IsolationLevel, str]] = ..., filter: _Optional[_Union[Filter, _Mapping]] = ..., sparse: bool = ...) -> None: ...
 
 class FetchPartition(_message.Message):
     __slots__ = ("topic", "partition", "fetch_offset", "current_leader_epoch", "last_fetched_epoch", "max_bytes", "topic_id")
@@ -148,7 +147,7 @@ class FetchedPartition(_message.Message):
     sparse: bool
     leader_epoch: int
     compacted: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., high_watermark: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., batches: _Optional[_Iterable[_Union[_records_pb2.RecordBatch, _Mapping]]] = ..., next_offset: _Optional[int] = ..., diverging_offset: _Optional[int] = ..., sparse: _Optional[bool] = ..., leader_epoch: _Optional[int] = ..., compacted: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., high_watermark: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., batches: _Optional[_Iterable[_Union[_records_pb2.RecordBatch, _Mapping]]] = ..., next_offset: _Optional[int] = ..., diverging_offset: _Optional[int] = ..., sparse: bool = ..., leader_epoch: _Optional[int] = ..., compacted: bool = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
     __slots__ = ("open", "credit", "seek")
@@ -170,7 +169,7 @@ class ConsumeRequest(_message.Message):
         member_id: str
         member_epoch: int
         sparse: bool
-        def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., isolation_level: _Optional[_Union[_records_pb2.IsolationLevel, str]] = ..., filter: _Optional[_Union[Filter, _Mapping]] = ..., credit: _Optional[_Union[Credit, _Mapping]] = ..., group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., sparse: _Optional[bool] = ...) -> None: ...
+        def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., isolation_level: _Optional[_Union[_records_pb2.IsolationLevel, str]] = ..., filter: _Optional[_Union[Filter, _Mapping]] = ..., credit: _Optional[_Union[Credit, _Mapping]] = ..., group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., sparse: bool = ...) -> None: ...
     class Seek(_message.Message):
         __slots__ = ("partitions", "removed")
         PARTITIONS_FIELD_NUMBER: _ClassVar[int]
@@ -223,7 +222,7 @@ class ListOffsetsRequest(_message.Message):
         earliest: bool
         latest: bool
         timestamp_ms: int
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., earliest: _Optional[bool] = ..., latest: _Optional[bool] = ..., timestamp_ms: _Optional[int] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., earliest: bool = ..., latest: bool = ..., timestamp_ms: _Optional[int] = ...) -> None: ...
     QUERIES_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     queries: _containers.RepeatedCompositeFieldContainer[ListOffsetsRequest.Query]

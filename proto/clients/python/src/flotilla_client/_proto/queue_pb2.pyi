@@ -1,5 +1,3 @@
-import datetime
-
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import log_pb2 as _log_pb2
 from flotilla_client._proto import records_pb2 as _records_pb2
@@ -9,8 +7,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -34,7 +31,7 @@ class QueuePolicy(_message.Message):
         max: _duration_pb2.Duration
         multiplier: float
         jitter: float
-        def __init__(self, initial: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., multiplier: _Optional[float] = ..., jitter: _Optional[float] = ...) -> None: ...
+        def __init__(self, initial: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., multiplier: _Optional[float] = ..., jitter: _Optional[float] = ...) -> None: ...
     LEASE_DURATION_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -49,7 +46,7 @@ class QueuePolicy(_message.Message):
     backoff: QueuePolicy.Backoff
     dead_letter_topic: str
     dead_letter_copy_value: bool
-    def __init__(self, lease_duration: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., order: _Optional[_Union[QueuePolicy.Order, str]] = ..., backoff: _Optional[_Union[QueuePolicy.Backoff, _Mapping]] = ..., dead_letter_topic: _Optional[str] = ..., dead_letter_copy_value: _Optional[bool] = ...) -> None: ...
+    def __init__(self, lease_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., order: _Optional[_Union[QueuePolicy.Order, str]] = ..., backoff: _Optional[_Union[QueuePolicy.Backoff, _Mapping]] = ..., dead_letter_topic: _Optional[str] = ..., dead_letter_copy_value: bool = ...) -> None: ...
 
 class Rate(_message.Message):
     __slots__ = ("records", "period")
@@ -57,7 +54,7 @@ class Rate(_message.Message):
     PERIOD_FIELD_NUMBER: _ClassVar[int]
     records: int
     period: _duration_pb2.Duration
-    def __init__(self, records: _Optional[int] = ..., period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, records: _Optional[int] = ..., period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
     __slots__ = ("open", "credit", "settle")
@@ -97,7 +94,7 @@ class ReceiveRequest(_message.Message):
         probe: ReceiveRequest.Probe
         canary: bool
         report_idle: bool
-        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: _Optional[bool] = ..., report_group: _Optional[bool] = ..., require_group: _Optional[bool] = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: _Optional[bool] = ..., report_idle: _Optional[bool] = ...) -> None: ...
+        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: bool = ..., report_group: bool = ..., require_group: bool = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: bool = ..., report_idle: bool = ...) -> None: ...
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     SETTLE_FIELD_NUMBER: _ClassVar[int]
@@ -124,7 +121,7 @@ class ReceiveResponse(_message.Message):
         canary_percent: float
         canary: bool
         report_idle: bool
-        def __init__(self, created: _Optional[bool] = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: _Optional[bool] = ..., report_idle: _Optional[bool] = ...) -> None: ...
+        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ...) -> None: ...
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     LEASE_LOST_FIELD_NUMBER: _ClassVar[int]
@@ -135,7 +132,7 @@ class ReceiveResponse(_message.Message):
     lease_lost: LeaseLost
     group: ReceiveResponse.GroupState
     idle: bool
-    def __init__(self, deliveries: _Optional[_Union[Deliveries, _Mapping]] = ..., settled: _Optional[_Union[SettleResponse, _Mapping]] = ..., lease_lost: _Optional[_Union[LeaseLost, _Mapping]] = ..., group: _Optional[_Union[ReceiveResponse.GroupState, _Mapping]] = ..., idle: _Optional[bool] = ...) -> None: ...
+    def __init__(self, deliveries: _Optional[_Union[Deliveries, _Mapping]] = ..., settled: _Optional[_Union[SettleResponse, _Mapping]] = ..., lease_lost: _Optional[_Union[LeaseLost, _Mapping]] = ..., group: _Optional[_Union[ReceiveResponse.GroupState, _Mapping]] = ..., idle: bool = ...) -> None: ...
 
 class Deliveries(_message.Message):
     __slots__ = ("deliveries",)
@@ -167,7 +164,7 @@ class Delivery(_message.Message):
     record: _records_pb2.Record
     schema_id: int
     confirm_start: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_id: _Optional[bytes] = ..., delivery_count: _Optional[int] = ..., acquire_count: _Optional[int] = ..., lease_expires: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., timestamp_ms: _Optional[int] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., schema_id: _Optional[int] = ..., confirm_start: _Optional[bool] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_id: _Optional[bytes] = ..., delivery_count: _Optional[int] = ..., acquire_count: _Optional[int] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., timestamp_ms: _Optional[int] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., schema_id: _Optional[int] = ..., confirm_start: bool = ...) -> None: ...
 
 class LeaseLost(_message.Message):
     __slots__ = ("delivery_ids",)
@@ -189,7 +186,7 @@ class PullRequest(_message.Message):
     max_wait_ms: int
     lease_duration: _duration_pb2.Duration
     canary: bool
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., max_records: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lease_duration: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., canary: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., max_records: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lease_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., canary: bool = ...) -> None: ...
 
 class PullResponse(_message.Message):
     __slots__ = ("deliveries", "canary")
@@ -197,7 +194,7 @@ class PullResponse(_message.Message):
     CANARY_FIELD_NUMBER: _ClassVar[int]
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
     canary: bool
-    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., canary: _Optional[bool] = ...) -> None: ...
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., canary: bool = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("group_id", "settlements")
@@ -227,7 +224,7 @@ class SettleRequest(_message.Message):
         delay: _duration_pb2.Duration
         reason: str
         unprocessed: bool
-        def __init__(self, delivery_id: _Optional[bytes] = ..., outcome: _Optional[_Union[SettleRequest.Outcome, str]] = ..., delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., unprocessed: _Optional[bool] = ...) -> None: ...
+        def __init__(self, delivery_id: _Optional[bytes] = ..., outcome: _Optional[_Union[SettleRequest.Outcome, str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., unprocessed: bool = ...) -> None: ...
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
@@ -298,7 +295,7 @@ class DeadLetter(_message.Message):
     expire_at_ms: int
     correlation_id: str
     schema_id: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., group_id: _Optional[str] = ..., cause: _Optional[_Union[DeadLetter.Cause, str]] = ..., reason: _Optional[str] = ..., delivery_count: _Optional[int] = ..., first_delivery: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., dead_lettered: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., trace_id: _Optional[str] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., stored_in: _Optional[_Union[_records_pb2.TopicPartition, _Mapping]] = ..., stored_offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., correlation_id: _Optional[str] = ..., schema_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., group_id: _Optional[str] = ..., cause: _Optional[_Union[DeadLetter.Cause, str]] = ..., reason: _Optional[str] = ..., delivery_count: _Optional[int] = ..., first_delivery: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., dead_lettered: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., trace_id: _Optional[str] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., stored_in: _Optional[_Union[_records_pb2.TopicPartition, _Mapping]] = ..., stored_offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., correlation_id: _Optional[str] = ..., schema_id: _Optional[int] = ...) -> None: ...
 
 class ListDeadLettersRequest(_message.Message):
     __slots__ = ("group_id", "topic", "page_size", "page_token", "filter")
@@ -350,7 +347,7 @@ class ReplayDeadLettersRequest(_message.Message):
     records_per_second: int
     validate_only: bool
     rate: Rate
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., mode: _Optional[_Union[ReplayDeadLettersRequest.Mode, str]] = ..., records_per_second: _Optional[int] = ..., validate_only: _Optional[bool] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., mode: _Optional[_Union[ReplayDeadLettersRequest.Mode, str]] = ..., records_per_second: _Optional[int] = ..., validate_only: bool = ..., rate: _Optional[_Union[Rate, _Mapping]] = ...) -> None: ...
 
 class PurgeDeadLettersRequest(_message.Message):
     __slots__ = ("group_id", "topic", "filter", "stored_offsets", "validate_only")
@@ -364,7 +361,7 @@ class PurgeDeadLettersRequest(_message.Message):
     filter: str
     stored_offsets: _containers.RepeatedScalarFieldContainer[int]
     validate_only: bool
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., validate_only: bool = ...) -> None: ...
 
 class DeadLetterProgress(_message.Message):
     __slots__ = ("matched", "done", "failed", "finished", "failures")
@@ -385,7 +382,7 @@ class DeadLetterProgress(_message.Message):
     failed: int
     finished: bool
     failures: _containers.RepeatedCompositeFieldContainer[DeadLetterProgress.Failure]
-    def __init__(self, matched: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., finished: _Optional[bool] = ..., failures: _Optional[_Iterable[_Union[DeadLetterProgress.Failure, _Mapping]]] = ...) -> None: ...
+    def __init__(self, matched: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., finished: bool = ..., failures: _Optional[_Iterable[_Union[DeadLetterProgress.Failure, _Mapping]]] = ...) -> None: ...
 
 class StatsRequest(_message.Message):
     __slots__ = ("group_id", "topic")
@@ -437,7 +434,7 @@ class StatsResponse(_message.Message):
         canary: StatsResponse.SideStats
         pending_commit: int
         pending_transactional_id: str
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., available: _Optional[int] = ..., acquired: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ..., archiving: _Optional[int] = ..., oldest_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., past_retention: _Optional[int] = ..., dropped: _Optional[int] = ..., in_transaction: _Optional[int] = ..., transactional_id: _Optional[str] = ..., unscanned: _Optional[int] = ..., paused_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., stable: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., canary: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., pending_commit: _Optional[int] = ..., pending_transactional_id: _Optional[str] = ...) -> None: ...
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., available: _Optional[int] = ..., acquired: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ..., archiving: _Optional[int] = ..., oldest_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., past_retention: _Optional[int] = ..., dropped: _Optional[int] = ..., in_transaction: _Optional[int] = ..., transactional_id: _Optional[str] = ..., unscanned: _Optional[int] = ..., paused_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stable: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., canary: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., pending_commit: _Optional[int] = ..., pending_transactional_id: _Optional[str] = ...) -> None: ...
     class SideStats(_message.Message):
         __slots__ = ("workers", "acknowledged", "retried", "rejected", "released", "lease_expired", "processing_time")
         WORKERS_FIELD_NUMBER: _ClassVar[int]
@@ -454,7 +451,7 @@ class StatsResponse(_message.Message):
         released: int
         lease_expired: int
         processing_time: _duration_pb2.Duration
-        def __init__(self, workers: _Optional[int] = ..., acknowledged: _Optional[int] = ..., retried: _Optional[int] = ..., rejected: _Optional[int] = ..., released: _Optional[int] = ..., lease_expired: _Optional[int] = ..., processing_time: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+        def __init__(self, workers: _Optional[int] = ..., acknowledged: _Optional[int] = ..., retried: _Optional[int] = ..., rejected: _Optional[int] = ..., released: _Optional[int] = ..., lease_expired: _Optional[int] = ..., processing_time: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[StatsResponse.PartitionStats]
     def __init__(self, partitions: _Optional[_Iterable[_Union[StatsResponse.PartitionStats, _Mapping]]] = ...) -> None: ...

@@ -2,8 +2,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -101,4 +100,4 @@ class RecordBatch(_message.Message):
     records: bytes
     compressed_records: bytes
     schema_id: int
-    def __init__(self, base_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., record_count: _Optional[int] = ..., base_timestamp: _Optional[int] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., base_sequence: _Optional[int] = ..., transactional: _Optional[bool] = ..., compression: _Optional[_Union[Compression, str]] = ..., crc32c: _Optional[int] = ..., records: _Optional[bytes] = ..., compressed_records: _Optional[bytes] = ..., schema_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, base_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., record_count: _Optional[int] = ..., base_timestamp: _Optional[int] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., base_sequence: _Optional[int] = ..., transactional: bool = ..., compression: _Optional[_Union[Compression, str]] = ..., crc32c: _Optional[int] = ..., records: _Optional[bytes] = ..., compressed_records: _Optional[bytes] = ..., schema_id: _Optional[int] = ...) -> None: ...

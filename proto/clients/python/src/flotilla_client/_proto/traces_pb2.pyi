@@ -1,12 +1,9 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -38,7 +35,7 @@ class GetTraceResponse(_message.Message):
     spans: _containers.RepeatedCompositeFieldContainer[TraceSpan]
     node_id: int
     kept_since: _timestamp_pb2.Timestamp
-    def __init__(self, trace_id: _Optional[str] = ..., spans: _Optional[_Iterable[_Union[TraceSpan, _Mapping]]] = ..., node_id: _Optional[int] = ..., kept_since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, trace_id: _Optional[str] = ..., spans: _Optional[_Iterable[_Union[TraceSpan, _Mapping]]] = ..., node_id: _Optional[int] = ..., kept_since: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class TraceSpan(_message.Message):
     __slots__ = ("trace_id", "span_id", "parent_span_id", "name", "kind", "service", "start_unix_ns", "end_unix_ns", "attributes", "events", "links", "failed", "status_message")
@@ -105,4 +102,4 @@ class TraceSpan(_message.Message):
     links: _containers.RepeatedCompositeFieldContainer[TraceSpan.SpanLink]
     failed: bool
     status_message: str
-    def __init__(self, trace_id: _Optional[str] = ..., span_id: _Optional[str] = ..., parent_span_id: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[TraceSpan.Kind, str]] = ..., service: _Optional[str] = ..., start_unix_ns: _Optional[int] = ..., end_unix_ns: _Optional[int] = ..., attributes: _Optional[_Iterable[_Union[TraceSpan.Attribute, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[TraceSpan.SpanEvent, _Mapping]]] = ..., links: _Optional[_Iterable[_Union[TraceSpan.SpanLink, _Mapping]]] = ..., failed: _Optional[bool] = ..., status_message: _Optional[str] = ...) -> None: ...
+    def __init__(self, trace_id: _Optional[str] = ..., span_id: _Optional[str] = ..., parent_span_id: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[TraceSpan.Kind, str]] = ..., service: _Optional[str] = ..., start_unix_ns: _Optional[int] = ..., end_unix_ns: _Optional[int] = ..., attributes: _Optional[_Iterable[_Union[TraceSpan.Attribute, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[TraceSpan.SpanEvent, _Mapping]]] = ..., links: _Optional[_Iterable[_Union[TraceSpan.SpanLink, _Mapping]]] = ..., failed: bool = ..., status_message: _Optional[str] = ...) -> None: ...

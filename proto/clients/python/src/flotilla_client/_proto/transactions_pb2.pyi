@@ -1,5 +1,3 @@
-import datetime
-
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import groups_pb2 as _groups_pb2
 from flotilla_client._proto import queue_pb2 as _queue_pb2
@@ -10,8 +8,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -27,7 +24,7 @@ class InitProducerRequest(_message.Message):
     producer_id: int
     producer_epoch: int
     request_id: str
-    def __init__(self, transactional_id: _Optional[str] = ..., transaction_timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, transactional_id: _Optional[str] = ..., transaction_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
 
 class InitProducerResponse(_message.Message):
     __slots__ = ("producer_id", "producer_epoch")
@@ -71,7 +68,7 @@ class EndTransactionRequest(_message.Message):
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     transaction: TransactionContext
     commit: bool
-    def __init__(self, transaction: _Optional[_Union[TransactionContext, _Mapping]] = ..., commit: _Optional[bool] = ...) -> None: ...
+    def __init__(self, transaction: _Optional[_Union[TransactionContext, _Mapping]] = ..., commit: bool = ...) -> None: ...
 
 class EndTransactionResponse(_message.Message):
     __slots__ = ("producer_id", "producer_epoch")
@@ -130,7 +127,7 @@ class Transaction(_message.Message):
     group_ids: _containers.RepeatedScalarFieldContainer[str]
     coordinator_node_id: int
     settlements: _containers.RepeatedCompositeFieldContainer[Transaction.Settlements]
-    def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., state: _Optional[_Union[Transaction.State, str]] = ..., start_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., timeout: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., group_ids: _Optional[_Iterable[str]] = ..., coordinator_node_id: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Transaction.Settlements, _Mapping]]] = ...) -> None: ...
+    def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., state: _Optional[_Union[Transaction.State, str]] = ..., start_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., group_ids: _Optional[_Iterable[str]] = ..., coordinator_node_id: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Transaction.Settlements, _Mapping]]] = ...) -> None: ...
 
 class ListTransactionsRequest(_message.Message):
     __slots__ = ("page_size", "page_token", "filter")
