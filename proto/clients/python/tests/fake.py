@@ -53,6 +53,9 @@ class FakeNode:
         self.requests: dict[str, list[Any]] = defaultdict(list)
         self.headers: dict[str, str] = {}
         self.token: str | None = None
+        self.forwards = True
+        # The header flotilla-forward of each method's last call.
+        self.forwarded: dict[str, str | None] = {}
         # The methods that respond as a node of another cluster.
         self.foreign: set[str] = set()
         self.topic_id, self.partitions, self.leader_epoch = "first", 1, 1
@@ -131,6 +134,10 @@ class FakeNode:
         def handle(message: bytes, context: Any) -> Any:
             self._check_cluster(method, context)
             self.headers = headers = dict(context.invocation_metadata())
+            self.forwarded[method] = headers.get("flotilla-forward")
+            if headers.get("flotilla-cluster-id") == "?" and "flotilla-forward" in headers:
+                context.set_trailing_metadata([("flotilla-forward", "true")] if self.forwards else [])
+                context.abort(grpc.StatusCode.INVALID_ARGUMENT, "handshake")
             if self.token and headers.get("authorization") != f"Bearer {self.token}":
                 context.abort(grpc.StatusCode.UNAUTHENTICATED, "invalid token")
             step = self.script[method].popleft() if self.script[method] else None
@@ -175,6 +182,7 @@ class FakeNode:
         if not (first := next(requests, None)):
             return
         self._check_cluster("Receive", context)
+        self.forwarded["Receive"] = dict(context.invocation_metadata()).get("flotilla-forward")
         self.requests["Open"].append(first.open)
         self.pushed = queue.SimpleQueue()
         pushed = self.pushed

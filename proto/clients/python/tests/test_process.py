@@ -72,6 +72,22 @@ if not os.fork():
 print(os.wait()[1])
 producer.send("t", "after")
 """
+FORK_AFTER_CLOSE = """
+import multiprocessing
+with fc.connect() as client:
+    client.producer().send("t", "parent").result()
+    (reader := client.reader("t")).poll()
+    try:
+        client.describe_topic("t")
+    except fc.UnsupportedError as error:
+        retained = error
+def send(value):
+    fc.connect().producer().send("t", value)
+child = multiprocessing.get_context("fork").Process(target=send, args=["child"])
+child.start()
+child.join()
+send("after")
+"""
 
 
 def start(program: str) -> subprocess.Popen[str]:
@@ -133,3 +149,16 @@ def test_a_forked_child_raises_and_the_parent_continues(node: FakeNode, capfd: p
         assert child.communicate()[0].split() == ["True"] * 5 + ["0"]
     assert node.values() == [b"before", b"after"]
     assert "fork_posix" not in capfd.readouterr().err, "gRPC's fork handlers are enabled"
+
+
+def test_a_child_can_connect_if_the_parent_has_closed_its_clients(node: FakeNode) -> None:
+    with start(FORK_AFTER_CLOSE) as child:
+        assert (child.wait(), node.values()) == (0, [b"parent", b"child", b"after"])
+
+
+@pytest.mark.parametrize("patch", ["patch_all()", "patch_all(thread=False)"])
+def test_connect_fails_under_gevent(node: FakeNode, capfd: pytest.CaptureFixture[str], patch: str) -> None:
+    pytest.importorskip("gevent")
+    with start(f"from gevent import monkey\nmonkey.{patch}\nfc.connect()") as child:
+        assert child.wait() == 1
+    assert "gevent has patched" in capfd.readouterr().err

@@ -129,12 +129,12 @@ class UnavailableError(FlotillaError):
 
 
 class UnsupportedError(FlotillaError):
-    """The feature requires a newer cluster or client."""
+    """The feature requires a newer cluster or client, or the runtime cannot run gRPC."""
 
     _reasons = ("UNSUPPORTED_VERSION", "UNSUPPORTED_ASSIGNOR")
 
 
 class ClosedError(FlotillaError):
-    """The object was closed, or the process was forked after it had connected."""
+    """The object was closed, or the process was forked while it had an open client."""
 
     _reasons = ("CLOSED",)

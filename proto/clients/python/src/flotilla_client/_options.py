@@ -19,6 +19,8 @@ class ClientOptions(TypedDict, total=False):
         cafile: A PEM file of the CAs that verify the nodes (FLOTILLA_CAFILE). Enables TLS.
         cert: A PEM file of the client certificate (FLOTILLA_CERT). Enables TLS.
         cert_key: A PEM file of its private key (FLOTILLA_CERT_KEY). Default: the `cert` file.
+        forward: Whether to connect only to `endpoints`, whose nodes then forward requests to the leaders
+            (FLOTILLA_FORWARD). Use it behind a port forwarder or a load balancer. Default False.
         connect_timeout: How long `connect` tries to reach a node. Default 10 s.
         timeout: The timeout of lookups, commits and administrative calls, including retries. Default 30 s.
     """
@@ -28,6 +30,7 @@ class ClientOptions(TypedDict, total=False):
     cafile: str | PathLike[str] | None
     cert: str | PathLike[str] | None
     cert_key: str | PathLike[str] | None
+    forward: bool | None
     connect_timeout: Duration
     timeout: Duration
 

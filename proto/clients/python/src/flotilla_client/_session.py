@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import os
 import sys
 import threading
 import time
@@ -13,11 +14,12 @@ from typing import Any, ClassVar, TypeVar, TypeVarTuple
 from . import _exit, _runtime
 from ._errors import ClosedError
 from ._modes import BLOCKING, Mode, Signal, complete
+from ._net.retry import RANDOM
 from ._net.routes import Routes
 from ._net.settings import Settings
 from ._net.transport import Transport
 from ._options import ClientOptions
-from ._produce.outcomes import Outcomes
+from ._produce.outcomes import PROCESS_FAILURES, Outcomes
 from ._runtime import Tasks, log
 
 T = TypeVar("T")
@@ -110,6 +112,7 @@ class Session(Resource):
         # Never released. Of concurrent calls to `close`, the one that acquires it commits and flushes.
         self._first_closer = threading.Lock()
         self._became_closed = Signal()
+        _runtime.add_client(self)
         _runtime.post(lambda: self._tasks.spawn(self.routes.run()))
         _open_sessions().add(self)
 
@@ -166,6 +169,7 @@ class Session(Resource):
     async def _disconnect(self) -> None:
         await self._tasks.close()
         await self.transport.close()
+        _runtime.clients.discard(self)
 
 
 @functools.cache
@@ -186,3 +190,14 @@ def _flush_before_termination() -> None:
         for batch in session.outcomes.pending.copy():
             if not complete(BLOCKING.until(batch.finished, batch.is_done, deadline - time.monotonic())):
                 log.error("the process was terminated before the records for %s were acknowledged", batch.target)
+
+
+def _after_fork() -> None:
+    """The child has its own exit handlers, exit code and jitter."""
+    _open_sessions.cache_clear()
+    PROCESS_FAILURES.clear()
+    RANDOM.seed()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

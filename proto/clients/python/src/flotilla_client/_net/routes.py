@@ -137,21 +137,21 @@ class Routes:
     async def leader(self, target: TopicPartition) -> AsyncIterator[Leader]:
         """Surrounds one attempt at a leader. Learns from its error, and interrupts it if the leader is replaced."""
         leader = (await self.lookup(*target))[target.partition]
-        calls = self._calls.setdefault(target, set())
+        calls, forward = self._calls.setdefault(target, set()), self._transport.settings.forward
         try:
             if not leader.endpoint:
                 raise UnavailableError(f"partition {target} has no leader", reason="LEADER_NOT_AVAILABLE", action="RETRY")
             async with asyncio.timeout(None) as call:
                 calls.add(call)
                 try:
-                    yield leader
+                    yield leader._replace(endpoint=self._transport.preferred) if forward else leader
                 finally:
                     calls.discard(call)
         except TimeoutError:
             message = f"the previous leader of {target} did not respond"
             raise UnavailableError(message, reason="NOT_LEADER", action="RETRY", outcome_unknown=True) from None
         except FlotillaError as error:
-            if is_wrong_cluster(error):
+            if is_wrong_cluster(error) and not forward:
                 error.action = "FAIL"  # No other node can serve the request.
             elif not isinstance(error, UnavailableError | NotFoundError):
                 raise
@@ -188,7 +188,7 @@ class Routes:
             elif is_current:
                 self.forget(topic)
         self._refreshed.notify()
-        await transport.set_nodes([address for address in nodes.values() if address])
+        await transport.set_nodes(nodes)
         return is_current
 
     def _merge(self, topic: str, leaders: list[Leader]) -> None:

@@ -29,6 +29,8 @@ class Settings:
 
         endpoints = setting("endpoints", endpoints)
         schemes, self.endpoints = _parse_endpoints("127.0.0.1" if endpoints is None else endpoints)
+        forward = options.get("forward")
+        self.forward = _parse_forward(setting("forward", None)) if forward is None else _check.flag("forward", forward)
         files = [setting(name, options.get(name)) for name in ("cafile", "cert", "cert_key")]
         self.tls = credentials.tls(*files) if any(files) or "https" in schemes else None
         if self.tls and "http" in schemes:
@@ -53,6 +55,13 @@ def _parse_endpoints(endpoints: str | Iterable[str]) -> tuple[set[str], list[str
     if not addresses:
         raise _check.invalid("endpoints", endpoints, "at least one HOST:PORT")
     return schemes, addresses
+
+
+def _parse_forward(value: object) -> bool:
+    text = "false" if value is None else str(value).strip().lower()
+    if text not in ("true", "1", "false", "0"):
+        raise _check.invalid("FLOTILLA_FORWARD", value, "true, 1, false or 0")
+    return text in ("true", "1")
 
 
 def _profile() -> dict[str, Any]:

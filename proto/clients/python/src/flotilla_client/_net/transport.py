@@ -10,33 +10,21 @@ import grpc
 from google.protobuf.message import Message
 
 from .. import _tracing
-from .._errors import AuthenticationError, ClosedError, FlotillaError, UnavailableError
+from .._errors import AuthenticationError, ClosedError, FlotillaError, UnavailableError, UnsupportedError
 from .._runtime import log
 from . import status
+from .channel import Call, Channel, Metadata
 from .retry import ATTEMPT_TIMEOUT, RANDOM, Backoff
 from .settings import Settings
 
 M = TypeVar("M", bound=Message)
-_Metadata = tuple[tuple[str, str], ...]
 
 _CONNECT_TIMEOUT = 2
 # The calls that continue the application's trace. A produce request has its context in the message.
 _TRACED = ("Admin/", "Groups/CommitOffsets")
 # By default, a node serves 256 calls per connection. Further ones would wait behind long polls.
 _CALLS_PER_CHANNEL = 100
-_CHANNEL_OPTIONS = (
-    ("grpc.max_receive_message_length", 32 << 20),
-    ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.enable_retries", 0),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.dns_min_time_between_resolutions_ms", 1000),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5000),
-    ("grpc.http2.ping_timeout_ms", 5000),
-    ("grpc.http2.max_pings_without_data", 0),
-)
+_FORWARD = ("flotilla-forward", "true")
 
 
 class Transport:
@@ -46,8 +34,9 @@ class Transport:
         # The node for calls that any node accepts.
         self.preferred = RANDOM.choice(settings.endpoints)
         self._endpoints = list(dict.fromkeys(settings.endpoints))
-        # The channels of each endpoint, with their numbers of calls.
-        self._channels: dict[str, dict[grpc.aio.Channel, int]] = {}
+        self._advertisers: dict[str, int] = {}
+        self._headers: Metadata = (_FORWARD,) if settings.forward else ()
+        self._channels: dict[str, list[Channel]] = {}
         # The endpoints whose last response came from another cluster.
         self._foreign: set[str] = set()
         self._closed = False
@@ -60,8 +49,7 @@ class Transport:
         async with self._channel(endpoint) as (channel, metadata):
             if method.startswith(_TRACED):
                 metadata += tuple(_tracing.current().items())
-            stub: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/flotilla.v1.{method}")
-            return response.FromString(await stub(request.SerializeToString(), timeout=timeout, metadata=metadata))
+            return response.FromString(await channel.call(method, request.SerializeToString(), timeout, metadata))
 
     async def call_any(self, method: str, request: Message, response: type[M], *, idempotent: bool = True) -> M:
         """Retries on other nodes. After an unknown outcome, it does so only if the request is idempotent."""
@@ -78,14 +66,13 @@ class Transport:
                 await backoff.retry(error)
 
     @asynccontextmanager
-    async def stream(self, endpoint: str, method: str) -> AsyncIterator["grpc.aio.StreamStreamCall[bytes, bytes]"]:
+    async def stream(self, endpoint: str, method: str) -> AsyncIterator[Call]:
         async with self._channel(endpoint) as (channel, metadata):
-            stub: grpc.aio.StreamStreamMultiCallable[bytes, bytes] = channel.stream_stream(f"/flotilla.v1.{method}")
-            call = stub(metadata=metadata)
+            call = channel.stream(method, metadata)
             try:
                 yield call
             finally:
-                call.cancel()
+                call.close()
 
     def avoid(self, endpoint: str) -> None:
         """Prefers the next node, if this one was preferred."""
@@ -93,12 +80,15 @@ class Transport:
             index = self._endpoints.index(endpoint) if endpoint in self._endpoints else -1
             self.preferred = self._endpoints[(index + 1) % len(self._endpoints)]
 
-    async def set_nodes(self, endpoints: list[str]) -> None:
+    async def set_nodes(self, nodes: dict[int, str]) -> None:
         """Closes idle connections to nodes that have left. The bootstrap endpoints remain."""
-        self._endpoints = list(dict.fromkeys(self.settings.endpoints + endpoints))
+        if self.settings.forward:
+            return
+        self._advertisers = {address: node for node, address in nodes.items() if address}
+        self._endpoints = list(dict.fromkeys([*self.settings.endpoints, *self._advertisers]))
         for endpoint in self._channels.keys() - self._endpoints:
             self.avoid(endpoint)
-            if not any(self._channels.get(endpoint, {}).values()):
+            if not any(channel.calls for channel in self._channels.get(endpoint, ())):
                 await self._disconnect(endpoint)
 
     async def close(self) -> None:
@@ -107,23 +97,24 @@ class Transport:
             await self._disconnect(endpoint)
 
     async def _disconnect(self, endpoint: str) -> None:
-        for channel in self._channels.pop(endpoint, {}):
-            await channel.close(None)
+        for channel in self._channels.pop(endpoint, ()):
+            await channel.close()
 
     @asynccontextmanager
-    async def _channel(self, endpoint: str) -> AsyncIterator[tuple[grpc.aio.Channel, _Metadata]]:
+    async def _channel(self, endpoint: str) -> AsyncIterator[tuple[Channel, Metadata]]:
         """Lends a connected channel with the request headers, and converts the errors of the call."""
         if self._closed:
             raise ClosedError("the client is closed")
-        calls = self._channels.setdefault(endpoint, {})
-        channel = next((channel for channel in calls if calls[channel] < _CALLS_PER_CHANNEL), None) or self._open(endpoint)
+        channels = self._channels.setdefault(endpoint, [])
+        if not (channel := next((channel for channel in channels if channel.calls < _CALLS_PER_CHANNEL), None)):
+            channels.append(channel := Channel(endpoint, self.settings.tls))
         token = self.settings.token.get()
         headers = {"authorization": token and f"Bearer {token}", "flotilla-cluster-id": self.cluster_id}
-        calls[channel] = calls.get(channel, 0) + 1
+        channel.calls += 1
         try:
-            if channel.get_state() != grpc.ChannelConnectivity.READY:
+            if not channel.is_ready() or (self.settings.forward and not channel.forwards):
                 await self._connect(channel, endpoint)
-            yield channel, tuple((name, value) for name, value in headers.items() if value)
+            yield channel, self._headers + tuple((name, value) for name, value in headers.items() if value)
             self._foreign.discard(endpoint)
         except grpc.aio.AioRpcError as failure:
             error = status.from_status(failure, endpoint)
@@ -140,20 +131,30 @@ class Transport:
                 raise ClosedError("the client was closed during the call", outcome_unknown=True) from None
             raise
         finally:
-            calls[channel] -= 1
+            channel.calls -= 1
 
-    def _open(self, endpoint: str) -> grpc.aio.Channel:
-        if self.settings.tls:
-            return grpc.aio.secure_channel(f"dns:///{endpoint}", self.settings.tls, _CHANNEL_OPTIONS)
-        return grpc.aio.insecure_channel(f"dns:///{endpoint}", _CHANNEL_OPTIONS)
-
-    async def _connect(self, channel: grpc.aio.Channel, endpoint: str) -> None:
+    async def _connect(self, channel: Channel, endpoint: str) -> None:
         """Connects with a request that has no effect, so that a failure to connect is not an unknown outcome."""
-        probe: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/flotilla.v1.Cluster/GetMetadata")
         try:
-            await probe(b"", timeout=_CONNECT_TIMEOUT, metadata=(("flotilla-cluster-id", "?"),))
+            await channel.call("Cluster/GetMetadata", b"", _CONNECT_TIMEOUT, (("flotilla-cluster-id", "?"), *self._headers))
         except grpc.aio.AioRpcError as failure:
-            if self._closed or channel.get_state() != grpc.ChannelConnectivity.READY:
+            channel.forwards = _FORWARD in (*(failure.initial_metadata() or ()), *(failure.trailing_metadata() or ()))
+            is_unconfirmed = self.settings.forward and not channel.forwards
+            has_no_response = is_unconfirmed and status.from_status(failure, endpoint).retriable
+            if self._closed or not channel.is_ready() or has_no_response:
                 self.avoid(endpoint)
                 cause = re.sub(r"^.*last error: (\w+: ipv[46]:\S+ )?", "", failure.details() or "")
-                raise UnavailableError(f"cannot connect to {endpoint}: {cause}", action="RETRY") from None
+                raise UnavailableError(
+                    f"cannot connect to {endpoint}: {cause}{self._origin(endpoint)}", action="RETRY"
+                ) from None
+        if self.settings.forward and not channel.forwards:
+            self.avoid(endpoint)
+            raise UnsupportedError(f"the node at {endpoint} cannot forward requests; upgrade it, or connect without forward")
+
+    def _origin(self, endpoint: str) -> str:
+        if endpoint in self.settings.endpoints or endpoint not in self._advertisers:
+            return ""
+        return (
+            f"; node {self._advertisers[endpoint]} advertises this address in advertise.client or initial_nodes.client; "
+            "if only the given endpoints are reachable, connect with forward=True"
+        )

@@ -29,6 +29,9 @@ class Failures:
             self._batches.remove(next((old for old in self._batches if not old.unseen), self._batches[0]))
         self._batches.append(batch)
 
+    def clear(self) -> None:
+        self._batches = []
+
     def since(self, start: int) -> list[Batch]:
         return [batch for batch in self._batches.copy() if batch.failed_at > start]
 

@@ -4,20 +4,18 @@ import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeAlias
 
 import grpc
 
 from .._errors import FlotillaError, UnavailableError, UnsupportedError
 from .._modes import IO
+from .._net.channel import Call
 from .._net.retry import ATTEMPT_TIMEOUT, Backoff
 from .._proto import queue_pb2 as pb
 from .._proto.log_pb2 import Credit
 from .._runtime import log
 from .._session import Session
 from .leases import DEFAULT_LEASE, Lease, Leases
-
-_Call: TypeAlias = "grpc.aio.StreamStreamCall[bytes, bytes]"
 
 
 class Stream:
@@ -69,7 +67,7 @@ class Stream:
             self.has_ended = True
             self.leases.abandon("the worker stopped before the leader responded")
 
-    async def _exchange(self, call: _Call) -> None:
+    async def _exchange(self, call: Call) -> None:
         tasks = [asyncio.create_task(self._read(call)), asyncio.create_task(self._write(call))]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -84,7 +82,7 @@ class Stream:
             self.leases.disconnect()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _write(self, call: _Call) -> None:
+    async def _write(self, call: Call) -> None:
         """Returns when the stream must be reopened."""
         leases = self.leases
         first = pb.ReceiveRequest(open=self._template)
@@ -110,8 +108,8 @@ class Stream:
     def _can_write(self) -> bool:
         return bool(self._unsent_credit or (not self.leases.in_flight and (self.leases.outbox or self.is_withdrawing)))
 
-    async def _read(self, call: _Call) -> None:
-        while isinstance(message := await call.read(), bytes):
+    async def _read(self, call: Call) -> None:
+        while (message := await call.read()) is not None:
             response = pb.ReceiveResponse.FromString(message)
             delivered = []
             match response.WhichOneof("response"):
@@ -148,7 +146,7 @@ class Stream:
             self.leases.sendable.notify()
 
 
-async def _send(call: _Call, request: pb.ReceiveRequest) -> None:
+async def _send(call: Call, request: pb.ReceiveRequest) -> None:
     # The reading side reports why a stream has ended.
     with suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):
         await call.write(request.SerializeToString())
