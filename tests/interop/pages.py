@@ -2,7 +2,8 @@
 
 Run it in a temporary directory, in which this Python and Node.js can import the packages; see scripts/prepare-clients.
 Each code block is a program, and a `text` block after it has its output lines, in any order. In a comment before the block,
-`terminate` sends SIGTERM after that output, and `jaeger` leaves the example to pages_jaeger.py.
+`terminate` sends SIGTERM after that output, and `jaeger` leaves the example to pages_jaeger.py. A `standalone`
+example starts its own node, and does not get the cluster's variables.
 """
 
 import os
@@ -97,10 +98,12 @@ def new_cluster() -> Cluster:
 
 def main(language: str) -> None:
     examples = extract(language)
-    with running(new_cluster()) as variables:
+    cluster = new_cluster()
+    standalone = {"FLOTILLA_SERVER": str(cluster.programs / "flotilla-server")}
+    with running(cluster) as variables:
         for example in examples:
             assert example.expected, f"the page shows no output for {example.path}"
-            example.run(variables)
+            example.run(standalone if "standalone" in example.marks else variables)
 
 
 if __name__ == "__main__":

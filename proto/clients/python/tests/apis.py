@@ -2,8 +2,9 @@
 
 import asyncio
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,6 +20,17 @@ Body = Callable[..., Coroutine[Any, Any, Any]]
 async def done(result: Any) -> Any:
     """Completes a call of either API. A coroutine runs in another task, as it does in `asyncio.gather`."""
     return await asyncio.create_task(result) if inspect.iscoroutine(result) else result
+
+
+@asynccontextmanager
+async def entered(manager: Any) -> AsyncIterator[Any]:
+    """A `with` block of either API."""
+    if hasattr(manager, "__aenter__"):
+        async with manager as value:
+            yield value
+    else:
+        with manager as value:
+            yield value
 
 
 @dataclass

@@ -36,17 +36,25 @@ def batch(offset: int, count: int, body: bytes | None = None) -> records_pb2.Rec
     return result
 
 
+def _refuse(context: Any, reason: str, message: str, **metadata: str) -> None:
+    status = status_pb2.Status()
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason, domain="flotilla.v1", metadata=metadata))
+    context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+    context.abort(grpc.StatusCode.INVALID_ARGUMENT, message)
+
+
 class LeaseClock:
     """Replaces the clock of a worker's maintenance, which then neither releases nor extends a lease until `is_late`."""
 
     is_late = False
+    now = 0.0
 
     def monotonic(self) -> float:
-        return time.monotonic() + 300 if self.is_late else 0
+        return time.monotonic() + 300 if self.is_late else self.now
 
 
 class FakeNode:
-    """Each entry of `script[method]` replaces one response: its fields, a status code, or an event that delays it."""
+    """Each entry of `script[method]` replaces one response: its fields, a status code, an error, or an event that delays it."""
 
     def __init__(self) -> None:
         self.script: dict[str, deque[Any]] = defaultdict(deque)
@@ -71,6 +79,10 @@ class FakeNode:
         self._add(
             "Transactions", "InitProducer", transactions_pb2, lambda _: {"producer_id": len(self.requests["InitProducer"])}
         )
+        self._add("Transactions", "AddToTransaction", transactions_pb2, self._add_to_transaction)
+        self._add("Transactions", "EndTransaction", transactions_pb2, self._end_transaction)
+        self._add("Groups", "FetchOffsets", groups_pb2, lambda _: {})
+        self._add("Queue", "Stats", queue_pb2, lambda _: {})
         self._add("Log", "Produce", log_pb2, self._produce)
         self._add("Log", "Fetch", log_pb2, self._fetch)
         self._add("Log", "ListOffsets", log_pb2, lambda r: {"results": [{"offset": self.end(0) if r.queries[0].latest else 0}]})
@@ -123,12 +135,7 @@ class FakeNode:
 
     def _check_cluster(self, method: str, context: Any) -> None:
         if method in self.foreign:
-            status, metadata = status_pb2.Status(), {"expected_cluster_id": "fake"}
-            status.details.add().Pack(
-                error_details_pb2.ErrorInfo(reason="INVALID_ARGUMENT", domain="flotilla.v1", metadata=metadata)
-            )
-            context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
-            context.abort(grpc.StatusCode.INVALID_ARGUMENT, "another cluster")
+            _refuse(context, "INVALID_ARGUMENT", "another cluster", expected_cluster_id="fake")
 
     def _add(self, service: str, method: str, module: Any, default: Callable[[Any], Any], response: str = "") -> None:
         def handle(message: bytes, context: Any) -> Any:
@@ -144,6 +151,11 @@ class FakeNode:
             self.requests[method].append(request := getattr(module, f"{method}Request").FromString(message))
             while isinstance(step, threading.Event) and not step.wait(0.01):
                 step = step if context.is_active() else LOST
+            if isinstance(step, errors_pb2.Error):
+                reason = errors_pb2.ErrorReason.Name(step.reason).removeprefix("ERROR_REASON_")
+                _refuse(
+                    context, reason, "scripted", action=errors_pb2.ErrorAction.Name(step.action).removeprefix("ERROR_ACTION_")
+                )
             if isinstance(step, grpc.StatusCode):
                 context.abort(step, "scripted")
             fields = step if isinstance(step, dict) else default(request)
@@ -174,6 +186,12 @@ class FakeNode:
         end = batches[-1].base_offset + batches[-1].record_count if batches else wanted.fetch_offset
         return {"partitions": [{"batches": batches, "next_offset": end, "leader_epoch": self.leader_epoch}]}
 
+    def _add_to_transaction(self, request: transactions_pb2.AddToTransactionRequest) -> dict[str, Any]:
+        return {"results": [{}] * len(request.settlements.settlements)}
+
+    def _end_transaction(self, request: transactions_pb2.EndTransactionRequest) -> dict[str, Any]:
+        return {"producer_id": request.transaction.producer_id, "producer_epoch": request.transaction.producer_epoch + 1}
+
     def _heartbeat(self) -> dict[str, Any]:
         return {"member_epoch": 1, "session_timeout": {"seconds": self.session_seconds}}
 
@@ -183,10 +201,10 @@ class FakeNode:
             return
         self._check_cluster("Receive", context)
         self.forwarded["Receive"] = dict(context.invocation_metadata()).get("flotilla-forward")
-        self.requests["Open"].append(first.open)
         self.pushed = queue.SimpleQueue()
         pushed = self.pushed
         pushed.put({"group": self.group})
+        self.requests["Open"].append(first.open)
 
         def read() -> None:
             with suppress(grpc.RpcError):

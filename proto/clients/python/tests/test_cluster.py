@@ -1,21 +1,25 @@
 """The package against three real nodes and the Rust client of the CLI."""
 
+import asyncio
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import pytest
+from apis import Api, done, each_api
 from cluster import Cluster
 from fake import wait_for
 
 import flotilla_client as fc
+from flotilla_client.testing import DevServer
 
 pytestmark = pytest.mark.skipif("FLOTILLA_BIN" not in os.environ, reason="requires the programs in $FLOTILLA_BIN/plain")
 
@@ -208,3 +212,67 @@ def test_no_record_is_lost_when_a_member_joins_and_a_leader_is_killed(cluster: C
         wait_for(lambda: handled == consumed == set(values) or any(future.done() for future in running))
     assert [future.result() for future in running] == [None] * 3
     assert handled == consumed == set(values)
+
+
+@each_api
+def test_queue_administration(client: fc.Client, api: Api) -> None:
+    topic = f"admin-{api.is_async}"
+    client.create_topic(topic, partitions=3)
+    with client.producer() as producer:
+        for index in range(6):
+            producer.send(topic, str(index), partition=index % 3)
+
+    async def body(other: Any) -> None:
+        created = await done(other.configure_queue_group(topic, group=topic, max_deliveries=1, backoff=0, backoff_jitter=0))
+        assert (created.max_deliveries, created.backoff, created.backoff_jitter, created.lease) == (1, 0, 0, 30)
+        await done(other.configure_queue_group(topic, group=topic, lease=45))
+        assert await done(other.describe_queue_group(topic)) == replace(created, lease=45)
+        assert (await done(other.queue_depth(topic, group=topic))).available == 6
+        assert list((await done(other.group_lag(topic))).values()) == [2, 2, 2]
+        receiver = other.receiver(topic, group=topic)
+        jobs: list[fc.Job] = []
+        while len(jobs) < 6:
+            jobs += await done(receiver.receive())
+        await done(receiver.extend(jobs, 60))
+        await done(receiver.retry(jobs[:2], "timeout"))
+        await done(receiver.reject(jobs[2:], "bad"))
+        wait_for(lambda: len(client.list_dead_letters(topic, group=topic)) == 6)
+        letters = await done(other.list_dead_letters(topic, group=topic, filter="cause=REJECTED", limit=3))
+        assert [letter.reason for letter in letters] == ["bad"] * 3
+        assert await done(other.purge_dead_letters(topic, group=topic, letters=[])) == 0
+        assert await done(other.purge_dead_letters(topic, group=topic, letters=letters)) == 3
+        assert await done(other.replay_dead_letters(topic, group=topic, filter="reason~timeout")) == 2
+        with pytest.raises(fc.InvalidArgumentError):
+            await done(other.purge_dead_letters(topic, group=topic, filter="colour=red"))
+        with pytest.raises(fc.NotFoundError):
+            await done(other.queue_depth(topic, group="missing"))
+        await done(receiver.close())
+        handled: list[fc.Job] = []
+        await done(other.work(topic, group=topic, handler=handled.append, until_empty=True))
+        assert {job.value for job in handled} == {job.value for job in jobs[:2]}
+
+    api.run(body)
+
+
+def test_a_successor_fences_a_transaction(client: fc.Client) -> None:
+    client.create_topic("ledger", partitions=1)
+    transaction = client.transactional_producer("ledger").transaction()
+    transaction.send("ledger", "fenced").result()
+    successor = client.transactional_producer("ledger")
+    transaction.send("ledger", "fenced")
+    with pytest.raises(fc.FencedError, match="PRODUCER_FENCED"):
+        transaction.commit()
+    with successor.transaction() as transaction:
+        transaction.send("ledger", "committed")
+    assert next(client.reader("ledger")).value == b"committed"
+
+
+def test_the_dev_server_runs_only_inside_its_block(cluster: Cluster) -> None:
+    async def main() -> str:
+        async with DevServer(cluster.programs / "flotilla-server") as server, fc.aio.connect(server.endpoint) as client:
+            await client.create_topic("t")
+            await (await client.producer().send("t", "v"))
+            return server.endpoint
+
+    with pytest.raises(fc.UnavailableError):
+        fc.connect(asyncio.run(main()), connect_timeout=0.1)

@@ -8,7 +8,18 @@ Durations are seconds or `datetime.timedelta`. Modules and names that start with
 """
 
 from . import aio
-from ._blocking import Client, Consumer, Delivery, Producer, Reader, Worker, connect
+from ._blocking import (
+    Client,
+    Consumer,
+    Delivery,
+    Producer,
+    Reader,
+    Receiver,
+    Transaction,
+    TransactionalProducer,
+    Worker,
+    connect,
+)
 from ._errors import (
     AlreadyExistsError,
     AuthenticationError,
@@ -25,10 +36,20 @@ from ._errors import (
     UnavailableError,
     UnsupportedError,
 )
-from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReaderOptions, TopicOptions, WorkerOptions
+from ._options import (
+    ClientOptions,
+    ConsumerOptions,
+    ProducerOptions,
+    QueueGroupOptions,
+    ReaderOptions,
+    ReceiverOptions,
+    TopicOptions,
+    TransactionOptions,
+    WorkerOptions,
+)
 from ._produce.partitioner import partition_for
 from ._queue.outcomes import Reject, Release, Retry
-from ._types import Job, NewRecord, Receipt, Record, Topic, TopicPartition
+from ._types import DeadLetter, Job, NewRecord, QueueDepth, QueueGroup, Receipt, Record, Topic, TopicPartition
 
 __all__ = [
     "AlreadyExistsError",
@@ -39,6 +60,7 @@ __all__ = [
     "Consumer",
     "ConsumerOptions",
     "CorruptBatchError",
+    "DeadLetter",
     "Delivery",
     "FencedError",
     "FlotillaError",
@@ -51,9 +73,14 @@ __all__ = [
     "PermissionDeniedError",
     "Producer",
     "ProducerOptions",
+    "QueueDepth",
+    "QueueGroup",
+    "QueueGroupOptions",
     "Reader",
     "ReaderOptions",
     "Receipt",
+    "Receiver",
+    "ReceiverOptions",
     "Record",
     "Reject",
     "Release",
@@ -62,6 +89,9 @@ __all__ = [
     "Topic",
     "TopicOptions",
     "TopicPartition",
+    "Transaction",
+    "TransactionOptions",
+    "TransactionalProducer",
     "UnavailableError",
     "UnsupportedError",
     "Worker",

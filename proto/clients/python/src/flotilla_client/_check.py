@@ -47,6 +47,14 @@ def seconds(what: str, value: object, low: float = 0.001, high: float = 365 * DA
     return value
 
 
+def number(what: str, value: object, low: float, high: float) -> float:
+    if not isinstance(value, int | float) or isinstance(value, bool):
+        raise wrong_type(what, value, "a number")
+    if not low <= value <= high:
+        raise invalid(what, value, f"{low} to {high}")
+    return value
+
+
 def timeout(value: object) -> float | None:
     return None if value is None else seconds("timeout", value, 0)
 
@@ -90,8 +98,12 @@ def name(what: str, value: str) -> str:
 
 
 def group(value: str) -> str:
-    if not _ID.fullmatch(text("group", value)) or len(value.encode()) > _ID_MAX_BYTES:
-        raise invalid("group", value, f"1 to {_ID_MAX_BYTES} bytes of UTF-8 without control characters")
+    return identifier("group", value)
+
+
+def identifier(what: str, value: str) -> str:
+    if not _ID.fullmatch(text(what, value)) or len(value.encode()) > _ID_MAX_BYTES:
+        raise invalid(what, value, f"1 to {_ID_MAX_BYTES} bytes of UTF-8 without control characters")
     return value
 
 

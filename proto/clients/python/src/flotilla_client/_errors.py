@@ -94,7 +94,7 @@ class CorruptBatchError(FlotillaError):
 
 
 class FencedError(FlotillaError):
-    """The consumer no longer owns the partition, or the worker no longer holds the lease."""
+    """The consumer has lost the partition, the worker the lease, or the producer its transactional ID."""
 
     _reasons = (
         "FENCED_MEMBER_EPOCH",
@@ -103,6 +103,7 @@ class FencedError(FlotillaError):
         "UNRELEASED_INSTANCE_ID",
         "LEASE_EXPIRED",
         "INVALID_RECORD_STATE",
+        "PRODUCER_FENCED",
     )
 
 

@@ -56,6 +56,17 @@ class ProducerOptions(TypedDict, total=False):
     schema_id: int | None
 
 
+class TransactionOptions(ProducerOptions, total=False):
+    """Keyword arguments of `Client.transactional_producer`, in addition to `ProducerOptions`.
+
+    Attributes:
+        transaction_timeout: The cluster aborts a transaction that is open for longer. Until then, the transaction of a
+            crashed producer blocks consumers. It also limits `delivery_timeout`. Default 60 s.
+    """
+
+    transaction_timeout: Duration
+
+
 class FetchOptions(TypedDict, total=False):
     """The options that readers and group consumers share."""
 
@@ -94,6 +105,8 @@ class ConsumerOptions(FetchOptions, total=False):
         filter: The filter of a new group. An existing group must have the same one. Default: the group's.
         auto_commit: Whether to commit processed records periodically, before a revocation and on close. Default True.
         auto_commit_interval: Default 5 s.
+        transactional: Whether transactions commit the offsets. It disables `auto_commit`, and a new partition waits for
+            the open transaction of its previous owner. Default False.
         instance_id: Enables static membership, in which a member keeps its partitions across a restart.
         rebalance_timeout: How long the group waits for this member to poll and release partitions. Default 30 s.
         max_poll_interval: After this time without a poll, the member leaves the group until it polls. Default 300 s.
@@ -105,6 +118,7 @@ class ConsumerOptions(FetchOptions, total=False):
     start: Literal["earliest", "latest"]
     auto_commit: bool
     auto_commit_interval: Duration
+    transactional: bool
     instance_id: str | None
     rebalance_timeout: Duration
     max_poll_interval: Duration
@@ -113,11 +127,28 @@ class ConsumerOptions(FetchOptions, total=False):
     on_lost: Callable[[list[TopicPartition]], object] | None
 
 
-class WorkerOptions(TypedDict, total=False):
+class LeaseOptions(TypedDict, total=False):
+    """The options that workers and receivers share."""
+
+    lease: Duration | None
+    filter: str | None
+    canary: bool
+
+
+class WorkerOptions(LeaseOptions, total=False):
     """Keyword arguments of `Client.worker` and `Client.work`.
 
     Attributes:
         concurrency: The number of handlers that run at once, in threads or asyncio tasks. Default 1.
+        processes: Whether each of these handlers runs in its own child process. The handler must then be importable.
+            Default False.
+        handler_timeout: The time after which a job fails its attempt. A process is then killed, and a task is cancelled.
+            A thread cannot be ended: it is replaced, and sees `Job.lease_lost`. Default: none.
+        breaker_failures: The number of consecutive failed attempts that pause the worker, or 0 to never pause. Default 10.
+        breaker_pause: The time until one job is tried as a probe. It doubles after each failed probe. Default 1 s.
+        breaker_pause_max: The limit of that time, at most 1 h. Default 60 s.
+        until_empty: Whether to stop once the group has no unsettled jobs, including delayed ones and those of other
+            workers. Default False.
         prefetch: The limit of records that are requested ahead, if they can start within about 200 ms. Default 500.
         lease: The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease_duration`.
         filter: The filter of a new group. An existing group must have the same one. Default: the group's.
@@ -129,13 +160,56 @@ class WorkerOptions(TypedDict, total=False):
     """
 
     concurrency: int
+    processes: bool
+    handler_timeout: Duration | None
+    breaker_failures: int
+    breaker_pause: Duration
+    breaker_pause_max: Duration
+    until_empty: bool
     prefetch: int
-    lease: Duration | None
-    filter: str | None
-    canary: bool
     shutdown_timeout: Duration
     handle_sigterm: bool
     on_settled: Callable[[Job, FlotillaError | None], object] | None
+
+
+class ReceiverOptions(LeaseOptions, total=False):
+    """Keyword arguments of `Client.receiver`. `lease`, `filter` and `canary` are as in `WorkerOptions`.
+
+    Attributes:
+        auto_extend: Whether leases are extended until their jobs are settled, for at most 12 h. Default True.
+    """
+
+    auto_extend: bool
+
+
+class QueueGroupOptions(TypedDict, total=False):
+    """Keyword arguments of `Client.configure_queue_group`. The defaults apply to a new group.
+
+    Attributes:
+        lease: The lease duration, from 100 ms to 12 h. Default 30 s.
+        max_deliveries: The number of failed attempts after which a job is dead-lettered, from 1 to 1,000. Default 5.
+        max_in_flight: The limit of leased jobs in each partition, from 1 to 10,000. Default 2,000.
+        order: With "key", a job is delivered only after the previous one with its key is settled. Default "none".
+        backoff: The delay after the first failed attempt. Default 1 s.
+        backoff_max: The limit of the delay, at most 7 days. Default 5 min.
+        backoff_multiplier: The factor by which the delay grows, from 1 to 100. Default 2.
+        backoff_jitter: The randomized fraction of the delay, from 0 to 1. Default 0.2.
+        dead_letter_topic: None, the default, selects TOPIC.GROUP.dlq.
+        dead_letter_copy_value: Whether a dead letter contains the value instead of only a reference. Default True.
+        filter: The expression that selects the group's records, or None for all.
+    """
+
+    lease: Duration
+    max_deliveries: int
+    max_in_flight: int
+    order: Literal["none", "key"]
+    backoff: Duration
+    backoff_max: Duration
+    backoff_multiplier: float
+    backoff_jitter: float
+    dead_letter_topic: str | None
+    dead_letter_copy_value: bool
+    filter: str | None
 
 
 class TopicOptions(TypedDict, total=False):

@@ -9,7 +9,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
-from typing import Any, ClassVar, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, TypeVarTuple
 
 from . import _exit, _runtime
 from ._errors import ClosedError
@@ -21,6 +21,9 @@ from ._net.transport import Transport
 from ._options import ClientOptions
 from ._produce.outcomes import PROCESS_FAILURES, Outcomes
 from ._runtime import Tasks, log
+
+if TYPE_CHECKING:
+    from ._queue.dispatcher import Dispatcher
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -108,6 +111,8 @@ class Session(Resource):
         self.resources: set[Resource] = set()
         # The workers that can still settle jobs. A closed client stays connected for them.
         self.settling: set[Resource] = set()
+        # Those of the running workers and receivers, in which a transaction finds the leases of jobs.
+        self.dispatchers: set[Dispatcher] = set()
         self._tasks = Tasks()
         # Never released. Of concurrent calls to `close`, the one that acquires it commits and flushes.
         self._first_closer = threading.Lock()
@@ -153,7 +158,7 @@ class Session(Resource):
                 failure = failure or error
         with _runtime.bound(_CLOSING, self):
             # Handlers and rebalance callbacks can still send, so producers are last. A consumer waits for them.
-            for kind in ("reader", "consumer", "producer"):
+            for kind in ("transactional producer", "reader", "receiver", "consumer", "producer"):
                 await close_all(kind)
         self.closed = True
         self._became_closed.notify()

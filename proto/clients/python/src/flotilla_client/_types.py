@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
@@ -108,6 +108,9 @@ class Job(Record):
         return time.monotonic() >= self._expires
 
 
+Jobs = Job | Iterable[Job]
+
+
 @dataclass(frozen=True, kw_only=True)
 class Topic:
     """A topic with its settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled."""
@@ -122,3 +125,73 @@ class Topic:
     dedup_window: float | None
     labels: Mapping[str, str]
     cleanup: Cleanup = "delete"
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueGroup:
+    """A queue group with its effective policy, as in `QueueGroupOptions`. Durations are in seconds."""
+
+    name: str
+    topics: Sequence[str]
+    lease: float
+    max_deliveries: int
+    max_in_flight: int
+    order: Literal["none", "key"]
+    backoff: float
+    backoff_max: float
+    backoff_multiplier: float
+    backoff_jitter: float
+    dead_letter_topic: str | None
+    dead_letter_copy_value: bool
+    filter: str | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueDepth:
+    """The number of a queue group's unsettled jobs in each state.
+
+    Attributes:
+        available: Ready for delivery. It can include records that the leader has not examined yet.
+        acquired: Leased to a worker.
+        delayed: Waiting for a backoff or a delivery time.
+        blocked: Waiting for an earlier job with the same key.
+        archiving: Not yet stored as dead letters.
+        in_transaction: Part of an open transaction, or behind one.
+        oldest_age: The age in seconds of the oldest unsettled job, or None.
+    """
+
+    available: int
+    acquired: int
+    delayed: int
+    blocked: int
+    archiving: int
+    in_transaction: int
+    oldest_age: float | None
+
+    @property
+    def unsettled(self) -> int:
+        """The total of all states."""
+        return self.available + self.acquired + self.delayed + self.blocked + self.archiving + self.in_transaction
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeadLetter:
+    """A job that a queue group has dead-lettered.
+
+    Attributes:
+        record: The original record. It has no value if the group does not copy values.
+        group: The queue group.
+        cause: "MAX_DELIVERIES", "REJECTED", "EXPIRED" or "INVALID_RECORD".
+        reason: The reason of the last failure.
+        attempts: The number of attempts.
+        dead_lettered_at: When it was dead-lettered.
+        stored_offset: Its offset in the dead-letter topic, which identifies it.
+    """
+
+    record: Record
+    group: str
+    cause: str
+    reason: str
+    attempts: int
+    dead_lettered_at: datetime
+    stored_offset: int

@@ -4,32 +4,76 @@
         delivery = await client.producer().send("jobs", b"print")
         print(await delivery)
 
-Open a client, reader or consumer with `async with` or `await`. Otherwise it opens on first use. A cancelled `send` has
-not buffered its record, and a cancelled `poll` has consumed none.
+Open an object with `async with` or `await`. Otherwise it opens on first use. A cancelled `send` has not buffered its record,
+and a cancelled `poll` or `receive` has consumed none.
 """
 
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from datetime import datetime
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack
 
-from . import _topics
+from . import _check, _topics
 from ._consume import offsets as _offsets
 from ._consume.consumer import ConsumerCore
 from ._consume.poller import Poller
 from ._consume.reader import ReaderCore
 from ._modes import Async
-from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReaderOptions, TopicOptions, WorkerOptions
+from ._options import (
+    ClientOptions,
+    ConsumerOptions,
+    ProducerOptions,
+    QueueGroupOptions,
+    ReaderOptions,
+    ReceiverOptions,
+    TopicOptions,
+    TransactionOptions,
+    WorkerOptions,
+)
 from ._produce.batch import Batch
 from ._produce.producer import ProducerCore
 from ._produce.record import Prepared
+from ._queue import admin as _groups
+from ._queue import dead_letters as _dead_letters
+from ._queue import leases as _leases
+from ._queue.receiver import ReceiverCore
 from ._queue.worker import WorkerCore
 from ._session import Resource, Session
-from ._types import Data, Duration, Headers, Job, NewRecord, Position, Receipt, Record, Topic, TopicPartition
+from ._transactions.producer import TransactionalCore
+from ._transactions.transaction import TransactionCore
+from ._types import (
+    Data,
+    DeadLetter,
+    Duration,
+    Headers,
+    Job,
+    Jobs,
+    NewRecord,
+    Position,
+    QueueDepth,
+    QueueGroup,
+    Receipt,
+    Record,
+    Topic,
+    TopicPartition,
+)
 
-__all__ = ["Client", "Consumer", "Delivery", "Producer", "Reader", "Worker", "connect"]
+__all__ = [
+    "Client",
+    "Consumer",
+    "Delivery",
+    "Producer",
+    "Reader",
+    "Receiver",
+    "Transaction",
+    "TransactionalProducer",
+    "Worker",
+    "connect",
+]
 
 _R = TypeVar("_R", bound=Resource)
 _P = TypeVar("_P", bound=Poller)
+_W = TypeVar("_W", bound=ProducerCore)
+_S = TypeVar("_S", bound=ReceiverCore | TransactionCore)
 
 
 def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[ClientOptions]) -> "Client":
@@ -63,13 +107,20 @@ class _Closeable(Generic[_R]):
 class Client(_Closeable[Session]):
     """A connection to a cluster, from `connect`. Tasks can share it.
 
-    Closing it stops its workers, and closes its readers, consumers and producers. This also happens at interpreter exit.
+    Closing it stops its workers, and closes everything else that it has created. This also happens at interpreter exit.
     If a send has failed and no call has raised its error, the process exits with code 1.
     """
 
     def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
         """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
         return Producer(ProducerCore(self._core, options))
+
+    def transactional_producer(self, transactional_id: str, **options: Unpack[TransactionOptions]) -> "TransactionalProducer":
+        """Takes over a transactional ID: fences its previous producer, and aborts that one's transaction.
+
+        Give each instance of an application its own ID, and keep it across restarts. See `TransactionOptions`.
+        """
+        return TransactionalProducer(TransactionalCore(self._core, transactional_id, options))
 
     def reader(self, topic: str, **options: Unpack[ReaderOptions]) -> "Reader":
         """Starts to read a topic without a group. See `ReaderOptions`."""
@@ -101,6 +152,10 @@ class Client(_Closeable[Session]):
         """Creates a `Worker` and runs it."""
         await WorkerCore(self._core, topics, group, handler, options).run()
 
+    def receiver(self, topics: str | Iterable[str], *, group: str, **options: Unpack[ReceiverOptions]) -> "Receiver":
+        """Joins a queue group, to receive batches of jobs and settle them explicitly. See `ReceiverOptions`."""
+        return Receiver(ReceiverCore(self._core, topics, group, options))
+
     async def create_topic(self, topic: str, *, exist_ok: bool = False, **options: Unpack[TopicOptions]) -> Topic:
         """Creates a topic. With `exist_ok`, an existing topic is returned unchanged. See `TopicOptions`."""
         return await self._core.call(_topics.create, self._core, topic, exist_ok, options)
@@ -125,12 +180,60 @@ class Client(_Closeable[Session]):
         """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
         return await self._core.call(_offsets.of_topic, self._core, topic, at)
 
+    async def configure_queue_group(
+        self, topics: str | Iterable[str], *, group: str, **options: Unpack[QueueGroupOptions]
+    ) -> QueueGroup:
+        """Creates a queue group in these topics if necessary, and changes the given settings. See `QueueGroupOptions`.
 
-class Producer(_Closeable[ProducerCore]):
-    """An idempotent producer, which stores the records of each partition once and in order. Tasks can share it.
+        It reads the policy and then replaces it, so it can overwrite a concurrent change.
+        """
+        return await self._core.call(_groups.configure, self._core, _check.topics(topics), group, options)
 
-    Closing it flushes it, but for at most 10 seconds after Ctrl-C or a cancellation.
-    """
+    async def describe_queue_group(self, group: str) -> QueueGroup:
+        """Returns a queue group with its policy, or raises `NotFoundError`."""
+        return await self._core.call(_groups.describe, self._core, group)
+
+    async def queue_depth(self, topic: str, *, group: str) -> QueueDepth:
+        """Counts a queue group's unsettled jobs in all partitions of a topic."""
+        return await self._core.call(_groups.depth, self._core, topic, group)
+
+    async def group_lag(self, group: str) -> dict[TopicPartition, int]:
+        """Returns the number of records in each partition that a group has not committed or settled."""
+        return await self._core.call(_groups.lag, self._core, group)
+
+    async def list_dead_letters(
+        self, topic: str, *, group: str, filter: str | None = None, limit: int = 1000
+    ) -> list[DeadLetter]:
+        """Returns the oldest dead letters that match a filter, such as "cause=REJECTED reason~timeout age<1h"."""
+        return await self._core.call(_dead_letters.list_all, self._core, topic, group, filter, limit)
+
+    async def replay_dead_letters(
+        self,
+        topic: str,
+        *,
+        group: str,
+        letters: Iterable[DeadLetter] | None = None,
+        filter: str | None = None,
+        republish: bool = False,
+        rate: int | None = None,
+    ) -> int:
+        """Redelivers these dead letters, those that match a filter, or else all. Returns their number.
+
+        With `republish`, they are appended to the topic for all groups. `rate` limits the records per second.
+        """
+        letters = _dead_letters.snapshot(letters)
+        return await self._core.call(_dead_letters.replay, self._core, topic, group, letters, filter, republish, rate)
+
+    async def purge_dead_letters(
+        self, topic: str, *, group: str, letters: Iterable[DeadLetter] | None = None, filter: str | None = None
+    ) -> int:
+        """Permanently deletes these dead letters, those that match a filter, or else all. Returns their number."""
+        letters = _dead_letters.snapshot(letters)
+        return await self._core.call(_dead_letters.purge, self._core, topic, group, letters, filter)
+
+
+class _Sender(Generic[_W]):
+    _core: _W
 
     async def send(
         self,
@@ -167,6 +270,13 @@ class Producer(_Closeable[ProducerCore]):
         await self._core.session.mode.checkpoint()
         buffered = await self._core.send_batch(topic, records, partition, expected_offset)
         return Delivery(self._core, *buffered)
+
+
+class Producer(_Closeable[ProducerCore], _Sender[ProducerCore]):
+    """An idempotent producer, which stores the records of each partition once and in order. Tasks can share it.
+
+    Closing it flushes it, but for at most 10 seconds after Ctrl-C or a cancellation.
+    """
 
     async def flush(self, timeout: Duration | None = None) -> None:
         """Waits for all records sent so far, and raises the first failure that no delivery or flush has raised yet.
@@ -261,7 +371,7 @@ class Worker:
 
     Returning from the handler acknowledges the job, once the records that the handler has sent are stored. An exception,
     or a failed send whose result the handler has not read, is logged, and the job is retried after the group's backoff.
-    Raise `Retry`, `Reject` or `Release` to select an outcome.
+    Raise `Retry`, `Reject` or `Release` to select an outcome. Consecutive failures pause the worker.
     """
 
     def __init__(self, core: WorkerCore) -> None:
@@ -278,3 +388,88 @@ class Worker:
     def stop(self) -> None:
         """Starts the shutdown and returns. Handlers, signal handlers and other threads can call it."""
         self._core.stop()
+
+
+class _Settler(Generic[_S]):
+    _core: _S
+
+    async def ack(self, jobs: Jobs) -> None:
+        """Acknowledges one job or several."""
+        await self._core.settle(jobs, _leases.ACK)
+
+    async def retry(self, jobs: Jobs, reason: str = "", *, delay: Duration | None = None) -> None:
+        """Fails the attempts. The jobs are redelivered after `delay`, or by default after the group's backoff."""
+        await self._core.settle(jobs, _leases.retry(reason, delay))
+
+    async def reject(self, jobs: Jobs, reason: str = "") -> None:
+        """Dead-letters the jobs."""
+        await self._core.settle(jobs, _leases.reject(reason))
+
+    async def release(self, jobs: Jobs) -> None:
+        """Returns the jobs to the queue without counting an attempt."""
+        await self._core.settle(jobs, _leases.RELEASE)
+
+
+class Receiver(_Closeable[ReceiverCore], _Settler[ReceiverCore]):
+    """Receives batches of a queue group's jobs. Closing it releases those that are not settled.
+
+    A settlement returns once the cluster has stored it. If a lease was lost, it settles the other jobs and raises
+    `FencedError`. `ack` first waits for the client's producers, and raises their failures without acknowledging.
+    """
+
+    async def receive(self, timeout: Duration | None = None, *, max_jobs: int = 100) -> list[Job]:
+        """Returns jobs as soon as there are any, or an empty list after `timeout`, which is at least 100 ms."""
+        return await self._core.receive(timeout, max_jobs)
+
+    async def extend(self, jobs: Jobs, duration: Duration | None = None) -> None:
+        """Extends the leases to `duration` from now, which is 1 s to 12 h. The default is the option `lease`."""
+        await self._core.extend(jobs, duration)
+
+
+class TransactionalProducer(_Closeable[TransactionalCore]):
+    """Runs one transaction at a time. Closing it aborts an open one.
+
+    Once another producer has taken over its ID, its calls raise `FencedError` with the reason "PRODUCER_FENCED".
+    """
+
+    def transaction(self, consumer: Consumer | None = None) -> "Transaction":
+        """Starts a transaction, after it has completed a commit or abort whose outcome was unknown.
+
+        With a consumer that is `transactional`, the transaction covers all records that the consumer has returned since its
+        last one: a commit includes their offsets, and an abort rewinds the consumer to them.
+        """
+        if consumer is not None and not isinstance(consumer, Consumer):
+            raise _check.wrong_type("consumer", consumer, "a Consumer")
+        return Transaction(self._core.begin(consumer._core if consumer else None))
+
+
+class Transaction(_Sender[TransactionCore], _Settler[TransactionCore]):
+    """Records, consumer offsets and settlements of jobs that take effect together or not at all.
+
+    An `async with` block commits it, or aborts it after an exception. A failed send or settlement fails the commit.
+    The jobs can be from a receiver or a handler of the same client. An abort fails the attempts of those that it has settled.
+    """
+
+    def __init__(self, core: TransactionCore) -> None:
+        self._core = core
+
+    async def commit(self) -> None:
+        """Waits for all records and commits. After an error, the transaction is aborted unless `outcome_unknown` is set.
+
+        In that case, call it again to learn the outcome. The next transaction also completes the commit first.
+        """
+        await self._core.commit()
+
+    async def abort(self) -> None:
+        """Discards the transaction. Aborting it again has no effect."""
+        await self._core.abort()
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await self._core.enter()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._core.exit(error)

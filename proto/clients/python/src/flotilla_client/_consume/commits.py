@@ -11,6 +11,7 @@ from .._net.retry import Backoff
 from .._net.transport import Transport
 from .._produce.outcomes import CommitBarrier
 from .._proto import groups_pb2 as pb
+from .._proto.transactions_pb2 import AddToTransactionRequest, AddToTransactionResponse, TransactionContext
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT
 from .._types import TopicPartition
@@ -80,6 +81,9 @@ class Committer:
         except FlotillaError as error:
             log.warning("failed to commit to group %s, so records may be delivered again: %s", self._member.group, error)
 
+    async def add_to(self, transaction: TransactionContext, membership: Membership, partitions: Partitions) -> None:
+        await self._store(membership, partitions, self._transport.settings.timeout, transaction)
+
     def _has_no_failure(self) -> bool:
         if batch := self._barrier.unhandled():
             message = "not committing to group %s until the application handles the failure of a record for %s: %s"
@@ -99,22 +103,30 @@ class Committer:
                 progress.committable, progress.committable_number = position, number
         return True
 
-    async def _store(self, membership: Membership, partitions: Partitions, timeout: float) -> None:
+    async def _store(
+        self, membership: Membership, partitions: Partitions, timeout: float, transaction: TransactionContext | None = None
+    ) -> None:
         """Commits the committable positions that have changed."""
         backoff = Backoff(f"commit to group {self._member.group}", timeout)
         items = list(partitions.items())
         while items:
             try:
                 async with self._lock:
-                    await self._attempt(membership, dict(items[:_OFFSETS_PER_REQUEST]), backoff.attempt_timeout())
+                    await self._attempt(membership, dict(items[:_OFFSETS_PER_REQUEST]), backoff.attempt_timeout(), transaction)
                 del items[:_OFFSETS_PER_REQUEST]
             except FlotillaError as error:
                 if error.action == "REJOIN":
                     self._member.fence(membership, error.message)
                 await (backoff.wait if error.action == "REFRESH_MEMBER" else backoff.retry)(error)
 
-    async def _attempt(self, membership: Membership, partitions: dict[TopicPartition, Progress], timeout: float) -> None:
-        member, transport = self._member, self._transport
+    async def _attempt(
+        self,
+        membership: Membership,
+        partitions: dict[TopicPartition, Progress],
+        timeout: float,
+        transaction: TransactionContext | None,
+    ) -> None:
+        member = self._member
         if membership.has_ended():
             raise FencedError(f"the consumer has lost its partitions in group {member.group}; poll to rejoin", action="REJOIN")
         self._number += 1
@@ -125,7 +137,12 @@ class Committer:
         errors: list[FlotillaError] = []
         for source, progress in partitions.items():
             position = progress.committable
-            if not position or position == progress.committed or not isinstance(position.offset, int):
+            if (
+                not position
+                or position == progress.committed
+                or position.is_provisional
+                or not isinstance(position.offset, int)
+            ):
                 continue
             if not is_same_ownership(progress.entry, membership.owned.get(source)):
                 errors.append(FencedError(f"{source} was reset or reassigned; poll to continue", reason="STALE_MEMBER_EPOCH"))
@@ -139,9 +156,7 @@ class Committer:
                 committed_leader_epoch=position.leader_epoch,
             )
         if sent:
-            response = await transport.call(
-                transport.preferred, "Groups/CommitOffsets", request, pb.CommitOffsetsResponse, timeout
-            )
+            response = await self._send(request, timeout, transaction)
             for failed in response.errors:
                 sent.pop(TopicPartition(failed.topic, failed.partition), None)
                 errors.append(error := status.from_message(failed.error))
@@ -152,3 +167,13 @@ class Committer:
         if errors:
             # Permanent errors recur, so they are reported once the other partitions are committed.
             raise min(errors, key=lambda error: error.action == "FAIL")
+
+    async def _send(
+        self, request: pb.CommitOffsetsRequest, timeout: float, transaction: TransactionContext | None
+    ) -> pb.CommitOffsetsResponse | AddToTransactionResponse:
+        call, endpoint = self._transport.call, self._transport.preferred
+        if not transaction:
+            return await call(endpoint, "Groups/CommitOffsets", request, pb.CommitOffsetsResponse, timeout)
+        request.commit_number = 0  # The producer's epoch fences delayed requests.
+        addition = AddToTransactionRequest(transaction=transaction, offsets=request)
+        return await call(endpoint, "Transactions/AddToTransaction", addition, AddToTransactionResponse, timeout)

@@ -7,12 +7,13 @@ from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 
 from .. import _check, _runtime, _topics
-from .._errors import FlotillaError, NotFoundError, UnavailableError
+from .._errors import FencedError, FlotillaError, NotFoundError, UnavailableError
 from .._modes import IO
 from .._net import routes
 from .._options import ConsumerOptions
 from .._produce.outcomes import CommitBarrier
 from .._proto.groups_pb2 import Assignment
+from .._proto.transactions_pb2 import TransactionContext
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT, Session, flush_timeout
 from .._types import Position, Record, TopicPartition
@@ -34,7 +35,10 @@ class ConsumerCore(Poller):
         self._topics = _check.topics(topics)
         self._start = options.get("start", "earliest")
         _check.choice("start", self._start, "earliest", "latest")
-        self._auto_commit = _check.flag("auto_commit", options.get("auto_commit", True))
+        self.is_transactional = _check.flag("transactional", options.get("transactional", False))
+        self._auto_commit = _check.flag("auto_commit", options.get("auto_commit", not self.is_transactional))
+        if self.is_transactional and self._auto_commit:
+            raise _check.invalid("auto_commit", True, "False, because transactions commit the offsets")
         self._interval = _check.seconds("auto_commit_interval", options.get("auto_commit_interval", 5), 0.01)
         self._callbacks = {
             "on_assign": options.get("on_assign"),
@@ -56,6 +60,10 @@ class ConsumerCore(Poller):
         self._membership = self._member.current
         self._applied: Assignment | None = None
         self._owned: dict[TopicPartition, Progress] = {}
+        # The first record of each partition that was returned since the last transaction.
+        self._uncommitted: dict[TopicPartition, Checkpoint] = {}
+        # Whether such a partition was revoked or reset, so that its records will be delivered again.
+        self._is_torn = False
         session.resources.add(self)
 
     def assignment(self) -> list[TopicPartition]:
@@ -75,6 +83,35 @@ class ConsumerCore(Poller):
         else:
             partitions = self._with_offsets(offsets)
         await self.session.call(self._committer.commit, self._membership, partitions, self.session.transport.settings.timeout)
+        if offsets is None:
+            self._uncommitted.clear()
+
+    def transaction_offsets(self) -> dict[TopicPartition, Progress]:
+        """Returns the positions that follow the records of the current transaction."""
+        self.check()
+        if self._is_torn:
+            message = f"group {self._member.group} has reassigned or reset a partition with records of this transaction"
+            raise FencedError(f"{message}; poll to continue", reason="FENCED_MEMBER_EPOCH")
+        offsets = {}
+        for source, progress in self._owned.copy().items():
+            position = self._buffer.cursors[source].position
+            is_resolved = isinstance(position.offset, int) and not position.is_provisional
+            if is_resolved and (position != progress.committed or source in self._uncommitted):
+                offsets[source] = Progress(progress.entry, position, None, committable=position)
+        return offsets
+
+    async def add_offsets(self, transaction: TransactionContext, offsets: dict[TopicPartition, Progress]) -> None:
+        await self._committer.add_to(transaction, self._membership, offsets)
+
+    def end_transaction(self, is_committed: bool | None) -> None:
+        """Rewinds to the transaction's first records unless it is committed. None means that the outcome is unknown."""
+        for source, progress in self._owned.items():
+            if is_committed:
+                progress.committed = self._buffer.cursors[source].position
+            elif first := self._uncommitted.get(source):
+                self._buffer.seek(source, first._replace(is_provisional=is_committed is None))
+                progress.committed = None
+        self._uncommitted, self._is_torn = {}, False
 
     async def seek(self, source: TopicPartition, to: Position) -> None:
         if not isinstance(source, tuple):
@@ -109,9 +146,20 @@ class ConsumerCore(Poller):
             member.polling.notify()
             if records := await super()._poll(timeout, limit):
                 self._polls += 1
+                if self.is_transactional:
+                    self._note_uncommitted(records)
             return records
         finally:
             member.polled_at = time.monotonic()
+
+    def _note_uncommitted(self, records: list[Record]) -> None:
+        for record in records:
+            if (source := TopicPartition(record.topic, record.partition)) not in self._uncommitted:
+                self._uncommitted[source] = Checkpoint(record.offset, None, self._buffer.cursors[source].position.topic_id)
+
+    def _tear(self, source: TopicPartition) -> None:
+        if self._uncommitted.pop(source, None):
+            self._is_torn = True
 
     def _mark_processed(self) -> None:
         self._barrier.confirm()
@@ -163,7 +211,9 @@ class ConsumerCore(Poller):
             entry.committed_offset if entry.HasField("committed_offset") else self._start,
             entry.committed_leader_epoch if entry.HasField("committed_leader_epoch") else None,
             entry.topic_id,
+            self.is_transactional,
         )
+        self._tear(source)
         self._buffer.seek(source, start)
         self._owned[source] = Progress(entry, start, start)
 
@@ -184,6 +234,7 @@ class ConsumerCore(Poller):
 
     def _drop(self, sources: list[TopicPartition]) -> list[TopicPartition]:
         for source in sources:
+            self._tear(source)
             self._buffer.remove(source)
             self._owned.pop(source, None)
         return sources

@@ -9,8 +9,8 @@ from .._net import status
 from .._net.retry import ATTEMPT_TIMEOUT, Backoff
 from .._net.routes import Leader
 from .._options import FetchOptions
+from .._proto import groups_pb2, records_pb2
 from .._proto import log_pb2 as pb
-from .._proto import records_pb2
 from .._runtime import log
 from .._session import Session
 from .._types import Position, TopicPartition
@@ -25,6 +25,8 @@ class Checkpoint(NamedTuple):
     offset: Position
     leader_epoch: int | None = None
     topic_id: str = ""
+    # Whether the group's committed offset, if any, replaces this one once no transaction can change it.
+    is_provisional: bool = False
 
 
 class FetchSettings:
@@ -54,6 +56,8 @@ class Fetcher:
         while True:
             await asyncio.sleep(self._throttle)
             try:
+                if self.next.is_provisional:
+                    self.next = await self._committed()
                 offset = await offsets.resolve(self._session, self._source, self.next.offset, self._settings.isolation)
                 self.next = self.next._replace(offset=offset)
                 async with self._session.routes.leader(self._source) as leader:
@@ -65,6 +69,17 @@ class Fetcher:
                 await (backoff.wait if self._settings.group else backoff.retry)(error)
             except FlotillaError as error:
                 await backoff.retry(error)
+
+    async def _committed(self) -> Checkpoint:
+        request = groups_pb2.FetchOffsetsRequest(group_id=self._settings.group, require_stable=True)
+        request.partitions.add(topic=self._source.topic, partition=self._source.partition)
+        response = await self._session.transport.call_any("Groups/FetchOffsets", request, groups_pb2.FetchOffsetsResponse)
+        if response.errors:
+            raise status.from_message(response.errors[0].error)
+        for found in response.offsets:
+            epoch = found.committed_leader_epoch if found.HasField("committed_leader_epoch") else None
+            return Checkpoint(found.committed_offset, epoch, self.next.topic_id)
+        return self.next._replace(is_provisional=False)
 
     async def _attempt(self, leader: Leader, offset: int, max_bytes: int) -> pb.FetchedPartition:
         source, settings = self._source, self._settings

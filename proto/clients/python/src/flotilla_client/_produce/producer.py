@@ -34,6 +34,7 @@ class _Partition:
 
 class ProducerCore(Resource):
     kind = "producer"
+    is_transaction = False
 
     def __init__(self, session: Session, options: ProducerOptions) -> None:
         super().__init__(session)
@@ -58,11 +59,15 @@ class ProducerCore(Resource):
         self._buffered_by_topic: dict[str, int] = {}
         self._failures = Failures()
 
+    def share_checks(self, other: "ProducerCore") -> None:
+        """Warns only once about each topic for both producers."""
+        self._dedup_checked, self._times_checked = other._dedup_checked, other._times_checked
+
     def try_send(self, topic: str, partition: int | None, record: Prepared) -> tuple[Batch, int] | None:
         """Returns the record's batch and index, or None if the caller must await `ready` first."""
         _runtime.check_fork()
         count = len(self.session.routes.topics.get(topic, ()))
-        if not count or not self._has_room(topic):
+        if not count or not self._has_room(topic) or (self.is_transaction and not self.opened):
             return None
         if partition is not None:
             if _check.integer("partition", partition, 0, 9999) >= count:
@@ -85,6 +90,8 @@ class ProducerCore(Resource):
     async def ready(self, topic: str, partition: int | None) -> None:
         """Waits for the topic's route and for buffer space, which the delivery timeout of earlier records bounds."""
         self.check()
+        if self.is_transaction:
+            await self.open()
         _check.name("topic", topic)
         partition = 0 if partition is None else _check.integer("partition", partition, 0, 9999)
         if partition >= len(self.session.routes.topics.get(topic, ())):
@@ -259,20 +266,23 @@ class ProducerCore(Resource):
 
     def _finish(self, partition: _Partition) -> None:
         batch = partition.batches[0]
-        if errors := list(batch.errors.values()):
+        if (errors := list(batch.errors.values())) and not self.is_transaction:
             log.warning("failed to produce %d record(s) to %s: %s", len(errors), batch.target, errors[0])
         with self._lock:
             partition.batches.popleft()
             self._account(batch.target.topic, -batch.size)
             if errors:
-                batch.note_failures()
-                for failures in (self._failures, self.session.outcomes.failures, PROCESS_FAILURES):
-                    failures.add(batch)
+                self._note_failures(batch)
             self._unregister_if_idle()
             batch.records, batch.done = [], True
             self.session.outcomes.pending.discard(batch)
         batch.finished.notify()
         self._drained.notify()
+
+    def _note_failures(self, batch: Batch) -> None:
+        batch.note_failures()
+        for failures in (self._failures, self.session.outcomes.failures, PROCESS_FAILURES):
+            failures.add(batch)
 
     async def _abort(self) -> None:
         await self._tasks.close()

@@ -9,11 +9,11 @@ import time
 from collections.abc import Sequence
 
 from .. import _codec, _tracing
-from .._errors import ClosedError, FlotillaError, UnavailableError
+from .._errors import ClosedError, FlotillaError, NotFoundError, UnavailableError
 from .._net import status
 from .._net.retry import Backoff
 from .._proto import log_pb2 as pb
-from .._proto.transactions_pb2 import InitProducerRequest, InitProducerResponse
+from .._proto.transactions_pb2 import InitProducerRequest, InitProducerResponse, TransactionContext
 from .._session import Session
 from .._types import TopicPartition
 from .batch import Batch
@@ -31,10 +31,15 @@ class Shared:
         self.compression = compression
         self.schema_id: int | None = None
         self.throttled_until = 0.0
+        self.transaction: TransactionContext | None = None
+        # Why the transaction cannot be committed. No further batch is sent for it.
+        self.failure: FlotillaError | None = None
         self._identity: InitProducerResponse | None = None
         self._lock = asyncio.Lock()
 
-    async def identity(self, other_than: int | None) -> InitProducerResponse:
+    async def identity(self, other_than: int | None) -> InitProducerResponse | TransactionContext:
+        if self.transaction:
+            return self.transaction
         async with self._lock:
             if self._identity is None or self._identity.producer_id == other_than:
                 call = self.session.transport.call_any
@@ -78,9 +83,11 @@ class Sender:
                 attributes["messaging.flotilla.offset"] = batch.offsets[0]
 
     def _abandon(self, batch: Batch, part: Sequence[int], error: FlotillaError) -> None:
-        error.outcome_unknown = self._uncertain
+        error.outcome_unknown = self._uncertain and not self._shared.transaction  # The transaction will be aborted.
         batch.fail(part, error.with_traceback(None))
-        if self._uncertain:
+        if self._shared.transaction:
+            self._shared.failure = self._shared.failure or error
+        elif self._uncertain:
             self.next_epoch()
 
     def next_epoch(self) -> None:
@@ -97,12 +104,16 @@ class Sender:
         )
         if self._shared.schema_id is not None:
             request.batch.schema_id = self._shared.schema_id
+        if transaction := self._shared.transaction:
+            request.transactional_id, request.batch.transactional = transaction.transactional_id, True
         if context := _tracing.current():
             request.traceparent, request.tracestate = context["traceparent"], context.get("tracestate", "")
         backoff = Backoff(f"produce to {self._target}", batch.deadline - time.monotonic())
         # The monotonic clock stops while the system is suspended, so the wall clock also limits the retries.
         wall_deadline = math.inf
         while True:
+            if self._shared.failure:
+                raise self._shared.failure
             started, wall_started = time.monotonic(), time.time()
             try:
                 await self._prepare(backoff.deadline)
@@ -117,7 +128,7 @@ class Sender:
                 if error.reason in _IDENTITY_LOST or error.action == "REINIT_PRODUCER":
                     self._needs_id = True
                     # A new ID would defeat deduplication, or hide that the partition has lost acknowledged records.
-                    if self._uncertain or error.reason == "OUT_OF_ORDER_SEQUENCE":
+                    if self._uncertain or transaction or error.reason == "OUT_OF_ORDER_SEQUENCE":
                         raise
                 elif not (error.retriable or error.outcome_unknown):
                     raise
@@ -146,6 +157,8 @@ class Sender:
         session, wire = self._shared.session, request.batch
         async with session.routes.leader(self._target) as leader:
             if self._topic_id not in ("", leader.topic_id):
+                if self._shared.transaction:
+                    raise NotFoundError(f"topic {self._target.topic} was deleted and recreated during the transaction")
                 self.next_epoch()
             request.topic_id = self._topic_id = leader.topic_id
             request.timeout_ms = max(1, int(timeout * 900))  # The node's error is more specific than a gRPC timeout.

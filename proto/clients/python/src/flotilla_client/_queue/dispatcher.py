@@ -1,42 +1,39 @@
-"""Connects a worker's streams to its handlers: prefetching, credit and lease extension."""
+"""Connects the streams of a worker or receiver to the application: credit, waiting jobs and lease extension."""
 
 import asyncio
 import math
 import threading
 import time
 import uuid
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 
 from .. import _check, _topics
 from .._errors import FlotillaError
 from .._modes import IO, Signal
-from .._options import WorkerOptions
+from .._options import LeaseOptions
 from .._proto.queue_pb2 import ReceiveRequest
 from .._runtime import Tasks
 from .._session import CLOSE_TIMEOUT, Session
 from .._types import Job, TopicPartition
-from .leases import LEASE_MAX, RELEASE, UNPROCESSED, Lease, Leases, Settlement
+from .leases import LEASE_MAX, RELEASE, UNPROCESSED, Lease, Leases
 from .stream import Stream
 
-# Records are requested this long before a handler is expected to be free.
-_LOOKAHEAD = 0.2
 # A prefetched record that has not started after this time is released to other workers.
 PREFETCH_WAIT_MAX = 1.0
 _MAINTENANCE_INTERVAL = 0.1
 
 
-class Dispatcher:
+class Dispatcher(ABC):
     def __init__(
         self,
         session: Session,
         group: str,
-        options: WorkerOptions,
+        options: LeaseOptions,
         report: Callable[[Job, FlotillaError | None], None],
         on_error: Callable[[BaseException], None],
     ) -> None:
-        self.concurrency = _check.integer("concurrency", options.get("concurrency", 1), 1, 10_000)
-        self._prefetch = _check.integer("prefetch", options.get("prefetch", 500), 0, 10_000)
         lease = options.get("lease")
         self._lease = None if lease is None else _check.seconds("lease", lease, 1, LEASE_MAX)
         self._template = ReceiveRequest.Open(
@@ -50,45 +47,57 @@ class Dispatcher:
             self._template.filter.expression = expression
         self._unchecked_filter = expression
         self.is_stopping = False
+        self.extends_leases = True
         self.available = Signal()
         self._session = session
         self._report = report
         self._tasks = Tasks(on_error)
         self._streams: list[Stream] = []
-        self._progressed = Signal()
+        self.progressed = Signal()
         # Guards the following fields.
         self._lock = threading.Lock()
         self.ready: deque[Lease] = deque()
-        self._running: set[Lease] = set()
-        # The moving average of the handler's duration, or 0 if it is unknown.
-        self._average = 0.0
+        # The leases that the application has received, by the identity of their jobs, which can therefore be pickled.
+        self._running: dict[int, Lease] = {}
         # From the release of a prefetched job until a handler requests one. On a blocked event loop, even free ones cannot.
         self.is_stalled = False
 
-    def needs_handler(self) -> bool:
-        """Whether a free handler must stop waiting for `available`."""
-        return bool(self.ready or self.is_stalled or self.is_stopping)
+    def find(self, job: Job) -> Lease | None:
+        """Returns the lease of a job that the application can settle."""
+        lease = self._running.get(id(job))
+        return None if not lease or lease.is_claimed else lease
 
-    def take(self) -> Lease | None:
+    def claim(self, lease: Lease) -> bool:
         with self._lock:
-            self.is_stalled = False
-            if not self.ready or self.is_stopping:
-                return None
-            self._running.add(lease := self.ready.popleft())
+            return lease.claim()
+
+    def _take_next(self) -> Lease:
+        lease = self.ready.popleft()
+        self._running[id(lease.job)] = lease
         return lease
 
-    def finish(self, lease: Lease, outcome: Settlement, duration: float) -> None:
-        with self._lock:
-            if lease not in self._running:
-                return  # The shutdown has released it.
-            self._running.remove(lease)
-            if outcome is not UNPROCESSED:
-                self._average = (7 * (self._average or duration) + duration) / 8
-        lease.table.settle(lease, outcome)
+    @staticmethod
+    def _now() -> float:
+        return time.monotonic()
 
     # The remaining methods run on the I/O thread.
 
+    @abstractmethod
+    def _demand(self) -> int:
+        """Returns how many further jobs to request. Called with the lock."""
+
+    @abstractmethod
+    def _maintain(self, now: float) -> None:
+        """Called periodically."""
+
+    def _on_stall(self) -> None:  # noqa: B027
+        """Called with the lock when a waiting job is released."""
+
+    def open_topics(self) -> set[str]:
+        return {stream.leases.source.topic for stream in self._streams if stream.is_open}
+
     def start(self, topics: list[str]) -> None:
+        self._session.dispatchers.add(self)
         self._tasks.spawn(self._run_maintenance())
         for topic in topics:
             self._tasks.spawn(self._follow_partitions(topic))
@@ -103,15 +112,19 @@ class Dispatcher:
         """Releases the jobs that are still running, and waits for the responses to all settlements."""
         try:
             self.stop_receiving()
-            for lease in self._running.copy():
-                self.finish(lease, RELEASE, 0)
-                lease.job._expires = 0
-            await IO.until(self._progressed, self._is_drained, CLOSE_TIMEOUT)
+            with self._lock:
+                running, self._running = self._running, {}
+            for lease in running.values():
+                if self.claim(lease):
+                    lease.table.settle(lease, RELEASE)
+                    lease.job._expires = 0
+            await IO.until(self.progressed, self._is_drained, CLOSE_TIMEOUT)
         finally:
+            self._session.dispatchers.discard(self)
             await self._tasks.close()
             for stream in self._streams:
                 stream.leases.abandon("the stream to the leader has failed")
-            self._progressed.notify()
+            self.progressed.notify()
 
     def _is_drained(self) -> bool:
         return all(stream.has_ended or not (stream.leases.held or stream.is_withdrawing) for stream in self._streams)
@@ -134,20 +147,18 @@ class Dispatcher:
         self.ready.extend(delivered)
         if self.is_stopping:
             self._release_prefetched(math.inf)
-            self._progressed.notify()
         else:
             if delivered:
                 self.available.notify(len(delivered))
             self._grant_credit()
+        self.progressed.notify()
 
     def _grant_credit(self) -> None:
         """Every partition gets at least one record of credit, because any of them can be the one with records."""
-        if self.is_stalled:
-            return
-        average = self._average
-        ahead = min(self._prefetch, int(_LOOKAHEAD / max(average, 1e-6) * self.concurrency)) if average else 0
-        if (free := self.concurrency + ahead - len(self.ready) - len(self._running)) > 0:
-            streams = [stream for stream in self._streams if stream.is_open and not stream.is_withdrawing]
+        with self._lock:
+            free = 0 if self.is_stalled or self.is_stopping else self._demand()
+        if free > 0:
+            streams = [stream for stream in self._streams if stream.is_open and not stream.must_reopen]
             share = math.ceil(free / max(1, len(streams)))
             for stream in streams:
                 if 2 * stream.credit <= share:
@@ -160,7 +171,8 @@ class Dispatcher:
                 lease = self.ready.popleft()
                 lease.table.settle(lease, UNPROCESSED)
                 released.add(lease.table)
-                self._average, self.is_stalled = 0, True
+                self.is_stalled = True
+                self._on_stall()
         if released:
             # The handlers have slowed down, and remaining credit would bring the same records back.
             for stream in self._streams:
@@ -172,7 +184,8 @@ class Dispatcher:
         while True:
             now = time.monotonic()
             self._release_prefetched(now)
-            for lease in self._running.copy():
+            self._maintain(now)
+            for lease in self._running.copy().values() if self.extends_leases else ():
                 if lease.extend_at <= now < lease.received + LEASE_MAX:
                     lease.table.extend(lease)
             for stream in self._streams:

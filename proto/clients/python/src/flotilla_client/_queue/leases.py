@@ -3,14 +3,14 @@
 import math
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
-from .. import _codec
-from .._errors import FencedError, FlotillaError
+from .. import _check, _codec
+from .._errors import FencedError, FlotillaError, InvalidArgumentError
 from .._modes import Signal
 from .._net import status
 from .._proto import queue_pb2 as pb
-from .._types import Job, TopicPartition
+from .._types import Duration, Job, Jobs, TopicPartition
 
 Settlement = pb.SettleRequest.Settlement
 
@@ -21,19 +21,38 @@ _EXTEND = Settlement(outcome=pb.SettleRequest.OUTCOME_EXTEND)
 
 DEFAULT_LEASE = 30.0
 LEASE_MAX = 12 * 3600
+_REASON_MAX = 1000
 _SETTLE_TIMEOUT = 60
 _SETTLEMENTS_PER_REQUEST = 1000
 
 
 class Lease:
-    __slots__ = ("extend_at", "failing_since", "id", "is_confirmed", "is_revoked", "job", "outcome", "received", "table")
+    __slots__ = (
+        "attempt",
+        "duration",
+        "error",
+        "extend_at",
+        "extended_at",
+        "failing_since",
+        "has_ended",
+        "has_timed_out",
+        "id",
+        "is_claimed",
+        "is_confirmed",
+        "is_revoked",
+        "job",
+        "outcome",
+        "received",
+        "sent_duration",
+        "table",
+    )
 
     def __init__(self, table: "Leases", delivery: pb.Delivery, now: float) -> None:
         schema_id = delivery.schema_id if delivery.HasField("schema_id") else None
         self.job = _codec.convert(
             Job, delivery.record, table.source, delivery.offset, delivery.timestamp_ms, schema_id, table.group
         )
-        self.job.attempt = delivery.delivery_count
+        self.job.attempt = self.attempt = delivery.delivery_count
         # Delivery.lease_expires is not used, because the node's clock can differ from this one.
         self.job._expires = now + table.group_duration
         self.table = table
@@ -44,6 +63,20 @@ class Lease:
         self.is_revoked = False
         self.outcome: Settlement | None = None
         self.failing_since = math.inf
+        # Overrides the duration of extensions.
+        self.duration: float | None = None
+        # The duration of the extension in flight, and when the last successful one was sent.
+        self.sent_duration = self.extended_at = 0.0
+        self.is_claimed = self.has_timed_out = self.has_ended = False
+        self.error: FlotillaError | None = None
+
+    def claim(self) -> bool:
+        """Takes the right to settle the job. Requires the dispatcher's lock."""
+        was_claimed, self.is_claimed = self.is_claimed, True
+        return not was_claimed
+
+    def has_result(self) -> bool:
+        return self.has_ended
 
     def revoke(self) -> None:
         self.is_revoked, self.job._expires = True, 0
@@ -68,8 +101,7 @@ class Leases:
         self.sendable = Signal()
         self.extended = Signal()
         self._own_duration = duration
-        self._sent_duration = 0.0
-        self._report = report
+        self.report = report
         self._deferred: list[tuple[Lease, Settlement]] = []
 
     @property
@@ -98,10 +130,10 @@ class Leases:
     def next_request(self) -> pb.ReceiveRequest | None:
         request = pb.ReceiveRequest(settle=pb.SettleRequest(group_id=self.group))
         add = request.settle.settlements.add
-        self.sent_at, self._sent_duration = time.monotonic(), self.duration
+        self.sent_at = time.monotonic()
         for _ in range(min(len(self.outbox), _SETTLEMENTS_PER_REQUEST)):
             lease, settlement = entry = self.outbox.popleft()
-            if settlement is _EXTEND and (lease.outcome or lease.is_revoked):
+            if settlement is _EXTEND and (lease.outcome or lease.is_revoked or lease.has_ended):
                 continue
             if lease.id not in self.held:
                 self._end(lease, FencedError("the topic was deleted", reason="LEASE_EXPIRED"))
@@ -109,7 +141,8 @@ class Leases:
             self.in_flight.append(entry)
             wire = add(delivery_id=lease.id, outcome=settlement.outcome)
             if settlement is _EXTEND:
-                wire.delay.FromMilliseconds(round(1000 * self._sent_duration))
+                lease.sent_duration = lease.duration or self.duration
+                wire.delay.FromMilliseconds(round(1000 * lease.sent_duration))
             elif settlement is not ACK:
                 wire.MergeFrom(settlement)
         return request if self.in_flight else None
@@ -121,14 +154,22 @@ class Leases:
                 self._defer(lease, settlement)
             elif settlement is not _EXTEND:
                 self._end(lease, error and _interpret(lease, error))
+            elif lease.has_ended or lease.has_timed_out:
+                continue
             elif error:
                 lease.revoke()
             elif not lease.is_revoked:
-                lease.job._expires = self.sent_at + self._sent_duration
-                lease.extend_at, lease.is_confirmed = self.sent_at + self._sent_duration / 3, True
+                lease.job._expires = self.sent_at + lease.sent_duration
+                lease.extended_at = self.sent_at
+                lease.extend_at, lease.is_confirmed = self.sent_at + lease.sent_duration / 3, True
         self.in_flight = []
         self.extended.notify()
         self.sendable.notify()
+
+    def forget(self, lease: Lease) -> None:
+        """Ends a lease that needs no settlement on the stream."""
+        self.held.pop(lease.id, None)
+        lease.has_ended = True
 
     def disconnect(self) -> None:
         """Schedules the request in flight to be sent again."""
@@ -157,9 +198,47 @@ class Leases:
         self._deferred.append((lease, settlement))
 
     def _end(self, lease: Lease, error: FlotillaError | None) -> None:
-        self.held.pop(lease.id, None)
+        lease.error = error
+        self.forget(lease)
+        self.extended.notify()
         if lease.outcome is not UNPROCESSED:
-            self._report(lease.job, error)
+            self.report(lease.job, error)
+
+
+def failure(outcome: pb.SettleRequest.Outcome, reason: str, delay: float | None = None) -> Settlement:
+    if not isinstance(reason, str):
+        raise _check.wrong_type("reason", reason, "a string")
+    settlement = Settlement(outcome=outcome, reason=reason.encode(errors="replace")[:_REASON_MAX].decode(errors="ignore"))
+    if delay is not None:
+        settlement.delay.FromMilliseconds(round(1000 * delay))
+    return settlement
+
+
+def retry(reason: str, delay: Duration | None) -> Settlement:
+    seconds = None if delay is None else _check.seconds("delay", delay, 0, 7 * _check.DAY)
+    return failure(pb.SettleRequest.OUTCOME_RETRY, reason, seconds)
+
+
+def reject(reason: str) -> Settlement:
+    return failure(pb.SettleRequest.OUTCOME_REJECT, reason)
+
+
+def job_list(jobs: Jobs) -> list[Job]:
+    """Returns each job once."""
+    listed = list(jobs) if isinstance(jobs, Iterable) else [jobs]
+    if not all(isinstance(job, Job) for job in listed):
+        raise _check.wrong_type("jobs", jobs, "a Job or a list of them")
+    return list({id(job): job for job in listed}.values())
+
+
+def describe(job: Job) -> str:
+    return f"job {job.topic}/{job.partition}@{job.offset}"
+
+
+def not_held(job: Job) -> FlotillaError:
+    if job.lease_lost:
+        return FencedError(f"the lease of {describe(job)} has ended", reason="LEASE_EXPIRED")
+    return InvalidArgumentError(f"{describe(job)} is already settled, is a copy, or is from another receiver or client")
 
 
 def _interpret(lease: Lease, error: FlotillaError) -> FlotillaError | None:

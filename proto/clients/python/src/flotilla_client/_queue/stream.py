@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import grpc
+from google.protobuf.message import Message
 
 from .._errors import FlotillaError, UnavailableError, UnsupportedError
 from .._modes import IO
@@ -30,10 +31,15 @@ class Stream:
         self.credit = 0
         self.is_withdrawing = False
         self._unsent_credit = 0
+        self._probe = template.probe
         self._session = session
         self._template = template
         self._on_progress = on_progress
         self._backoff = Backoff(f"receive from {leases.source}")
+
+    @property
+    def must_reopen(self) -> bool:
+        return self.is_withdrawing or self._probe != self._template.probe
 
     def grant(self, records: int) -> None:
         self.credit += records
@@ -85,28 +91,28 @@ class Stream:
     async def _write(self, call: Call) -> None:
         """Returns when the stream must be reopened."""
         leases = self.leases
-        first = pb.ReceiveRequest(open=self._template)
+        first, self._probe = pb.ReceiveRequest(open=self._template), self._template.probe
         first.open.partitions.add(topic=leases.source.topic, partition=leases.source.partition)
         first.open.held.extend(lease.id for lease in leases.held.values() if not lease.is_revoked)
-        await _send(call, first)
+        await send(call, first)
         is_responsive = await IO.until(leases.sendable, lambda: self.is_open, ATTEMPT_TIMEOUT)
         while is_responsive:
             if not leases.in_flight:
-                if self.is_withdrawing:
+                if self.must_reopen:
                     return
                 if leases.outbox:
                     if request := leases.next_request():
-                        await _send(call, request)
+                        await send(call, request)
                     self._on_progress([])
             if records := self._unsent_credit:
                 self._unsent_credit = 0
-                await _send(call, pb.ReceiveRequest(credit=Credit(records=records)))
+                await send(call, pb.ReceiveRequest(credit=Credit(records=records)))
             await IO.until(leases.sendable, self._can_write, ATTEMPT_TIMEOUT)
             is_responsive = not leases.in_flight or time.monotonic() < leases.sent_at + ATTEMPT_TIMEOUT
         raise UnavailableError(f"the leader of {leases.source} did not respond", action="RETRY")
 
     def _can_write(self) -> bool:
-        return bool(self._unsent_credit or (not self.leases.in_flight and (self.leases.outbox or self.is_withdrawing)))
+        return bool(self._unsent_credit or (not self.leases.in_flight and (self.leases.outbox or self.must_reopen)))
 
     async def _read(self, call: Call) -> None:
         while (message := await call.read()) is not None:
@@ -146,7 +152,9 @@ class Stream:
             self.leases.sendable.notify()
 
 
-async def _send(call: Call, request: pb.ReceiveRequest) -> None:
+async def send(call: Call, request: Message, *, is_last: bool = False) -> None:
     # The reading side reports why a stream has ended.
     with suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):
         await call.write(request.SerializeToString())
+        if is_last:
+            await call.end_requests()

@@ -9,24 +9,23 @@ from contextvars import ContextVar
 
 from .. import _check, _runtime
 from .._errors import FlotillaError
-from .._modes import Condition, Mode, NotAwaitedError, Signal
+from .._modes import Condition, Mode, Signal
 from .._options import WorkerOptions
-from .._produce.outcomes import HANDLER_SENDS, HandlerSends
-from .._proto.queue_pb2 import SettleRequest
 from .._runtime import log
 from .._session import CLOSE_TIMEOUT, Resource, Session
 from .._types import Job
 from . import sigterm
-from .dispatcher import Dispatcher
-from .leases import ACK, RELEASE, UNPROCESSED, Lease, Settlement
-from .outcomes import Reject, Release, Retry
+from .handling import handle
+from .leases import RELEASE, UNPROCESSED, Lease
+from .processes import HandlerProcess, pickle_handler
+from .scheduler import Scheduler
 
-_REASON_MAX = 1000
+# How many handlers, in addition to `concurrency`, can continue after their timeout before the worker fails.
+ABANDONED_MAX = 100
 # How long a cancelled handler has to clean up before its record is released.
 _CANCEL_TIMEOUT = 1
 # Supervisors such as timeout(1) signal both a process and its group.
 _SIGNAL_DEBOUNCE = 0.1
-_NO_SPAN = nullcontext()
 # The thread or task that has invoked the current callback. The callback's own tasks inherit it.
 _INVOKER: ContextVar[object] = ContextVar("flotilla_invoker", default=None)
 
@@ -53,12 +52,19 @@ class WorkerCore(Resource):
             self._mode.check_callback("on_settled", self._on_settled, "job", "error")
         self._shutdown_timeout = _check.seconds("shutdown_timeout", options.get("shutdown_timeout", 30), 0)
         self._handles_sigterm = _check.flag("handle_sigterm", options.get("handle_sigterm", True))
-        self._dispatcher = Dispatcher(session, group, options, self._report, self._fail)
+        self._until_empty = _check.flag("until_empty", options.get("until_empty", False))
+        self._pickled_handler = pickle_handler(handler) if _check.flag("processes", options.get("processes", False)) else None
+        self._dispatcher = Scheduler(session, group, options, self._report, self._fail, self._on_timeout)
         self._changed = Signal()
         self._settled: deque[tuple[Job, FlotillaError | None]] = deque()
         # The threads or tasks of the handlers, and that of `run`.
         self._slots: set[object] = set()
         self._runner: object = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._processes: dict[object, HandlerProcess] = {}
+        # The slots whose handlers have timed out: those that need a replacement, and those that are still running.
+        self._timed_out: deque[object] = deque()
+        self._abandoned: set[object] = set()
         # The threads or tasks that are closing the client.
         self._closers: set[object] = set()
         self._failure: BaseException | None = None
@@ -69,6 +75,8 @@ class WorkerCore(Resource):
         _runtime.check_fork()
         self._dispatcher.is_stopping = True
         self._dispatcher.available.notify()
+        for process in self._processes.copy().values():
+            process.changed.notify()
         self._changed.notify()
 
     async def run(self) -> None:
@@ -78,17 +86,17 @@ class WorkerCore(Resource):
         self.opened, self._runner = True, self._mode.caller()
         self.session.resources.add(self)
         self.session.settling.add(self)
-        tasks: list[asyncio.Task[None]] = []
         with sigterm.handled_by(self._on_sigterm) if self._handles_sigterm else nullcontext():
             try:
                 _runtime.post(self._dispatcher.start, self._topics)
+                if self._until_empty:
+                    _runtime.post(self._dispatcher.watch_depth, self._topics, self.stop)
                 for _ in range(self._dispatcher.concurrency):
-                    if task := self._mode.spawn(self._run_slot()):
-                        tasks.append(task)
+                    self._add_slot()
                 await self._supervise(lambda: self._dispatcher.is_stopping)
             finally:
                 try:
-                    await self._shut_down(tasks)
+                    await self._shut_down()
                 finally:
                     self.closed = True
                     self.session.resources.discard(self)
@@ -96,22 +104,28 @@ class WorkerCore(Resource):
         if self._failure:
             raise self._failure
 
-    async def _shut_down(self, tasks: list[asyncio.Task[None]]) -> None:
+    async def _shut_down(self) -> None:
         self.stop()
         _runtime.post(self._dispatcher.stop_receiving)
         try:
-            await self._mode.until(self._changed, lambda: not self._slots or self._is_aborted, self._shutdown_timeout)
+            await self._mode.until(self._changed, self._has_drained, self._shutdown_timeout)
         finally:
             try:
-                if running := [task for task in tasks if task.cancel()]:
+                if running := [task for task in self._tasks if task.cancel()]:
                     await asyncio.wait(running, timeout=_CANCEL_TIMEOUT)
+                await self._end_processes()
             finally:
                 await self._close_dispatcher(self._mode)
         await self._supervise(lambda: not self._settled)
 
+    def _has_drained(self) -> bool:
+        return self._slots <= self._abandoned or self._is_aborted
+
     async def _supervise(self, is_done: Condition) -> None:
         while not is_done():
-            await self._mode.until(self._changed, lambda: self._settled or is_done())
+            await self._mode.until(self._changed, lambda: self._settled or self._timed_out or is_done())
+            while self._timed_out:
+                self._replace_slot(self._timed_out.popleft())
             if self._settled and self._on_settled:
                 with _runtime.bound(_INVOKER, self._runner):
                     await self._mode.resolve(self._on_settled(*self._settled.popleft()))
@@ -133,6 +147,8 @@ class WorkerCore(Resource):
         await self._close_dispatcher(self.session.mode)
 
     async def _close_dispatcher(self, mode: Mode) -> None:
+        for process in self._processes.copy().values():
+            process.kill()
         try:
             await mode.run(self._dispatcher.close())
         finally:
@@ -143,26 +159,80 @@ class WorkerCore(Resource):
         """If so, `run` cannot end before `close` returns. This includes a signal handler."""
         return self._runner in self._closers or bool(self._slots & self._closers)
 
+    def _add_slot(self) -> None:
+        if task := self._mode.spawn(self._run_slot()):
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    def _replace_slot(self, slot: object) -> None:
+        """Abandons a handler that has timed out."""
+        self._slots.discard(slot)
+        if process := self._processes.get(slot):
+            process.kill()
+        elif isinstance(slot, asyncio.Task):
+            slot.cancel()
+        if len(self._abandoned) > self._dispatcher.concurrency + ABANDONED_MAX:
+            message = f"{len(self._abandoned)} handlers are still running after their timeout; set processes=True to kill them"
+            self._fail(FlotillaError(message))
+        if not self._dispatcher.is_stopping:
+            self._add_slot()
+
     async def _run_slot(self) -> None:
         dispatcher = self._dispatcher
         self._slots.add(slot := self._mode.caller())
         _INVOKER.set(slot)
+        lease = None
         try:
-            while not dispatcher.is_stopping:
+            while not dispatcher.is_stopping and not (lease and lease.has_timed_out):
+                if self._pickled_handler and not await self._has_process(slot, self._pickled_handler):
+                    continue
                 if lease := dispatcher.take():
-                    await self._process(lease)
+                    await self._process(lease, slot)
                     await self._mode.checkpoint()
                 else:
                     await self._mode.until(dispatcher.available, dispatcher.needs_handler)
         except asyncio.CancelledError:
-            self.stop()
+            if not (lease and lease.has_timed_out):
+                self.stop()
         except BaseException as error:  # Such as sys.exit() in a handler.
             self._fail(error)
         finally:
+            if process := self._processes.get(slot):
+                process.stop()
             self._slots.discard(slot)
+            self._abandoned.discard(slot)
             self._changed.notify()
 
-    async def _process(self, lease: Lease) -> None:
+    async def _has_process(self, slot: object, handler: bytes) -> bool:
+        """Starts the slot's process before it takes a job, so that neither the time nor a failure counts against a job."""
+        process = self._processes.get(slot)
+        if not process or (process.has_ended and process.is_ready):
+            for other, old in self._processes.copy().items():
+                if old.has_ended and other not in self._slots:
+                    self._processes.pop(other, None)
+            process = self._processes[slot] = HandlerProcess(self._mode, handler)
+        if not process.is_ready:
+            await self._mode.until(
+                process.changed, lambda: process.is_ready or process.has_ended or self._dispatcher.is_stopping
+            )
+            if not self._dispatcher.is_stopping:
+                process.check_start()
+        return process.is_ready
+
+    async def _end_processes(self) -> None:
+        """Kills the processes that are starting or running a job. The others exit after their slots."""
+        processes = self._processes.copy()
+        for slot, process in processes.items():
+            if slot in self._slots or not process.is_ready or self._is_aborted:
+                process.kill()
+        try:
+            for process in processes.values():
+                await self._mode.until(process.changed, process.is_over, 2 * CLOSE_TIMEOUT)
+        finally:
+            for process in processes.values():
+                process.kill()
+
+    async def _process(self, lease: Lease, slot: object) -> None:
         dispatcher, outcome, started = self._dispatcher, UNPROCESSED, time.perf_counter()
         try:
             if not lease.is_confirmed:
@@ -174,38 +244,24 @@ class WorkerCore(Resource):
                 )
             if lease.is_confirmed and not lease.job.lease_lost:
                 outcome = RELEASE  # Applies if the handler is cancelled or exits.
-                outcome = await self._handle(lease.job)
+                dispatcher.start_timeout(lease, slot)
+                if process := self._processes.get(slot):
+                    try:
+                        outcome = await process.handle(lease.job)
+                    except asyncio.CancelledError:
+                        process.kill()
+                        raise
+                else:
+                    outcome = await handle(self._mode, self._handler, lease.job)
         finally:
             dispatcher.finish(lease, outcome, time.perf_counter() - started)
 
-    async def _handle(self, job: Job) -> Settlement:
-        try:
-            with job.process_span() if job.headers else _NO_SPAN:
-                try:
-                    await self._call_handler(job)
-                except Release:
-                    return RELEASE
-        except Reject as reject:
-            return _failure(SettleRequest.OUTCOME_REJECT, str(reject))
-        except Retry as retry:
-            return _failure(SettleRequest.OUTCOME_RETRY, str(retry), retry.delay)
-        except (Exception, asyncio.CancelledError) as error:
-            caller = self._mode.caller()
-            if isinstance(error, NotAwaitedError) or (isinstance(caller, asyncio.Task) and _is_cancelled(caller, error)):
-                raise
-            log.exception("the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt)
-            return _failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
-        return ACK
-
-    async def _call_handler(self, job: Job) -> None:
-        """Returns once the records that the handler has sent are stored."""
-        HANDLER_SENDS.set(sends := HandlerSends())  # The thread or task runs only handlers.
-        try:
-            if (result := self._handler(job)) is not None:
-                _raise_if_outcome(await self._mode.resolve(result))
-        finally:
-            sends.is_open = False
-        await sends.wait(self._mode)
+    def _on_timeout(self, slot: object) -> None:
+        self._abandoned.add(slot)
+        if slot not in self._slots:
+            self._abandoned.discard(slot)
+        self._timed_out.append(slot)
+        self._changed.notify()
 
     def _report(self, job: Job, error: FlotillaError | None) -> None:
         if self._on_settled:
@@ -223,22 +279,3 @@ class WorkerCore(Resource):
         self._signalled_at = self._signalled_at or now
         self._is_aborted = now > self._signalled_at + _SIGNAL_DEBOUNCE
         self.stop()
-
-
-def _raise_if_outcome(result: object) -> None:
-    """An outcome that is returned instead of raised must not acknowledge the job."""
-    outcomes = (Reject, Release, Retry)
-    if isinstance(result, outcomes) or (isinstance(result, type) and issubclass(result, outcomes)):
-        raise result
-
-
-def _is_cancelled(task: asyncio.Task[object], error: BaseException) -> bool:
-    """A handler also raises CancelledError if it awaits another task that was cancelled."""
-    return isinstance(error, asyncio.CancelledError) and task.cancelling() > 0
-
-
-def _failure(outcome: SettleRequest.Outcome, reason: str, delay: float | None = None) -> Settlement:
-    settlement = Settlement(outcome=outcome, reason=reason.encode(errors="replace")[:_REASON_MAX].decode(errors="ignore"))
-    if delay is not None:
-        settlement.delay.FromMilliseconds(round(1000 * delay))
-    return settlement

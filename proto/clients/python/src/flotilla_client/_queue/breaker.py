@@ -1,0 +1,58 @@
+"""The circuit breaker, which pauses a worker after consecutive failures so that an outage does not use up attempts.
+
+It has the rules of the Rust client. The probe is a fresh job, one without a failed attempt, if there is one: the failure of
+another job does not distinguish an outage from a bad job, so it only delays the next probe of that kind.
+"""
+
+from typing import Literal
+
+from .. import _check
+from .._options import WorkerOptions
+from .._proto.queue_pb2 import ReceiveRequest
+
+_PAUSE_LIMIT = 3600
+
+
+class Breaker:
+    def __init__(self, options: WorkerOptions) -> None:
+        self._threshold = _check.integer("breaker_failures", options.get("breaker_failures", 10), 0, 1_000_000)
+        pause, pause_max = options.get("breaker_pause"), options.get("breaker_pause_max")
+        limit = None if pause_max is None else _check.seconds("breaker_pause_max", pause_max, high=_PAUSE_LIMIT)
+        if pause is None:
+            self._pause = min(1.0, limit or 1.0)
+        else:
+            self._pause = _check.seconds("breaker_pause", pause, high=limit or _PAUSE_LIMIT)
+        self._pause_max = limit or max(60, self._pause)
+        self._close()
+
+    def _close(self) -> None:
+        self.state: Literal["closed", "open", "half open"] = "closed"
+        self.probe = ReceiveRequest.PROBE_UNSPECIFIED
+        self.failures = 0
+        self._failed_probes = self._failed_fresh_probes = 0
+        # The end of the pause for fresh jobs, and for all others.
+        self.until = self._retries_until = 0.0
+
+    def advance(self, now: float) -> None:
+        if self.state == "open" and now >= self.until:
+            self.state, self.probe = "half open", ReceiveRequest.PROBE_FRESH_ONLY
+        if self.state == "half open" and now >= self._retries_until:
+            self.probe = ReceiveRequest.PROBE_FRESH_FIRST
+
+    def record_success(self) -> None:
+        # A job that started before the breaker opened is no evidence of a recovery.
+        if self.state != "open" and self.failures:
+            self._close()
+
+    def record_failure(self, now: float, is_fresh: bool) -> None:
+        self.failures += 1
+        if self.state == "half open":
+            self._failed_probes += 1
+            self._failed_fresh_probes += is_fresh
+        elif self.state == "open" or not 0 < self._threshold <= self.failures:
+            return
+        self.state = "open"
+        self.until, self._retries_until = (
+            now + min(self._pause * 2 ** min(probes, 16), self._pause_max)
+            for probes in (self._failed_fresh_probes, self._failed_probes)
+        )

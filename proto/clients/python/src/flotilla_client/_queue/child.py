@@ -1,0 +1,66 @@
+"""The main function of a handler process.
+
+It sends None when it is ready. For each job, it sends the encoded settlement, or an exception that stops the worker.
+"""
+
+import asyncio
+import ctypes
+import os
+import pickle
+import queue
+import signal
+import sys
+import threading
+from contextlib import suppress
+from multiprocessing.connection import Connection
+
+from .._modes import BLOCKING, Async, NotAwaitedError, complete
+from .._types import Job
+from .handling import handle
+
+# The parent's messages other than jobs.
+LEASE_LOST = "lease lost"
+STOP = "stop"
+_PR_SET_PDEATHSIG = 1
+
+
+def main(connection: Connection, pickled_handler: bytes, is_async: bool) -> None:
+    _detach()
+    handler = pickle.loads(pickled_handler)
+    jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
+    threading.Thread(target=_read, args=(connection, jobs), name="flotilla-jobs", daemon=True).start()
+    runner, mode = asyncio.Runner(), Async() if is_async else BLOCKING
+    connection.send(None)
+    try:
+        while job := jobs.get():
+            call = handle(mode, handler, job)
+            connection.send((runner.run(call) if is_async else complete(call)).SerializeToString())
+    except NotAwaitedError as error:
+        connection.send(error)
+    finally:
+        runner.close()
+
+
+def _detach() -> None:
+    """Only the worker ends this process, also if a terminal or a service manager signals all its processes."""
+    if hasattr(os, "setsid"):
+        os.setsid()
+    # Unlike SIG_IGN, a function is not inherited by the programs that the handler starts.
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    if sys.platform == "linux":
+        # `_read` cannot detect the parent's end while the handler holds the GIL.
+        with suppress(AttributeError, OSError):
+            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+
+
+def _read(connection: Connection, jobs: queue.SimpleQueue[Job | None]) -> None:
+    job = None
+    try:
+        while (message := connection.recv()) != STOP:
+            if message != LEASE_LOST:
+                jobs.put(job := message)
+            elif job:
+                job._expires = 0
+    except (EOFError, OSError):
+        os._exit(1)
+    jobs.put(None)

@@ -1,0 +1,60 @@
+"""Calls a handler, and converts its result to a settlement."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import nullcontext
+
+from .._modes import Mode, NotAwaitedError
+from .._produce.outcomes import HANDLER_SENDS, HandlerSends
+from .._proto.queue_pb2 import SettleRequest
+from .._runtime import log
+from .._types import Job
+from .leases import ACK, RELEASE, Settlement, failure
+from .outcomes import Reject, Release, Retry
+
+Handler = Callable[[Job], object]
+
+_NO_SPAN = nullcontext()
+
+
+async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
+    try:
+        with job.process_span() if job.headers else _NO_SPAN:
+            try:
+                await _call(mode, handler, job)
+            except Release:
+                return RELEASE
+    except Reject as reject:
+        return failure(SettleRequest.OUTCOME_REJECT, str(reject))
+    except Retry as retry:
+        return failure(SettleRequest.OUTCOME_RETRY, str(retry), retry.delay)
+    except (Exception, asyncio.CancelledError) as error:
+        caller = mode.caller()
+        if isinstance(error, NotAwaitedError) or (isinstance(caller, asyncio.Task) and _is_cancelled(caller, error)):
+            raise
+        log.exception("the handler failed for %s/%d@%d in attempt %d", job.topic, job.partition, job.offset, job.attempt)
+        return failure(SettleRequest.OUTCOME_RETRY, f"{type(error).__name__}: {error}")
+    return ACK
+
+
+async def _call(mode: Mode, handler: Handler, job: Job) -> None:
+    """Returns once the records that the handler has sent are stored."""
+    HANDLER_SENDS.set(sends := HandlerSends())  # The thread or task runs only handlers.
+    try:
+        if (result := handler(job)) is not None:
+            _raise_if_outcome(await mode.resolve(result))
+    finally:
+        sends.is_open = False
+    await sends.wait(mode)
+
+
+def _raise_if_outcome(result: object) -> None:
+    """An outcome that is returned instead of raised must not acknowledge the job."""
+    outcomes = (Reject, Release, Retry)
+    if isinstance(result, outcomes) or (isinstance(result, type) and issubclass(result, outcomes)):
+        raise result
+
+
+def _is_cancelled(task: asyncio.Task[object], error: BaseException) -> bool:
+    """A handler also raises CancelledError if it awaits another task that was cancelled."""
+    return isinstance(error, asyncio.CancelledError) and task.cancelling() > 0

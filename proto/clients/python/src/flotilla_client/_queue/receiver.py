@@ -1,0 +1,195 @@
+"""Receives batches of jobs, which the application settles explicitly."""
+
+import time
+from collections.abc import Iterable
+
+from .. import _check, _runtime
+from .._errors import FencedError, UnavailableError
+from .._modes import IO
+from .._options import ReceiverOptions
+from .._produce.outcomes import CommitBarrier
+from .._session import Resource, Session
+from .._types import Duration, Job, Jobs
+from .dispatcher import Dispatcher
+from .leases import ACK, LEASE_MAX, UNPROCESSED, Lease, Settlement, describe, job_list, not_held
+
+# Nothing is prefetched, so a shorter wait would end before the leader can respond.
+_WAIT_MIN = 0.1
+# How long an incomplete batch waits for the deliveries of other partitions.
+_LINGER = 0.02
+# How long a job can still be settled after its lease has expired on this clock.
+_EXPIRY_GRACE = 60
+
+
+class _Inbox(Dispatcher):
+    """Requests only as many jobs as the application is waiting for."""
+
+    wanted = 0
+
+    def request(self, count: int) -> None:
+        with self._lock:
+            self.wanted, self.is_stalled = count, False
+        _runtime.post(self._grant_credit)
+
+    def take(self, count: int) -> list[Lease]:
+        with self._lock:
+            self.wanted = 0
+            return [self._take_next() for _ in range(min(count, len(self.ready)))]
+
+    def _demand(self) -> int:
+        return self.wanted - len(self.ready)
+
+    def _maintain(self, now: float) -> None:
+        with self._lock:
+            for key, lease in list(self._running.items()):
+                if lease.is_claimed or lease.is_revoked:
+                    del self._running[key]
+                elif now > lease.job._expires + _EXPIRY_GRACE:
+                    lease.is_revoked = True
+                if lease.is_revoked and lease.claim():
+                    lease.table.forget(lease)
+
+
+class ReceiverCore(Resource):
+    kind = "receiver"
+
+    def __init__(self, session: Session, topics: str | Iterable[str], group: str, options: ReceiverOptions) -> None:
+        super().__init__(session)
+        _check.keywords(options, ReceiverOptions)
+        self._topics = _check.topics(topics)
+        self._inbox = _Inbox(session, group, options, lambda *_: None, self._fail)
+        self._inbox.extends_leases = _check.flag("auto_extend", options.get("auto_extend", True))
+        self._barrier = CommitBarrier(session.outcomes, self._topics)
+        self._failure: BaseException | None = None
+        self._has_started = self._is_receiving = False
+        session.resources.add(self)
+
+    async def receive(self, timeout: Duration | None, max_jobs: int) -> list[Job]:
+        seconds, inbox, mode = _check.timeout(timeout), self._inbox, self.session.mode
+        _check.integer("max_jobs", max_jobs, 1, 10_000)
+        await self.open()
+        if self._is_receiving:
+            raise RuntimeError("the receiver is already in a call of receive; create one receiver for each thread or task")
+        deadline = None if seconds is None else time.monotonic() + max(seconds, _WAIT_MIN)
+        self._is_receiving = True
+        try:
+            while True:
+                self._check_running()
+                inbox.request(max_jobs)
+                left = deadline and deadline - time.monotonic()
+                if not await mode.until(inbox.available, lambda: inbox.ready or inbox.is_stalled or inbox.is_stopping, left):
+                    return []
+                await mode.until(inbox.available, lambda: len(inbox.ready) >= max_jobs, _LINGER)
+                if jobs := await self._confirm(inbox.take(max_jobs)):
+                    return jobs
+        finally:
+            inbox.wanted, self._is_receiving = 0, False
+
+    async def settle(self, jobs: Jobs, outcome: Settlement) -> None:
+        self.check()
+        leases = self._find(jobs)
+        if outcome is ACK:
+            self.session.check_not_interrupted()
+            await self.session.call(self._barrier.wait, self.session.transport.settings.timeout)
+            self._barrier.report()
+        await self.session.call(self._settle, leases, outcome)
+
+    async def extend(self, jobs: Jobs, duration: Duration | None) -> None:
+        self.check()
+        seconds = None if duration is None else _check.seconds("duration", duration, 1, LEASE_MAX)
+        await self.session.call(self._extend, self._find(jobs), seconds)
+
+    def _check_running(self) -> None:
+        self.check()
+        if self._failure:
+            raise self._failure.with_traceback(None)
+
+    def _find(self, jobs: Jobs) -> list[tuple[Job, Lease | None]]:
+        """A lost lease is None, so that it does not affect the other jobs."""
+        found = [(job, self._inbox.find(job)) for job in job_list(jobs)]
+        for job, lease in found:
+            if not lease and not job.lease_lost:
+                raise not_held(job)
+        return found
+
+    async def _confirm(self, leases: list[Lease]) -> list[Job]:
+        """Returns the jobs that may start, and releases the others. An interruption releases all."""
+        started: set[Lease] = set()
+        try:
+            if unconfirmed := [lease for lease in leases if not lease.is_confirmed]:
+                await self.session.call(self._await_extensions, unconfirmed)
+            started = {lease for lease in leases if lease.is_confirmed and not lease.job.lease_lost}
+            return [lease.job for lease in leases if lease in started]
+        finally:
+            for lease in leases:
+                if lease not in started and self._inbox.claim(lease):
+                    lease.table.settle(lease, UNPROCESSED)
+
+    async def _close(self, cause: BaseException | None) -> None:
+        self.closed = self._inbox.is_stopping = True
+        self._inbox.available.notify()
+        self._barrier.close()
+        await self.session.mode.run(self._inbox.close())
+
+    # The remaining methods run on the I/O thread.
+
+    def _fail(self, error: BaseException) -> None:
+        self._failure = self._failure or error
+        self._inbox.is_stopping = True
+        self._inbox.available.notify()
+
+    async def _open(self) -> None:
+        inbox, timeout = self._inbox, self.session.transport.settings.timeout
+        for topic in self._topics:
+            await self.session.routes.lookup(topic)
+        if not self._has_started:
+            self._has_started = True
+            inbox.start(self._topics)
+        if not await IO.until(inbox.progressed, lambda: inbox.is_stopping or inbox.open_topics() == set(self._topics), timeout):
+            raise UnavailableError(f"no leader responded within the client's timeout of {timeout} s", action="RETRY")
+        self._check_running()
+
+    async def _settle(self, jobs: list[tuple[Job, Lease | None]], outcome: Settlement) -> None:
+        claimed = {lease for _, lease in jobs if lease and self._inbox.claim(lease)}
+        for _, lease in jobs:
+            if lease and lease in claimed:
+                lease.table.settle(lease, outcome)
+        deadline = time.monotonic() + self.session.transport.settings.timeout
+        for lease in claimed:
+            if not await IO.until(lease.table.extended, lease.has_result, deadline - time.monotonic()):
+                raise _no_response(lease)
+        for job, lease in jobs:
+            if not lease or lease not in claimed:
+                raise not_held(job)
+            if lease.error:
+                lease.error.message = f"{describe(job)}: {lease.error.message}"
+                raise lease.error
+
+    async def _extend(self, jobs: list[tuple[Job, Lease | None]], duration: float | None) -> None:
+        leases = [lease for _, lease in jobs if lease]
+        for lease in leases:
+            lease.duration = duration
+        if late := await self._await_extensions(leases):
+            raise _no_response(late[0])
+        for job, found in jobs:
+            if not found or found.is_revoked:
+                raise FencedError(f"the lease of {describe(job)} was lost", reason="LEASE_EXPIRED")
+
+    async def _await_extensions(self, leases: list[Lease]) -> list[Lease]:
+        """Returns the leases that had no response in time."""
+        started = time.monotonic()
+        for lease in leases:
+            lease.table.extend(lease)
+
+        async def responded(lease: Lease) -> bool:
+            left = started + self.session.transport.settings.timeout - time.monotonic()
+            return await IO.until(
+                lease.table.extended, lambda: lease.extended_at >= started or lease.is_revoked or lease.is_claimed, left
+            )
+
+        return [lease for lease in leases if not await responded(lease)]
+
+
+def _no_response(lease: Lease) -> UnavailableError:
+    message = f"the leader did not respond about {describe(lease.job)} within the client's timeout; still retrying"
+    return UnavailableError(message, reason="REQUEST_TIMED_OUT", outcome_unknown=True)

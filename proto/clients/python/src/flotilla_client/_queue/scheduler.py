@@ -1,0 +1,157 @@
+"""Decides when a worker's jobs start and time out: concurrency, prefetching and the circuit breaker."""
+
+import asyncio
+import math
+from collections.abc import Callable
+
+from .. import _check
+from .._errors import FlotillaError
+from .._options import WorkerOptions
+from .._proto.queue_pb2 import SettleRequest
+from .._runtime import log, post
+from .._session import Session
+from .._types import Job
+from . import admin
+from .breaker import Breaker
+from .dispatcher import Dispatcher
+from .leases import ACK, LEASE_MAX, UNPROCESSED, Lease, Settlement, failure
+
+# Records are requested this long before a handler is expected to be free.
+_LOOKAHEAD = 0.2
+_EMPTY_CHECK_INTERVAL = 0.2
+
+
+class Scheduler(Dispatcher):
+    def __init__(
+        self,
+        session: Session,
+        group: str,
+        options: WorkerOptions,
+        report: Callable[[Job, FlotillaError | None], None],
+        on_error: Callable[[BaseException], None],
+        on_timeout: Callable[[object], None],
+    ) -> None:
+        """`on_timeout` receives the slot of a handler that has timed out."""
+        super().__init__(session, group, options, report, on_error)
+        self.concurrency = _check.integer("concurrency", options.get("concurrency", 1), 1, 10_000)
+        self._prefetch = _check.integer("prefetch", options.get("prefetch", 500), 0, 10_000)
+        timeout = options.get("handler_timeout")
+        self._timeout = None if timeout is None else _check.seconds("handler_timeout", timeout, high=LEASE_MAX)
+        self._on_timeout = on_timeout
+        # The lock guards the following fields.
+        self._breaker = Breaker(options)
+        # The moving average of the handler's duration, or 0 if it is unknown.
+        self._average = 0.0
+        self._deadlines: dict[Lease, tuple[float, object]] = {}
+        self._started = 0
+
+    def needs_handler(self) -> bool:
+        """Whether a free handler must stop waiting for `available`."""
+        return bool(self._can_start() or self.is_stalled or self.is_stopping)
+
+    def take(self) -> Lease | None:
+        with self._lock:
+            self.is_stalled = False
+            if not self._can_start() or self.is_stopping:
+                return None
+            self._started += 1
+            return self._take_next()
+
+    def start_timeout(self, lease: Lease, slot: object) -> None:
+        if self._timeout:
+            with self._lock:
+                self._deadlines[lease] = self._now() + self._timeout, slot
+
+    def finish(self, lease: Lease, outcome: Settlement, duration: float, *, is_timeout: bool = False) -> bool:
+        """Returns False if a timeout or the shutdown has already ended the job."""
+        breaker = self._breaker
+        with self._lock:
+            self._deadlines.pop(lease, None)
+            if not self._running.pop(id(lease.job), None):
+                return False
+            lease.has_timed_out = is_timeout
+            if outcome is not UNPROCESSED:
+                self._average = (7 * (self._average or duration) + duration) / 8
+            before = breaker.state
+            if outcome is ACK:
+                breaker.record_success()
+            elif outcome.outcome == SettleRequest.OUTCOME_RETRY:
+                breaker.record_failure(self._now(), lease.attempt == 1)
+            state, is_claimed = breaker.state, lease.claim()
+        if is_claimed:
+            lease.table.settle(lease, outcome)
+        if state != before:
+            group = self._template.group_id
+            if state == "open":
+                message = "group %s: pausing for %.3g s after %d consecutive failures (last: %s)"
+                log.warning(message, group, breaker.until - self._now(), breaker.failures, outcome.reason)
+            else:
+                log.warning("group %s: a job succeeded, resuming", group)
+            post(self._apply_breaker)
+        return True
+
+    def _can_start(self) -> bool:
+        state = self._breaker.state
+        return bool(self.ready) and (state == "closed" or (state == "half open" and not self._running))
+
+    # The remaining methods run on the I/O thread.
+
+    def watch_depth(self, topics: list[str], on_empty: Callable[[], None]) -> None:
+        self._tasks.spawn(self._await_empty(topics, on_empty))
+
+    async def _await_empty(self, topics: list[str], on_empty: Callable[[], None]) -> None:
+        while True:
+            await asyncio.sleep(_EMPTY_CHECK_INTERVAL)
+            # An open stream proves that the group exists in its topic.
+            if self.ready or self._running or self.open_topics() != set(topics):
+                continue
+            started = self._started
+            try:
+                depths = [await admin.count_jobs(self._session, topic, self._template.group_id) for topic in topics]
+            except FlotillaError as error:
+                if error.retriable:
+                    continue
+                raise
+            # A job that ran meanwhile may have sent another to a partition that was already counted.
+            if started == self._started and not any(depth.unsettled for depth in depths):
+                on_empty()
+                return
+
+    def _demand(self) -> int:
+        if (state := self._breaker.state) != "closed":
+            capacity = 0 if state == "open" else 1
+        else:
+            turns = _LOOKAHEAD / max(self._average, 1e-6) if self._average else 0
+            capacity = self.concurrency + min(self._prefetch, int(turns * self.concurrency))
+        return capacity - len(self.ready) - len(self._running)
+
+    def _on_stall(self) -> None:
+        self._average = 0
+
+    def _on_progress(self, delivered: list[Lease]) -> None:
+        super()._on_progress(delivered)
+        if self._breaker.state == "open":
+            self._release_prefetched(math.inf)
+
+    def _maintain(self, now: float) -> None:
+        for lease, (deadline, slot) in self._deadlines.copy().items():
+            if self._timeout and now >= deadline:
+                reason = f"the handler timed out after {self._timeout:g} s"
+                if self.finish(lease, failure(SettleRequest.OUTCOME_RETRY, reason), self._timeout, is_timeout=True):
+                    job = lease.job
+                    job._expires = 0
+                    log.error("%s for %s/%d@%d in attempt %d", reason, job.topic, job.partition, job.offset, job.attempt)
+                    self._on_timeout(slot)
+        with self._lock:
+            self._breaker.advance(now)
+        if self._breaker.state != "closed":
+            self._apply_breaker()
+
+    def _apply_breaker(self) -> None:
+        self._template.probe = self._breaker.probe
+        for stream in self._streams:
+            if self._breaker.state == "open":
+                stream.withdraw_credit()
+            stream.leases.sendable.notify()
+        self._on_progress([])
+        self.available.notify(len(self.ready))
