@@ -99,7 +99,7 @@ def new_cluster() -> Cluster:
 def main(language: str) -> None:
     examples = extract(language)
     cluster = new_cluster()
-    standalone = {"FLOTILLA_SERVER": str(cluster.programs / "flotilla-server")}
+    standalone = {"FLOTILLA_SERVER": str(cluster.server)}
     with running(cluster) as variables:
         for example in examples:
             assert example.expected, f"the page shows no output for {example.path}"

@@ -18,7 +18,8 @@ class Cluster:
     def __init__(self, directory: Path, programs: Path | None = None) -> None:
         self.directory = directory
         self.port = int(os.environ.get("FLOTILLA_PORT") or _free_port())
-        self.programs = (programs or Path(os.environ["FLOTILLA_BIN"]) / "plain").resolve()
+        self._programs = (programs or Path(os.environ["FLOTILLA_BIN"]) / "plain").resolve()
+        self.server = self._programs / "flotilla-server"
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
         # Further TOML tables for the nodes.
         self.settings = ""
@@ -35,14 +36,14 @@ class Cluster:
         }
 
     def cli(self, arguments: str, stdin: str = "") -> str:
-        command = [str(self.programs / "flotilla"), *shlex.split(arguments)]
+        command = [str(self._programs / "flotilla"), *shlex.split(arguments)]
         return subprocess.check_output(
             command, input=stdin, text=True, cwd=self.directory, env=self._environment | self.variables
         )
 
     def control(self, *arguments: str) -> None:
         variables = {
-            "FLOTILLA_BIN": str(self.programs),
+            "FLOTILLA_BIN": str(self._programs),
             "FLOTILLA_STATE": str(self.directory / "state"),
             "FLOTILLA_PORT": str(self.port),
             "FLOTILLA_SETTINGS": f"""

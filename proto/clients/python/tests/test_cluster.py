@@ -269,7 +269,7 @@ def test_a_successor_fences_a_transaction(client: fc.Client) -> None:
 
 def test_the_dev_server_runs_only_inside_its_block(cluster: Cluster) -> None:
     async def main() -> str:
-        async with DevServer(cluster.programs / "flotilla-server") as server, fc.aio.connect(server.endpoint) as client:
+        async with DevServer(cluster.server) as server, fc.aio.connect(server.endpoint) as client:
             await client.create_topic("t")
             await (await client.producer().send("t", "v"))
             return server.endpoint
