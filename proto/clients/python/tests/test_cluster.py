@@ -276,3 +276,17 @@ def test_the_dev_server_runs_only_inside_its_block(cluster: Cluster) -> None:
 
     with pytest.raises(fc.UnavailableError):
         fc.connect(asyncio.run(main()), connect_timeout=0.1)
+
+
+def test_one_node_forwards_to_all_leaders(client: fc.Client) -> None:
+    client.create_topic("forwarded", partitions=6)
+    # Another test has killed a node.
+    endpoint = client._core.transport.preferred
+    with fc.connect(endpoint, forward=True) as forwarding:
+        with forwarding.producer() as producer:
+            for partition in range(6):
+                producer.send("forwarded", "v", partition=partition)
+        assert len(list(forwarding.reader("forwarded", until_end=True))) == 6
+        jobs: list[fc.Job] = []
+        forwarding.work("forwarded", group="forwarded", handler=jobs.append, until_empty=True)
+        assert (len(jobs), list(forwarding._core.transport._channels)) == (6, [endpoint])
