@@ -19,6 +19,7 @@ class Cluster:
         self.directory = directory
         self.port = int(os.environ.get("FLOTILLA_PORT") or _free_port())
         self._programs = (programs or Path(os.environ["FLOTILLA_BIN"]) / "plain").resolve()
+        self.server = self._programs / "flotilla-server"
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
         # Further TOML tables for the nodes.
         self.settings = ""

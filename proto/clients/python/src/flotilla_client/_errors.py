@@ -94,7 +94,7 @@ class CorruptBatchError(FlotillaError):
 
 
 class FencedError(FlotillaError):
-    """The consumer no longer owns the partition, or the worker no longer holds the lease."""
+    """The consumer has lost the partition, the worker the lease, or the producer its transactional ID."""
 
     _reasons = (
         "FENCED_MEMBER_EPOCH",
@@ -103,6 +103,7 @@ class FencedError(FlotillaError):
         "UNRELEASED_INSTANCE_ID",
         "LEASE_EXPIRED",
         "INVALID_RECORD_STATE",
+        "PRODUCER_FENCED",
     )
 
 
@@ -129,12 +130,12 @@ class UnavailableError(FlotillaError):
 
 
 class UnsupportedError(FlotillaError):
-    """The feature requires a newer cluster or client."""
+    """The feature requires a newer cluster or client, or the runtime cannot run gRPC."""
 
     _reasons = ("UNSUPPORTED_VERSION", "UNSUPPORTED_ASSIGNOR")
 
 
 class ClosedError(FlotillaError):
-    """The object was closed, or the process was forked after it had connected."""
+    """The object was closed, or the process was forked while it had an open client."""
 
     _reasons = ("CLOSED",)
