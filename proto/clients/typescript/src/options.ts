@@ -22,6 +22,11 @@ export interface ClientOptions extends CallOptions {
   cert?: string | undefined;
   /** A PEM file of its private key (`FLOTILLA_CERT_KEY`). Default: the `cert` file. */
   certKey?: string | undefined;
+  /**
+   * Whether to connect only to the given endpoints, which forward requests to the leaders (`FLOTILLA_FORWARD`). Use it
+   * behind `kubectl port-forward`, a mapped port or a load balancer. Default false.
+   */
+  forward?: boolean | undefined;
   /** How long `connect` tries to reach a node. Default 10 s. */
   connectTimeoutMs?: number | undefined;
   /** The timeout of lookups, commits and administrative calls, including retries. Default 30 s. */

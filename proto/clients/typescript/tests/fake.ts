@@ -45,6 +45,8 @@ export class FakeNode {
   metadata = { clusterId: "fake", topicId: "first", partitions: 1, leaderEpoch: 1n };
   /** The methods that respond as a node of another cluster. */
   foreign: string[] = [];
+  /** Whether the refusal of the handshake reports forwarding. If unset, the node ignores the handshake. */
+  forwards: boolean | undefined;
   readonly #server = new grpc.Server({ "grpc.max_concurrent_streams": 256 });
   readonly #handlers = new Map<string, (call: Call) => void>();
   readonly #calls: [string, Call][] = [];
@@ -106,7 +108,9 @@ export class FakeNode {
           fail: (code = grpc.status.UNAVAILABLE) => stream.emit("error", { code, details: "planned failure" }),
         };
         const handler = this.#handlers.get(name);
-        if (this.foreign.includes(name)) stream.emit("error", wrongCluster());
+        const isHandshake = call.headers["flotilla-cluster-id"] === "?";
+        if (isHandshake && this.forwards !== undefined) stream.emit("error", refuseHandshake(this.forwards));
+        else if (this.foreign.includes(name)) stream.emit("error", wrongCluster());
         else if (handler) handler(call);
         else this.#calls.push([name, call]);
         this.#received.notify();
@@ -114,6 +118,13 @@ export class FakeNode {
     const encode = (response: Response) => Buffer.from(toBinary(output, create(output, response)));
     this.#server.register(`/${parent.typeName}/${name}`, handle, encode, (bytes) => fromBinary(input, bytes), "bidi");
   }
+}
+
+function refuseHandshake(forwards: boolean) {
+  const metadata = new grpc.Metadata();
+  metadata.set("flotilla-cluster-id", "fake");
+  if (forwards) metadata.set("flotilla-forward", "true");
+  return { code: grpc.status.INVALID_ARGUMENT, details: "handshake", metadata };
 }
 
 function wrongCluster() {

@@ -1,8 +1,8 @@
 // The first contact with a cluster.
 
-import { amend, type FlotillaError, invalid, unavailable } from "../errors.js";
+import { amend, createError, type FlotillaError, invalid, unavailable, UnsupportedError } from "../errors.js";
 import { Cluster, type Metadata } from "../generated/flotilla/v1/cluster_pb.js";
-import { Condition, sharedController } from "../waiting.js";
+import { Condition, now, sharedController } from "../waiting.js";
 import type { Transport } from "./transport.js";
 
 /** How long the other endpoints have to respond after the first one. */
@@ -28,7 +28,7 @@ export async function bootstrap(transport: Transport, timeoutMs: number, signal?
   }
   for (const [endpoint, metadata] of responses) {
     transport.settings.clusterId = metadata.clusterId;
-    transport.setNodes(metadata.nodes.map((node) => node.endpoint).filter(Boolean));
+    transport.setNodes(metadata.nodes);
     transport.preferred = endpoint;
     if (metadata.controllerNodeId !== 0) break;
   }
@@ -41,8 +41,7 @@ async function queryAll(transport: Transport, timeoutMs: number, signal?: AbortS
   const changed = new Condition();
   const calls = sharedController();
   for (const endpoint of endpoints) {
-    void transport
-      .call(endpoint, Cluster.method.getMetadata, {}, timeoutMs, calls.signal)
+    void query(transport, endpoint, timeoutMs, calls.signal)
       .then(
         (metadata) => responses.set(endpoint, metadata),
         (error: unknown) => errors.push(amend(error)),
@@ -54,6 +53,9 @@ async function queryAll(transport: Transport, timeoutMs: number, signal?: AbortS
   await changed.until(isComplete, VERIFY_MS, signal);
   calls.abort();
   signal?.throwIfAborted();
+  // The client could fail over to that node at any time.
+  const outdated = errors.find((error) => error instanceof UnsupportedError && error.metadata.option === "forward");
+  if (outdated) throw outdated;
   if (responses.size > 0) return responses;
 
   const permanent = errors.find((error) => !error.retriable);
@@ -65,6 +67,23 @@ async function queryAll(transport: Transport, timeoutMs: number, signal?: AbortS
   const remedies = new Set(causes.map((cause) => remedyFor(cause) ?? DEFAULT_REMEDY));
   const error = unavailable([...causes, ...remedies].join("; "));
   throw causes.every((cause) => TLS_ERROR.test(cause)) ? amend(error, { action: "FAIL" }) : error;
+}
+
+async function query(
+  transport: Transport,
+  endpoint: string,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<Metadata> {
+  const deadline = now() + timeoutMs;
+  if (transport.settings.forward && !(await transport.supportsForwarding(endpoint, timeoutMs, signal))) {
+    throw createError(
+      "UNSUPPORTED_VERSION",
+      `the node at ${endpoint} cannot forward requests: upgrade it, or connect without forward and FLOTILLA_FORWARD`,
+      { metadata: { option: "forward" } },
+    );
+  }
+  return transport.call(endpoint, Cluster.method.getMetadata, {}, deadline - now(), signal);
 }
 
 function remedyFor(message: string): string | undefined {

@@ -79,7 +79,10 @@ export class Routes {
     this.#topics.delete(topic);
   }
 
-  /** Runs one attempt at a leader. Updates the route from its error, and aborts it if the leader is replaced. */
+  /**
+   * Runs one attempt at a leader, or at the node that forwards to it. Updates the route from its error, and aborts it if
+   * the leader is replaced.
+   */
   async atLeader<T>(
     target: TopicPartition,
     timeoutMs: number,
@@ -92,18 +95,22 @@ export class Routes {
       void this.#refreshAll();
       throw createError("LEADER_NOT_AVAILABLE", `partition ${nameOf(target)} has no leader`, { action: "RETRY" });
     }
+    const { forward } = this.transport.settings;
     const call = new AbortController();
     const unsubscribe = onAbort(signal, () => call.abort(signal?.reason));
     route.calls.add(call);
     try {
-      return await attempt(route.leader, call.signal);
+      return await attempt(
+        forward ? { ...route.leader, endpoint: this.transport.preferred } : route.leader,
+        call.signal,
+      );
     } catch (error) {
       if (error instanceof FlotillaError && error.retriable) {
         const { leader_endpoint: endpoint = "", leader_epoch: epoch = "0" } = error.metadata;
         if (BigInt(epoch) > route.leader.epoch) update(route, { ...route.leader, endpoint, epoch: BigInt(epoch) });
         void this.#refreshAll();
         // No other node can serve the request.
-        if (isWrongCluster(error)) throw amend(error, { action: "FAIL" });
+        if (isWrongCluster(error) && !forward) throw amend(error, { action: "FAIL" });
       }
       throw error;
     } finally {
@@ -154,7 +161,7 @@ export class Routes {
       );
     }
     if (isCurrent) for (const topic of missing) this.forget(topic);
-    transport.setNodes([...nodes.values()].filter(Boolean));
+    transport.setNodes(metadata.nodes);
     this.refreshed.notify();
     return isCurrent;
   }

@@ -19,6 +19,7 @@ export interface Settings {
   token?: string;
   tokenFile?: string;
   clusterId?: string;
+  forward?: boolean;
 }
 
 // Unlike other rules, this one does not print the value, which could be a private key.
@@ -32,19 +33,25 @@ const RULES: check.Rules<ClientOptions> = {
   cafile: path,
   cert: path,
   certKey: path,
+  forward: check.boolean,
   connectTimeoutMs: check.milliseconds(1, check.DAY_MS),
   timeoutMs: check.milliseconds(1, check.DAY_MS),
   logger: check.rule("an object with a warn method", (value) => typeof (value as Console | null)?.warn === "function"),
   signal: check.signal,
 };
 
-export async function loadSettings(endpoints: unknown, options: ClientOptions): Promise<Settings> {
+export async function loadSettings(
+  endpoints: unknown,
+  options: ClientOptions,
+  environment = process.env,
+): Promise<Settings> {
   if (check.isPlainObject(options) && "endpoints" in options) {
     throw invalid('unknown option "endpoints": pass the endpoints as the first argument of connect');
   }
   check.options(options, RULES);
   if (options.token && options.tokenFile) throw invalid("both token and tokenFile are set: pass only one");
-  const profile = await readProfile();
+  const variable = (name: string) => (environment[name] === "" ? undefined : environment[name]);
+  const profile = await readProfile(variable);
   const fromProfile = (key: string) => {
     if (profile[key] !== undefined) path(`${key} in the profile`, profile[key]);
     return profile[key] as string | undefined;
@@ -68,6 +75,7 @@ export async function loadSettings(endpoints: unknown, options: ClientOptions): 
   return {
     endpoints: [...new Set(parsed.map(({ address }) => address))],
     timeoutMs: options.timeoutMs ?? 30_000,
+    forward: options.forward ?? parseForward(variable("FLOTILLA_FORWARD"), profile.forward),
     tls,
     token: file ? readToken(file) : token && parseToken("FLOTILLA_TOKEN", token),
     // A pipe can be read only once.
@@ -75,8 +83,13 @@ export async function loadSettings(endpoints: unknown, options: ClientOptions): 
   };
 }
 
-function variable(name: string): string | undefined {
-  return process.env[name] === "" ? undefined : process.env[name];
+function parseForward(variable: string | undefined, inProfile: unknown = false): boolean {
+  if (variable === undefined) {
+    check.boolean("forward in the profile", inProfile);
+    return inProfile === true;
+  }
+  check.oneOf("true", "1", "false", "0")("FLOTILLA_FORWARD", variable);
+  return variable === "true" || variable === "1";
 }
 
 function parseEndpoints(given: unknown): { scheme?: string; address: string }[] {
@@ -95,7 +108,7 @@ function parseEndpoints(given: unknown): { scheme?: string; address: string }[] 
 }
 
 /** The CLI's current profile does not apply, because switching it must not redirect applications. */
-async function readProfile(): Promise<Record<string, unknown>> {
+async function readProfile(variable: (name: string) => string | undefined): Promise<Record<string, unknown>> {
   const name = variable("FLOTILLA_PROFILE");
   if (!name) return {};
   const file = join(variable("XDG_CONFIG_HOME") ?? join(homedir(), ".config"), "flotilla", "config.toml");

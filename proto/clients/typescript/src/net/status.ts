@@ -28,7 +28,12 @@ export function fromWire(error: pb.Error): FlotillaError {
   });
 }
 
-export function fromStatus(status: StatusObject, endpoint: string): FlotillaError {
+/** `explain` amends the errors of the connection, as opposed to those of a node. */
+export function fromStatus(
+  status: StatusObject,
+  endpoint: string,
+  explain: (error: FlotillaError) => FlotillaError,
+): FlotillaError {
   try {
     const error = fromDetails(status);
     if (error) return error;
@@ -42,10 +47,8 @@ export function fromStatus(status: StatusObject, endpoint: string): FlotillaErro
   const isTimeout = status.code === Code.DEADLINE_EXCEEDED;
   // grpc-js has no other way to report that the request never left this process.
   const isUnsent = /^(round_robin: )?(No connection established|Name resolution failed)/.test(status.details);
-  return createError(isTimeout ? "REQUEST_TIMED_OUT" : "UNAVAILABLE", message, {
-    action: "RETRY",
-    outcomeUnknown: !isUnsent,
-  });
+  const details = { action: "RETRY", outcomeUnknown: !isUnsent };
+  return explain(createError(isTimeout ? "REQUEST_TIMED_OUT" : "UNAVAILABLE", message, details));
 }
 
 /** Whether a node of another cluster has rejected the request without reading it. */

@@ -21,8 +21,10 @@ import {
   unavailable,
   UnavailableError,
 } from "../errors.js";
+import { Cluster } from "../generated/flotilla/v1/cluster_pb.js";
 import { activeContext, inject } from "../tracing.js";
 import { deferred, now, onAbort, sharedController } from "../waiting.js";
+import { Addresses, type NodeAddress } from "./addresses.js";
 import { readToken } from "./credentials.js";
 import { Backoff, type RetryOptions, type Warn } from "./retry.js";
 import type { Settings } from "./settings.js";
@@ -31,6 +33,8 @@ import { fromStatus, isWrongCluster } from "./status.js";
 /** Calls above a node's `streams_per_connection` (256 by default) would wait behind long polls. */
 const CALLS_PER_CONNECTION = 100;
 const TOKEN_RELOAD_MS = 10_000;
+const CLUSTER_ID = "flotilla-cluster-id";
+const FORWARD = "flotilla-forward";
 const CHANNEL_OPTIONS: grpc.ChannelOptions = {
   "grpc.max_receive_message_length": 32 << 20,
   "grpc-node.flow_control_window": 4 << 20,
@@ -65,8 +69,9 @@ export interface Duplex<I extends DescMessage> {
 export class Transport {
   /** The endpoint for requests that any node accepts. */
   preferred: string;
-  /** The bootstrap endpoints and the advertised ones. */
+  /** The bootstrap endpoints and, unless requests are forwarded, the advertised ones. */
   endpoints: string[];
+  readonly addresses: Addresses;
   readonly #pools = new Map<string, Connection[]>();
   /** The endpoints whose last response came from another cluster. */
   readonly #foreign = new Set<string>();
@@ -79,6 +84,7 @@ export class Transport {
     readonly warn: Warn,
   ) {
     this.endpoints = settings.endpoints;
+    this.addresses = new Addresses(settings.endpoints);
     this.preferred = settings.endpoints[0] ?? "";
   }
 
@@ -87,21 +93,37 @@ export class Transport {
     return this.#closing.signal;
   }
 
-  /** Sends one request. On the wire, this is the same as a stream with one request and one response. */
+  /** Sends one request, and returns the last response. On the wire, this is the same as a stream with one request. */
   async call<I extends DescMessage, O extends DescMessage>(
     endpoint: string,
     method: Method<I, O>,
     request: MessageInitShape<I>,
     timeoutMs: number,
     signal?: AbortSignal,
+    onResponse?: () => void,
   ): Promise<MessageShape<O>> {
     let response: MessageShape<O> | undefined;
-    const { call, ended } = this.#start(endpoint, method, timeoutMs, signal, (message) => (response = message));
+    const { call, ended } = this.#start(endpoint, method, timeoutMs, signal, (message) => {
+      response = message;
+      onResponse?.();
+    });
     call.end(request);
     await ended;
     if (!response) throw unavailable(`${endpoint} ended the call without a response`, true);
     this.#foreign.delete(endpoint);
     return response;
+  }
+
+  /** Performs the cluster ID handshake, whose refusal reports whether the node can forward requests. */
+  async supportsForwarding(endpoint: string, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+    let refusal: grpc.Metadata | undefined;
+    const { call, ended } = this.#start(endpoint, Cluster.method.getMetadata, timeoutMs, signal, () => undefined, "?");
+    call.on("error", ({ metadata }: grpc.ServiceError) => (refusal = metadata));
+    call.end({});
+    await ended.catch((error: unknown) => {
+      if (!refusal?.get(CLUSTER_ID).length) throw error;
+    });
+    return refusal?.get(FORWARD)[0] === "true";
   }
 
   /** Sends a request that any node accepts, with retries. */
@@ -147,7 +169,10 @@ export class Transport {
     this.preferred = this.endpoints[(this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length] ?? endpoint;
   }
 
-  setNodes(advertised: string[]): void {
+  setNodes(nodes: readonly NodeAddress[]): void {
+    if (this.settings.forward) return;
+    this.addresses.advertised = nodes.flatMap(({ nodeId, endpoint }) => (endpoint ? [{ nodeId, endpoint }] : []));
+    const advertised = this.addresses.advertised.map(({ endpoint }) => endpoint);
     this.endpoints = [...new Set([...this.settings.endpoints, ...advertised])];
     for (const [endpoint, pool] of this.#pools) {
       if (this.endpoints.includes(endpoint) || pool.some(({ calls }) => calls > 0)) continue;
@@ -167,10 +192,11 @@ export class Transport {
     timeoutMs: number,
     signal: AbortSignal | undefined,
     onMessage: (message: MessageShape<O>) => void,
+    clusterId = this.settings.clusterId,
   ) {
     this.signal.throwIfAborted();
     signal?.throwIfAborted();
-    const headers = this.#headers(method);
+    const headers = this.#headers(method, clusterId);
     const { token } = this.settings;
     const connection = this.#connection(endpoint);
     const call = connection.client.makeBidiStreamRequest(
@@ -194,6 +220,7 @@ export class Transport {
     };
     const subscriptions = [signal, this.signal].map((source) => onAbort(source, () => end({ error: source?.reason })));
     call.on("data", (message: MessageShape<O>) => {
+      this.addresses.markReached(endpoint);
       try {
         if (!hasEnded) onMessage(message);
       } catch (error) {
@@ -201,7 +228,9 @@ export class Transport {
       }
     });
     call.on("error", (status: grpc.ServiceError) => {
-      if (!hasEnded) end({ error: this.#interpret(fromStatus(status, endpoint), endpoint, token) });
+      if (hasEnded) return;
+      const error = fromStatus(status, endpoint, (failure) => this.addresses.explain(failure, endpoint));
+      end({ error: this.#interpret(error, endpoint, token) });
     });
     call.on("end", () => end());
     return { call, ended, end };
@@ -221,12 +250,13 @@ export class Transport {
     return error;
   }
 
-  #headers(method: DescMethod): grpc.Metadata {
+  #headers(method: DescMethod, clusterId: string | undefined): grpc.Metadata {
     if (now() >= this.#tokenReadAt + TOKEN_RELOAD_MS) this.#reloadToken();
-    const { token, clusterId } = this.settings;
+    const { token, forward } = this.settings;
     const headers = new grpc.Metadata();
     if (token) headers.set("authorization", `Bearer ${token}`);
-    if (clusterId) headers.set("flotilla-cluster-id", clusterId);
+    if (clusterId) headers.set(CLUSTER_ID, clusterId);
+    if (forward) headers.set(FORWARD, "true");
     // Background calls inherit an unrelated context, and a produce request has its context in the message.
     const { traceparent } = inject(method.parent.name === "Admin" ? activeContext() : undefined);
     if (traceparent) headers.set("traceparent", traceparent);

@@ -2,10 +2,19 @@
 
 import type { ErrorData } from "../errors.js";
 import type { Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import type { NodeAddress } from "../net/addresses.js";
+import type { Settings } from "../net/settings.js";
 import { now } from "../waiting.js";
 
 /** The longest lease, and the longest time for which a lease is extended. */
 export const LEASE_MAX_MS = 12 * 3_600_000;
+
+/** The state of the client's connection when the thread starts. */
+export interface ThreadData {
+  settings: Settings;
+  preferred: string;
+  nodes: NodeAddress[];
+}
 
 export interface QueueSettings {
   topics: string[];

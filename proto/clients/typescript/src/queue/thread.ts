@@ -5,10 +5,9 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
 import { describe } from "../errors.js";
-import type { Settings } from "../net/settings.js";
 import type { Session } from "../session.js";
 import { Dispatcher } from "./dispatcher.js";
-import type { QueueSettings } from "./messages.js";
+import type { QueueSettings, ThreadData } from "./messages.js";
 
 export class LeaseThread {
   #thread: Promise<Worker | undefined> | undefined;
@@ -30,10 +29,8 @@ export class LeaseThread {
 
   async #start(): Promise<Worker | undefined> {
     const { transport, warn } = this.session;
-    const workerData: Settings = {
-      ...transport.settings,
-      endpoints: [...new Set([transport.preferred, ...transport.endpoints])],
-    };
+    const { settings, preferred, addresses } = transport;
+    const workerData: ThreadData = { settings, preferred, nodes: addresses.advertised };
     try {
       // The application's flags, such as --import, do not apply to this thread.
       const thread = new Worker(join(__dirname, "thread-main.js"), { workerData, execArgv: [] });
