@@ -160,6 +160,15 @@ export interface WorkerOptions {
   filter?: string | undefined;
   /** Whether the worker receives only the group's canary share. Default false. */
   canary?: boolean | undefined;
+  /**
+   * The time after which a handler's attempt fails, up to 12 h. The worker aborts `job.signal` and starts the next job
+   * without waiting for the handler. Default: no limit.
+   */
+  handlerTimeoutMs?: number | undefined;
+  /** The circuit breaker, or `false` to disable it. */
+  breaker?: (BreakerOptions | boolean) | undefined;
+  /** Whether to stop once the group has no unsettled job, including delayed ones and those of other workers. Default false. */
+  untilEmpty?: boolean | undefined;
   /** How long running handlers have to finish before their jobs are released. Default 30 s. */
   shutdownTimeoutMs?: number | undefined;
   /** Whether SIGTERM and SIGINT stop the worker instead of terminating the process. Default true. */
@@ -168,6 +177,21 @@ export interface WorkerOptions {
   onSettled?: ((job: Job, error: FlotillaError | null) => unknown) | undefined;
   /** Stops the worker gracefully. */
   signal?: AbortSignal | undefined;
+}
+
+/** After consecutive failed attempts, a worker pauses. It then runs one job as a probe, and resumes if that succeeds. */
+export interface BreakerOptions {
+  /** The number of consecutive failures that starts a pause. Default 10. */
+  failures?: number | undefined;
+  /** The first pause. It doubles after each failed probe. Default 1 s. */
+  pauseMs?: number | undefined;
+  /** The longest pause. Default 60 s. */
+  pauseMaxMs?: number | undefined;
+}
+
+export interface QueueDepthOptions extends CallOptions {
+  /** Default: all topics of the group. */
+  topic?: string | undefined;
 }
 
 export interface TopicOptions extends CallOptions {

@@ -2,6 +2,7 @@
 
 import * as check from "./check.js";
 import type * as pb from "./generated/flotilla/v1/records_pb.js";
+import { toJson } from "./json.js";
 import { inProcessSpan } from "./tracing.js";
 
 export const ROUTING_KEY = "routing-key";
@@ -72,6 +73,11 @@ export class ConsumedRecord implements TopicPartitionOffset {
   /** Returns the last value of a header. */
   header(name: string): Buffer | null {
     return this.headers.findLast(([key]) => key === name)?.[1] ?? null;
+  }
+
+  /** For `JSON.stringify`. Offsets become decimal strings, and bytes have the usual form of a `Buffer`. */
+  toJSON(): Record<string, unknown> {
+    return toJson(this);
   }
 
   /** Runs `callback` in a span that continues the record's OpenTelemetry trace. A worker does this for its handler. */

@@ -4,6 +4,7 @@ import * as check from "../check.js";
 import { unavailable } from "../errors.js";
 import { type ListOffsetsRequest_Query, Log } from "../generated/flotilla/v1/log_pb.js";
 import { IsolationLevel } from "../generated/flotilla/v1/records_pb.js";
+import { withJson } from "../json.js";
 import type { Routes } from "../net/routes.js";
 import { fromWire } from "../net/status.js";
 import type { CallOptions } from "../options.js";
@@ -33,7 +34,7 @@ export async function listOffsets(
     const offsets = Array.from({ length }, (_, partition) =>
       resolveOffset(routes, { topic, partition }, at, IsolationLevel.READ_COMMITTED, calls.signal),
     );
-    return new Map((await Promise.all(offsets)).entries());
+    return withJson(new Map((await Promise.all(offsets)).entries()));
   } finally {
     unsubscribe();
     calls.abort();

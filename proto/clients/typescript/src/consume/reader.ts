@@ -3,6 +3,7 @@
 import { types } from "node:util";
 import * as check from "../check.js";
 import { closed, invalid } from "../errors.js";
+import { withJson } from "../json.js";
 import type { ReaderOptions } from "../options.js";
 import { type ConsumedRecord, nameOf, type Position } from "../records.js";
 import type { Session } from "../session.js";
@@ -61,11 +62,10 @@ export class Reader extends Poller {
   /** Returns the next offset of each partition, which can be the `start` of a later reader. */
   positions(): Map<number, bigint> {
     const cursors = [...this.#buffer.cursors.values()].sort((a, b) => a.source.partition - b.source.partition);
-    return new Map(
-      cursors.flatMap(({ source, position: { offset } }) =>
-        typeof offset === "bigint" ? [[source.partition, offset]] : [],
-      ),
+    const positions = cursors.flatMap(({ source, position: { offset } }) =>
+      typeof offset === "bigint" ? [[source.partition, offset] as const] : [],
     );
+    return withJson(new Map(positions));
   }
 
   /** Returns whether a reader with `untilEnd` has returned all its records. `poll` then no longer waits. */

@@ -1,6 +1,7 @@
 // The promise of a sent record, which the application may ignore.
 
 import { FlotillaError } from "../errors.js";
+import { withJson } from "../json.js";
 import type { Receipt } from "../records.js";
 
 export type Outcome = Receipt | FlotillaError;
@@ -37,7 +38,7 @@ export class Delivery extends Promise<Receipt> {
         void this.settled();
         reject(outcome);
       } else {
-        resolve(outcome);
+        resolve(withJson(outcome));
       }
     };
   }

@@ -3,11 +3,12 @@
 import { randomUUID } from "node:crypto";
 import type { MessagePort } from "node:worker_threads";
 import { type FlotillaError, toData } from "../errors.js";
-import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import { type Delivery, ReceiveRequest_Probe, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { Routes } from "../net/routes.js";
 import { CLOSE_TIMEOUT_MS } from "../session.js";
 import { now } from "../waiting.js";
 import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
+import { type Settlement, timedOut } from "./settlement.js";
 import { type Lease, Stream, type StreamOwner } from "./stream.js";
 
 /** Records are requested this long before a handler is expected to be free. */
@@ -15,10 +16,15 @@ const LOOKAHEAD_MS = 200;
 /** A prefetched record that has not started after this time is released to other workers. */
 const PREFETCH_WAIT_MAX_MS = 1000;
 const MAINTENANCE_INTERVAL_MS = 100;
+/** How long the application's thread has to report the timeout of a handler. */
+const TIMEOUT_GRACE_MS = 1000;
 
 export class Dispatcher implements StreamOwner {
   readonly memberId = randomUUID();
   groupState: StreamOwner["groupState"];
+  probe = ReceiveRequest_Probe.UNSPECIFIED;
+  /** The number of jobs that the circuit breaker allows, unless it is closed. */
+  #limit: number | undefined;
   /** The streams of each topic, indexed by partition. */
   readonly #topics = new Map<string, Stream[]>();
   #streams: Stream[] = [];
@@ -70,7 +76,7 @@ export class Dispatcher implements StreamOwner {
       };
       stream.held.add(lease);
       this.#active.set(lease.number, lease);
-      if (this.#isStopping) this.#releaseIfWaiting(lease);
+      if (this.#isStopping || this.#limit === 0) this.#releaseIfWaiting(lease);
     }
   }
 
@@ -106,6 +112,18 @@ export class Dispatcher implements StreamOwner {
       case "confirm":
         lease?.stream.extend(lease);
         break;
+      case "start":
+        if (lease) lease.timeoutAt = now() + (this.settings.handlerTimeoutMs ?? Infinity) + TIMEOUT_GRACE_MS;
+        break;
+      case "forget":
+        this.#active.delete(command.lease);
+        lease?.stream.held.delete(lease);
+        break;
+      case "limit":
+        this.#limit = command.limit;
+        this.probe = command.probe;
+        if (command.limit === 0) this.#returnUnstarted();
+        break;
       case "settle":
         this.#active.delete(command.lease);
         lease?.stream.settle(lease, command.settlement);
@@ -115,13 +133,17 @@ export class Dispatcher implements StreamOwner {
         break;
       case "stop":
         this.#isStopping = true;
-        for (const stream of this.#streams) stream.withdrawCredit();
-        for (const active of this.#active.values()) this.#releaseIfWaiting(active);
+        this.#returnUnstarted();
         break;
       case "close":
         this.#closeBy = now() + CLOSE_TIMEOUT_MS;
     }
     this.onProgress();
+  }
+
+  #returnUnstarted(): void {
+    for (const stream of this.#streams) stream.withdrawCredit();
+    for (const lease of this.#active.values()) this.#releaseIfWaiting(lease);
   }
 
   #flush(): void {
@@ -144,7 +166,7 @@ export class Dispatcher implements StreamOwner {
     if (this.#isStopping || this.#isStalled) return;
     const { concurrency, prefetch } = this.settings;
     const ahead = this.#averageMs && Math.min(prefetch, Math.floor((LOOKAHEAD_MS / this.#averageMs) * concurrency));
-    const free = concurrency + ahead - this.#active.size;
+    const free = (this.#limit ?? concurrency + ahead) - this.#active.size;
     if (free <= 0) return;
     const streams = this.#streams.filter((stream) => stream.isOpen && !stream.isWithdrawing);
     const share = Math.ceil(free / streams.length);
@@ -156,6 +178,10 @@ export class Dispatcher implements StreamOwner {
     const released = new Set<Stream>();
     for (const lease of this.#active.values()) {
       if (time >= Math.min(lease.receivedAt + PREFETCH_WAIT_MAX_MS, lease.extendAt) && this.#releaseIfWaiting(lease)) {
+        released.add(lease.stream);
+      } else if (time >= (lease.timeoutAt ?? Infinity)) {
+        lease.state.expireAt(0);
+        this.#settleUnattended(lease, timedOut(this.settings.handlerTimeoutMs ?? 0));
         released.add(lease.stream);
       } else if (lease.state.hasExpired()) {
         this.onLost(lease);
@@ -192,11 +218,16 @@ export class Dispatcher implements StreamOwner {
 
   #releaseIfWaiting(lease: Lease): boolean {
     if (!lease.state.claim()) return false;
+    this.#settleUnattended(lease, { outcome: SettleRequest_Outcome.RELEASE, unprocessed: true });
+    return true;
+  }
+
+  /** Settles a job without the application's thread, which may be blocked. */
+  #settleUnattended(lease: Lease, settlement: Settlement): void {
     this.#active.delete(lease.number);
     if (!this.#isStalled) this.#notify({ kind: "ping" });
     this.#isStalled = true;
-    lease.stream.settle(lease, { outcome: SettleRequest_Outcome.RELEASE, unprocessed: true });
-    return true;
+    lease.stream.settle(lease, settlement);
   }
 
   #supervise(task: Promise<void>): void {

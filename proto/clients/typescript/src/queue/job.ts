@@ -1,33 +1,45 @@
 // What a handler receives, and the exceptions with which it selects an outcome.
 
 import * as check from "../check.js";
-import type { Delivery } from "../generated/flotilla/v1/queue_pb.js";
-import { ConsumedRecord } from "../records.js";
-import type { LeaseState } from "./messages.js";
+import { invalid } from "../errors.js";
+import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import { ConsumedRecord, nameOf } from "../records.js";
+import type { Claim, Settlement } from "./settlement.js";
 
-/** A record that is leased to a worker. */
+/** @internal What a job needs from the worker or receiver that holds its lease. */
+export interface JobLease {
+  readonly signal: AbortSignal;
+  isLost(): boolean;
+  claim?(): Claim;
+}
+
+/** A record that is leased to a worker or a receiver. */
 export class Job extends ConsumedRecord {
   /** The number of failed attempts plus one. */
   readonly attempt: number;
-  readonly #state: LeaseState;
-  readonly #controller: AbortController;
+  readonly #lease: JobLease;
 
   /** @internal */
-  constructor(delivery: Delivery, group: string, state: LeaseState, controller: AbortController) {
+  constructor(delivery: Delivery, group: string, lease: JobLease) {
     super(delivery, group);
     this.attempt = delivery.deliveryCount;
-    this.#state = state;
-    this.#controller = controller;
+    this.#lease = lease;
   }
 
   /** Whether another worker may have received the record. Unlike `signal`, this also works in synchronous code. */
   get leaseLost(): boolean {
-    return this.#state.hasExpired();
+    return this.#lease.isLost();
   }
 
-  /** Aborted when the lease is lost, or when a stopping worker no longer waits for the handler. */
+  /** Aborted when the lease is lost, when the handler times out, or when a stopping worker no longer waits for the handler. */
   get signal(): AbortSignal {
-    return this.#controller.signal;
+    return this.#lease.signal;
+  }
+
+  /** @internal */
+  claim(): Claim {
+    if (!this.#lease.claim) throw invalid(`job ${labelOf(this)} has no lease: pass a job from a worker or a receiver`);
+    return this.#lease.claim();
   }
 }
 
@@ -55,4 +67,26 @@ export class Reject extends Error {
 /** Returns the job to the queue without counting an attempt. */
 export class Release extends Error {
   override readonly name = "Release";
+}
+
+/** @internal */
+export function isOutcome(value: unknown): value is Retry | Reject | Release {
+  return value instanceof Retry || value instanceof Reject || value instanceof Release;
+}
+
+/** @internal */
+export function settlementOf(outcome: Retry | Reject | Release): Settlement {
+  const { REJECT, RELEASE, RETRY } = SettleRequest_Outcome;
+  if (outcome instanceof Retry) return { outcome: RETRY, reason: outcome.message, delayMs: outcome.delayMs };
+  return outcome instanceof Reject ? { outcome: REJECT, reason: outcome.message } : { outcome: RELEASE };
+}
+
+/** @internal */
+export function labelOf(job: Job): string {
+  return `${nameOf(job)}@${job.offset}`;
+}
+
+/** @internal */
+export function alreadySettled(job: Job): Error {
+  return invalid(`job ${labelOf(job)} is already settled: settle each job once`);
 }

@@ -1,13 +1,16 @@
 // What a worker on the application's thread exchanges with its dispatcher on the lease thread.
 
 import type { ErrorData } from "../errors.js";
-import type { Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import type { Delivery, ReceiveRequest_Probe } from "../generated/flotilla/v1/queue_pb.js";
 import type { NodeAddress } from "../net/addresses.js";
 import type { Settings } from "../net/settings.js";
 import { now } from "../waiting.js";
+import type { Settlement } from "./settlement.js";
 
 /** The longest lease, and the longest time for which a lease is extended. */
 export const LEASE_MAX_MS = 12 * 3_600_000;
+/** The `lease_duration` of the default policy, which leaders do not send. */
+export const DEFAULT_LEASE_MS = 30_000;
 
 /** The state of the client's connection when the thread starts. */
 export interface ThreadData {
@@ -24,18 +27,18 @@ export interface QueueSettings {
   leaseMs?: number;
   filter?: string;
   canary?: boolean;
-}
-
-export interface Settlement {
-  outcome: SettleRequest_Outcome;
-  delayMs?: number;
-  reason?: string;
-  unprocessed?: boolean;
+  handlerTimeoutMs?: number;
 }
 
 /** Leases are numbered consecutively in the order of delivery. */
 export type Command =
   | { kind: "confirm"; lease: number }
+  /** Sent only if the handler has a timeout. */
+  | { kind: "start"; lease: number }
+  /** A transaction has settled the lease. */
+  | { kind: "forget"; lease: number }
+  /** The state of the circuit breaker. */
+  | { kind: "limit"; limit: number | undefined; probe: ReceiveRequest_Probe }
   | { kind: "settle"; lease: number; settlement: Settlement; durationMs?: number }
   | { kind: "pong" }
   | { kind: "stop" }

@@ -1,7 +1,7 @@
 // The Receive stream of one partition, with its leases and settlements. Runs on the lease thread.
 
-import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
-import { amend, createError, FencedError, type FlotillaError, unavailable } from "../errors.js";
+import { durationMs } from "@bufbuild/protobuf/wkt";
+import { createError, type FlotillaError, unavailable } from "../errors.js";
 import * as pb from "../generated/flotilla/v1/queue_pb.js";
 import { ATTEMPT_TIMEOUT_MS, Backoff } from "../net/retry.js";
 import type { Leader, Routes } from "../net/routes.js";
@@ -9,13 +9,10 @@ import { fromWire } from "../net/status.js";
 import type { Duplex } from "../net/transport.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { now } from "../waiting.js";
-import type { LeaseState, QueueSettings, Settlement } from "./messages.js";
+import { DEFAULT_LEASE_MS, type LeaseState, type QueueSettings } from "./messages.js";
+import { interpret, SETTLE_TIMEOUT_MS, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./settlement.js";
 
-/** The `lease_duration` of the default policy, which leaders do not send. */
-const DEFAULT_LEASE_MS = 30_000;
-const SETTLE_TIMEOUT_MS = 60_000;
-const SETTLEMENTS_PER_REQUEST = 1000;
-const { ACK, EXTEND } = pb.SettleRequest_Outcome;
+const { EXTEND } = pb.SettleRequest_Outcome;
 
 export interface Lease {
   readonly number: number;
@@ -26,6 +23,8 @@ export interface Lease {
   extendAt: number;
   isConfirmed: boolean;
   isLost?: boolean;
+  /** When the lease thread fails the attempt, if the application's thread is too blocked to do so. */
+  timeoutAt?: number;
   settlement?: Settlement;
   /** When the first attempt to settle was sent, if it had to be retried. */
   failingSince?: number;
@@ -38,6 +37,7 @@ export interface StreamOwner {
   readonly routes: Routes;
   readonly settings: QueueSettings;
   readonly memberId: string;
+  readonly probe: pb.ReceiveRequest_Probe;
   /** The last state that any leader has reported. */
   groupState?: pb.ReceiveResponse_GroupState;
   onDelivered(stream: Stream, deliveries: pb.Delivery[]): void;
@@ -64,6 +64,8 @@ export class Stream {
   #call: Duplex<typeof pb.ReceiveRequestSchema> | undefined;
   #sentAt = 0;
   #topicId = "";
+  /** The probe with which the stream was opened. */
+  #probe = pb.ReceiveRequest_Probe.UNSPECIFIED;
 
   constructor(
     private readonly owner: StreamOwner,
@@ -127,6 +129,7 @@ export class Stream {
 
   /** Sends the next request, if the stream is ready for it. */
   flush(): void {
+    if (this.isOpen && this.#probe !== this.owner.probe) this.isWithdrawing = true;
     if (!this.isOpen || this.#inFlight.length > 0) return;
     if (this.isWithdrawing) {
       this.isOpen = false;
@@ -141,10 +144,7 @@ export class Stream {
       }
     }
     if (this.#inFlight.length === 0) return;
-    const settlements = this.#inFlight.map(([{ deliveryId }, { outcome, reason, unprocessed, delayMs }]) => {
-      const delay = delayMs === undefined ? undefined : durationFromMs(Math.ceil(delayMs));
-      return { deliveryId, outcome, reason, unprocessed, delay };
-    });
+    const settlements = this.#inFlight.map(([{ deliveryId }, settlement]) => toWire(deliveryId, settlement));
     this.#sentAt = now();
     this.#call?.write({ request: { case: "settle", value: { groupId: this.owner.settings.group, settlements } } });
   }
@@ -161,13 +161,15 @@ export class Stream {
   async #exchange({ endpoint, topicId }: Leader, signal: AbortSignal): Promise<void> {
     if (this.#topicId !== topicId) this.#abandon("the topic was deleted and recreated");
     this.#topicId = topicId;
-    const { routes, settings, memberId, groupState: known } = this.owner;
+    const { routes, settings, memberId, probe, groupState: known } = this.owner;
+    this.#probe = probe;
     const open = {
       groupId: settings.group,
       memberId,
       partitions: [this.source],
       held: Array.from(this.held, (lease) => lease.deliveryId),
       canary: settings.canary,
+      probe,
       confirmsStart: true,
       reportGroup: true,
       // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
@@ -237,7 +239,7 @@ export class Stream {
     ) {
       this.#defer(lease, sent, error.outcomeUnknown);
     } else if (sent.outcome !== EXTEND) {
-      this.#end(lease, error && interpret(lease, error));
+      this.#end(lease, error && interpret(sent, lease.isUncertain ?? false, error));
     } else if (error) {
       this.owner.onLost(lease);
     } else if (!lease.isLost) {
@@ -276,13 +278,4 @@ export class Stream {
     this.held.delete(lease);
     this.owner.onEnded(lease, error);
   }
-}
-
-/** A retried settlement also fails if its first attempt took effect. */
-function interpret(lease: Lease, error: FlotillaError): FlotillaError | undefined {
-  const { applied, state } = error.metadata;
-  if (applied === "true") return undefined;
-  if (applied !== undefined || !lease.isUncertain) return error;
-  const isRuledOut = lease.settlement?.outcome === ACK && error instanceof FencedError && state !== "SETTLED";
-  return amend(error, { outcomeUnknown: !isRuledOut });
 }

@@ -6,27 +6,21 @@ import * as check from "../check.js";
 import { closed, createError, describe, type FlotillaError, fromData } from "../errors.js";
 import { SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { CallOptions, WorkerOptions } from "../options.js";
-import { HandlerSends } from "../produce/outcomes.js";
-import { nameOf } from "../records.js";
 import type { Session } from "../session.js";
 import { checkUsage } from "../topics.js";
 import { Condition, now, onAbort, sleep, TIME_SLICE_MS } from "../waiting.js";
-import { Job, Reject, Release, Retry } from "./job.js";
-import {
-  type Command,
-  LEASE_MAX_MS,
-  LeaseState,
-  type Notice,
-  type QueueSettings,
-  type Settlement,
-} from "./messages.js";
+import { Breaker, checkBreaker } from "./breaker.js";
+import { waitUntilEmpty } from "./emptiness.js";
+import { callHandler, HandlerTimeout } from "./handler.js";
+import { alreadySettled, isOutcome, Job, labelOf, settlementOf } from "./job.js";
+import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
+import { type Claim, type Settlement, timedOut } from "./settlement.js";
 import { onTermination } from "./signals.js";
 import type { LeaseThread } from "./thread.js";
 
-const REASON_MAX = 1000;
 /** How long an aborted handler has to clean up before its job is released. */
 const ABORT_TIMEOUT_MS = 1000;
-const { ACK, REJECT, RELEASE, RETRY } = SettleRequest_Outcome;
+const { ACK, RELEASE, RETRY } = SettleRequest_Outcome;
 
 const RULES: check.Rules<WorkerOptions> = {
   group: check.group,
@@ -40,6 +34,9 @@ const RULES: check.Rules<WorkerOptions> = {
   leaseMs: check.milliseconds(1000, LEASE_MAX_MS),
   filter: check.text,
   canary: check.boolean,
+  handlerTimeoutMs: check.milliseconds(1, LEASE_MAX_MS),
+  breaker: checkBreaker,
+  untilEmpty: check.boolean,
   shutdownTimeoutMs: check.milliseconds(0, check.DAY_MS),
   handleSignals: check.boolean,
   onSettled: check.callback,
@@ -53,6 +50,8 @@ interface Task {
   readonly controller: AbortController;
   isConfirmed: boolean;
   hasStarted?: boolean;
+  /** Whether a transaction settles the job. */
+  isClaimed?: boolean;
 }
 
 export class Worker {
@@ -65,6 +64,9 @@ export class Worker {
   readonly #changed = new Condition();
   readonly #stopping = new AbortController();
   readonly #abandoning = new AbortController();
+  readonly #breaker: Breaker;
+  #pauseTimer: NodeJS.Timeout | undefined;
+  #deliveries = 0;
   #port: MessagePort | undefined;
   #failure: { error: unknown } | undefined;
   #pendingCallbacks = 0;
@@ -78,9 +80,10 @@ export class Worker {
   ) {
     const names = check.topics(topics);
     check.options(options, RULES, ["group", "handler"]);
-    const { group, concurrency = 1, prefetch = 500, leaseMs, filter, canary } = options;
+    const { group, concurrency = 1, prefetch = 500, leaseMs, filter, canary, handlerTimeoutMs } = options;
     this.#options = { ...options };
-    this.#settings = { topics: names, group, concurrency, prefetch, leaseMs, filter, canary };
+    this.#settings = { topics: names, group, concurrency, prefetch, leaseMs, filter, canary, handlerTimeoutMs };
+    this.#breaker = new Breaker(options.breaker);
   }
 
   async run(thread: LeaseThread): Promise<void> {
@@ -98,6 +101,7 @@ export class Worker {
         if (!this.#stopping.signal.aborted) this.#fail(closed("lease thread"));
         this.#changed.notify();
       });
+      if (this.#options.untilEmpty) this.#stopWhenEmpty();
       await sleep(Infinity, this.#stopping.signal);
       await this.#shutDown();
     } finally {
@@ -116,7 +120,20 @@ export class Worker {
     unsubscribe();
   }
 
+  #stopWhenEmpty(): void {
+    const { signal } = this.#stopping;
+    const activity = {
+      waitUntilIdle: () => this.#changed.until(() => this.#tasks.size + this.#running.size === 0, Infinity, signal),
+      deliveries: () => this.#deliveries,
+    };
+    waitUntilEmpty(this.session.transport, this.#settings, activity, signal).then(
+      () => this.#stopping.abort(),
+      (error: unknown) => this.#fail(error),
+    );
+  }
+
   async #shutDown(): Promise<void> {
+    clearTimeout(this.#pauseTimer);
     const { shutdownTimeoutMs = 30_000 } = this.#options;
     const isIdle = () => this.#running.size === 0;
     this.#post({ kind: "stop" });
@@ -149,7 +166,9 @@ export class Worker {
           if (task) task.isConfirmed = true;
           break;
         case "lost":
-          task?.controller.abort(createError("LEASE_EXPIRED", `the lease of ${label(task.job)} was lost`));
+          // An extension also fails if the transaction's settlement has arrived first.
+          if (!task || task.isClaimed) break;
+          task.controller.abort(createError("LEASE_EXPIRED", `the lease of ${labelOf(task.job)} was lost`));
           break;
         case "ended":
           if (task) void this.#report(task, notice.error ? fromData(notice.error) : null);
@@ -166,11 +185,19 @@ export class Worker {
   }
 
   #add({ firstLease, deliveries, memory }: Notice & { kind: "delivered" }): void {
+    this.#deliveries += deliveries.length;
     for (const [index, delivery] of deliveries.entries()) {
       const state = new LeaseState(memory, index);
       const controller = new AbortController();
-      const job = new Job(delivery, this.#settings.group, state, controller);
-      const task = { lease: firstLease + index, job, state, controller, isConfirmed: !delivery.confirmStart };
+      const job = new Job(delivery, this.#settings.group, {
+        // Node creates a signal on its first use, which most handlers avoid.
+        get signal() {
+          return controller.signal;
+        },
+        isLost: () => !task.isClaimed && state.hasExpired(),
+        claim: () => this.#claim(task, delivery.deliveryId),
+      });
+      const task: Task = { lease: firstLease + index, job, state, controller, isConfirmed: !delivery.confirmStart };
       this.#tasks.set(task.lease, task);
       this.#waiting.add(task);
     }
@@ -178,9 +205,8 @@ export class Worker {
 
   #startHandlers(): void {
     for (const task of this.#waiting) {
-      if (this.#stopping.signal.aborted || this.#running.size >= this.#settings.concurrency || this.#mustYield()) {
-        return;
-      }
+      const limit = this.#breaker.limit ?? this.#settings.concurrency;
+      if (this.#stopping.signal.aborted || this.#running.size >= limit || this.#mustYield()) return;
       this.#waiting.delete(task);
       if (task.state.claim()) void this.#process(task);
     }
@@ -211,33 +237,88 @@ export class Worker {
     } else {
       const startedAt = now();
       task.hasStarted = true;
-      this.#finish(task, await this.#handle(task.job), now() - startedAt);
+      const settlement = await this.#handle(task);
+      // This comes first, so that the settlement does not free credit for a breaker that has opened.
+      this.#observe(task.job, settlement);
+      this.#finish(task, settlement, now() - startedAt);
     }
     queueMicrotask(() => this.#startHandlers());
   }
 
-  async #handle(job: Job): Promise<Settlement> {
+  async #handle({ job, lease, state, controller }: Task): Promise<Settlement> {
     try {
-      await job.withSpan(async () => {
-        const sends = new HandlerSends();
-        const result = await sends.collect(() => this.session.closer.invoke(() => this.#options.handler(job)));
-        // An outcome that is returned instead of thrown must not acknowledge the job.
-        if (result instanceof Retry || result instanceof Reject || result instanceof Release) throw result;
-        await sends.wait();
-      });
+      if (this.#settings.handlerTimeoutMs) this.#post({ kind: "start", lease });
+      await callHandler(this.session, job, this.#options);
       return { outcome: ACK };
     } catch (error) {
-      const reason = describe(error).slice(0, REASON_MAX);
-      if (error instanceof Reject) return { outcome: REJECT, reason };
-      if (error instanceof Retry) return { outcome: RETRY, reason, delayMs: error.delayMs };
-      if (error instanceof Release || this.#abandoning.signal.aborted) return { outcome: RELEASE };
-      this.session.warn(`the handler failed for ${label(job)} in attempt ${job.attempt}: ${inspect(error)}`);
-      return { outcome: RETRY, reason: error instanceof Error ? `${error.name}: ${reason}` : reason };
+      if (isOutcome(error)) return settlementOf(error);
+      if (this.#abandoning.signal.aborted) return { outcome: RELEASE };
+      const attempt = `${labelOf(job)} in attempt ${job.attempt}`;
+      if (error instanceof HandlerTimeout) {
+        state.expireAt(0);
+        controller.abort(error);
+        this.session.warn(`${error.message} for ${attempt}`);
+        return timedOut(error.timeoutMs);
+      }
+      this.session.warn(`the handler failed for ${attempt}: ${inspect(error)}`);
+      return { outcome: RETRY, reason: error instanceof Error ? `${error.name}: ${describe(error)}` : describe(error) };
     }
   }
 
+  /** Passes a handler's result to the circuit breaker. A rejection or release is no evidence about the next job. */
+  #observe(job: Job, { outcome, reason = "" }: Settlement): void {
+    const breaker = this.#breaker;
+    const [before, time] = [breaker.state, now()];
+    if (outcome === ACK) breaker.recordSuccess();
+    else if (outcome === RETRY) breaker.recordFailure(time, job.attempt <= 1);
+    if (breaker.state === before || this.#stopping.signal.aborted) return;
+    const pauseMs = Math.round((breaker.pauseEnd ?? time) - time);
+    const event =
+      breaker.state === "open"
+        ? `pausing for ${pauseMs} ms after ${breaker.failures} consecutive failures (last: ${reason})`
+        : "a job succeeded, resuming";
+    this.session.warn(`worker of group ${this.#settings.group}: ${event}`);
+    this.#applyBreaker();
+  }
+
+  #applyBreaker(): void {
+    const { limit, probe, pauseEnd } = this.#breaker;
+    this.#post({ kind: "limit", limit, probe });
+    clearTimeout(this.#pauseTimer);
+    if (pauseEnd === undefined) return;
+    const endPause = () => {
+      this.#breaker.endPause();
+      this.#applyBreaker();
+      this.#startHandlers();
+    };
+    this.#pauseTimer = setTimeout(endPause, Math.max(0, pauseEnd - now()));
+  }
+
+  /** Passes the settlement of a running job to a transaction. The handler's result then no longer applies. */
+  #claim(task: Task, deliveryId: Uint8Array): Claim {
+    if (task.isClaimed) throw alreadySettled(task.job);
+    if (!this.#running.has(task)) {
+      throw createError("LEASE_EXPIRED", `the handler of ${labelOf(task.job)} has returned or timed out`);
+    }
+    task.isClaimed = true;
+    return {
+      group: this.#settings.group,
+      clusterId: this.session.transport.settings.clusterId,
+      deliveryId,
+      accept: () => {
+        this.#tasks.delete(task.lease);
+        this.#post({ kind: "forget", lease: task.lease });
+        this.#changed.notify();
+      },
+      withdraw: (settlement) => this.#post({ kind: "settle", lease: task.lease, settlement }),
+      finish: (error) => void this.#report(task, error),
+    };
+  }
+
   #finish(task: Task, settlement: Settlement, durationMs?: number): void {
-    if (this.#running.delete(task)) this.#post({ kind: "settle", lease: task.lease, settlement, durationMs });
+    if (this.#running.delete(task) && !task.isClaimed) {
+      this.#post({ kind: "settle", lease: task.lease, settlement, durationMs });
+    }
     this.#changed.notify();
   }
 
@@ -247,7 +328,9 @@ export class Worker {
     this.#waiting.delete(task);
     if (!task.hasStarted) return;
     if (!onSettled) {
-      if (error) this.session.warn(`cannot confirm the settlement of ${label(task.job)}: ${error.message}`);
+      // A transaction reports its own failure.
+      if (error && !task.isClaimed)
+        this.session.warn(`cannot confirm the settlement of ${labelOf(task.job)}: ${error.message}`);
       return;
     }
     this.#pendingCallbacks++;
@@ -268,8 +351,4 @@ export class Worker {
   #post(command: Command): void {
     this.#port?.postMessage(command);
   }
-}
-
-function label(job: Job): string {
-  return `${nameOf(job)}@${job.offset}`;
 }

@@ -1,0 +1,83 @@
+// The circuit breaker, which pauses handlers after consecutive failures so that an outage does not use up attempts.
+//
+// The probe is a fresh job, one without a failed attempt, if there is one: the failure of a job that has failed before
+// does not distinguish an outage from a bad job. Such a failure therefore only delays the next probe of that kind.
+
+import * as check from "../check.js";
+import { ReceiveRequest_Probe as Probe } from "../generated/flotilla/v1/queue_pb.js";
+import type { BreakerOptions } from "../options.js";
+
+const RULES: check.Rules<BreakerOptions> = {
+  failures: check.integer(1, 1_000_000),
+  pauseMs: check.milliseconds(1, check.HOUR_MS),
+  pauseMaxMs: check.milliseconds(1, check.HOUR_MS),
+};
+
+export const checkBreaker: check.Rule = (name, value) => {
+  if (typeof value === "boolean") return;
+  check.rule("false, or an object such as { failures, pauseMs }", check.isPlainObject)(name, value);
+  check.options(value as BreakerOptions, RULES);
+};
+
+export class Breaker {
+  state: "closed" | "open" | "half-open" = "closed";
+  /** Which jobs the leaders are to deliver. */
+  probe = Probe.UNSPECIFIED;
+  /** Since the last success. */
+  failures = 0;
+  readonly #threshold: number;
+  readonly #pauseMs: number;
+  readonly #pauseMaxMs: number;
+  /** The consecutive probes that have failed, and the fresh jobs among them. */
+  #probes = 0;
+  #freshProbes = 0;
+  /** The ends of the pauses for fresh jobs and for the others. The second is never earlier. */
+  #freshUntil = 0;
+  #retriesUntil = 0;
+
+  constructor(options: BreakerOptions | boolean = true) {
+    const { failures = 10, pauseMs, pauseMaxMs } = typeof options === "object" ? options : {};
+    this.#threshold = options ? failures : Infinity;
+    this.#pauseMs = pauseMs ?? 1000;
+    this.#pauseMaxMs = pauseMaxMs ?? Math.max(60_000, this.#pauseMs);
+  }
+
+  /** The number of handlers that may run, or `undefined` if the breaker is closed. */
+  get limit(): number | undefined {
+    return { closed: undefined, open: 0, "half-open": 1 }[this.state];
+  }
+
+  /** When {@link endPause} is due, if a pause is running. */
+  get pauseEnd(): number | undefined {
+    if (this.state === "open") return this.#freshUntil;
+    return this.probe === Probe.FRESH_ONLY ? this.#retriesUntil : undefined;
+  }
+
+  endPause(): void {
+    if (this.state === "closed") return;
+    const isEarly = this.state === "open" && this.#freshUntil < this.#retriesUntil;
+    this.probe = isEarly ? Probe.FRESH_ONLY : Probe.FRESH_FIRST;
+    this.state = "half-open";
+  }
+
+  recordSuccess(): void {
+    // That handler started before the breaker opened.
+    if (this.state === "open") return;
+    this.state = "closed";
+    this.probe = Probe.UNSPECIFIED;
+    this.failures = this.#probes = this.#freshProbes = 0;
+  }
+
+  recordFailure(time: number, isFresh: boolean): void {
+    this.failures++;
+    if (this.state === "open" || this.failures < this.#threshold) return;
+    if (this.state === "half-open") {
+      this.#probes++;
+      if (isFresh) this.#freshProbes++;
+    }
+    const end = (probes: number) => time + Math.min(this.#pauseMs * 2 ** Math.min(probes, 16), this.#pauseMaxMs);
+    this.#freshUntil = end(this.#freshProbes);
+    this.#retriesUntil = end(this.#probes);
+    this.state = "open";
+  }
+}
