@@ -40,6 +40,8 @@ export const milliseconds = (min: number, max: number) =>
     `a number of milliseconds from ${min} to ${max}`,
     (value) => typeof value === "number" && value >= min && value <= max,
   );
+export const number = (min: number, max: number) =>
+  rule(`a number from ${min} to ${max}`, (value) => typeof value === "number" && value >= min && value <= max);
 export const oneOf = (...choices: string[]) =>
   rule(choices.map((choice) => `"${choice}"`).join(" or "), (value) => choices.includes(value as string));
 

@@ -1,27 +1,39 @@
 // The entry point: a connection to a cluster.
 
+import * as backlog from "./admin/backlog.js";
+import * as deadLetters from "./admin/dead-letters.js";
+import * as queueGroups from "./admin/queue-groups.js";
 import * as check from "./check.js";
 import { Consumer } from "./consume/consumer.js";
 import { listOffsets } from "./consume/offsets.js";
 import { Reader } from "./consume/reader.js";
 import { bootstrap } from "./net/bootstrap.js";
-import { loadSettings } from "./net/settings.js";
+import { loadSettings, type Settings } from "./net/settings.js";
 import type {
   CallOptions,
   ClientOptions,
   ConsumerOptions,
   CreateTopicOptions,
   DeleteTopicOptions,
+  ListDeadLettersOptions,
   ProducerOptions,
+  PurgeOptions,
+  QueueDepthOptions,
+  QueueGroupOptions,
   ReaderOptions,
+  ReceiverOptions,
+  ReplayOptions,
   TopicOptions,
+  TransactionalProducerOptions,
   WorkerOptions,
 } from "./options.js";
 import { Producer } from "./produce/producer.js";
+import { Receiver } from "./queue/receiver.js";
 import { LeaseThread } from "./queue/thread.js";
 import { Worker } from "./queue/worker.js";
 import { Session } from "./session.js";
 import * as topics from "./topics.js";
+import { TransactionalProducer } from "./transactions/producer.js";
 
 /**
  * Connects to a cluster. `endpoints` lists some of the nodes as `HOST:PORT`, in an array or separated by commas. The
@@ -33,7 +45,11 @@ export function connect(options: ClientOptions): Promise<Client>;
 export async function connect(first?: unknown, second?: ClientOptions): Promise<Client> {
   const [endpoints, options = {}]: [unknown, ClientOptions?] =
     check.isPlainObject(first) && !second ? [undefined, first] : [first, second];
-  const settings = await loadSettings(endpoints, options);
+  return open(await loadSettings(endpoints, options), options);
+}
+
+/** @internal */
+export async function open(settings: Settings, options: ClientOptions): Promise<Client> {
   const { logger = console, connectTimeoutMs = 10_000, signal } = options;
   const session = new Session(settings, (message) => {
     try {
@@ -68,6 +84,17 @@ export class Client {
     return new Producer(this.#openSession(), options);
   }
 
+  /**
+   * Creates a producer for transactions. It fences earlier producers with this ID and aborts their open transaction, so
+   * give each instance of an application its own ID, and keep it across restarts.
+   */
+  async transactionalProducer(
+    transactionalId: string,
+    options: TransactionalProducerOptions = {},
+  ): Promise<TransactionalProducer> {
+    return TransactionalProducer.open(this.#openSession(), transactionalId, options);
+  }
+
   /** Starts to read a topic without a group. */
   async reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
     return Reader.open(this.#openSession(), topic, options);
@@ -82,12 +109,52 @@ export class Client {
    * Calls a handler for each job of a queue group. Delivery is at least once. A background thread extends the leases,
    * even while a handler blocks the event loop.
    *
-   * The worker runs until `options.signal`, SIGTERM, SIGINT, {@link close} or a permanent error. It then releases
+   * The worker runs until `options.signal`, `untilEmpty`, SIGTERM, SIGINT, {@link close} or a permanent error. It then releases
    * prefetched jobs and waits for running handlers. After `shutdownTimeoutMs` or a second process signal, it aborts
    * their `job.signal` and releases their jobs too.
    */
   async work(topics: string | readonly string[], options: WorkerOptions): Promise<void> {
     await new Worker(this.#openSession(), topics, options).run(this.#leaseThread);
+  }
+
+  /** Creates a receiver, which returns the jobs of a queue group in batches for you to settle. */
+  receiver(topic: string, options: ReceiverOptions): Receiver {
+    return new Receiver(this.#openSession(), topic, options);
+  }
+
+  /** Creates a queue group in the topics that do not have it yet, and changes the given settings for all its topics. */
+  configureQueueGroup(topics: string | readonly string[], options: QueueGroupOptions): Promise<queueGroups.QueueGroup> {
+    return queueGroups.configure(this.#session.transport, topics, options);
+  }
+
+  /** Returns a queue group, or rejects with `NotFoundError`. */
+  describeQueueGroup(group: string, options: CallOptions = {}): Promise<queueGroups.QueueGroup> {
+    return queueGroups.describe(this.#session.transport, group, options);
+  }
+
+  /** Counts the unsettled jobs of a queue group. Rejects if a partition stays unavailable. */
+  queueDepth(group: string, options: QueueDepthOptions = {}): Promise<backlog.QueueDepth> {
+    return backlog.queueDepth(this.#session.transport, group, options);
+  }
+
+  /** Returns how far a group is behind the end of its partitions. Rejects if a partition stays unavailable. */
+  groupLag(group: string, options: CallOptions = {}): Promise<backlog.GroupLag> {
+    return backlog.groupLag(this.#session.transport, group, options);
+  }
+
+  /** Returns a queue group's dead letters from a topic, oldest first. A job appears shortly after its last attempt. */
+  listDeadLetters(topic: string, options: ListDeadLettersOptions): Promise<deadLetters.DeadLetter[]> {
+    return deadLetters.list(this.#session.transport, topic, options);
+  }
+
+  /** Delivers dead letters again. This has no timeout. After an interruption, you can repeat the call. */
+  replayDeadLetters(topic: string, options: ReplayOptions): Promise<deadLetters.DeadLetterResult> {
+    return deadLetters.replay(this.#session.transport, topic, options);
+  }
+
+  /** Permanently deletes dead letters. */
+  purgeDeadLetters(topic: string, options: PurgeOptions): Promise<deadLetters.DeadLetterResult> {
+    return deadLetters.purge(this.#session.transport, topic, options);
   }
 
   createTopic(topic: string, options: CreateTopicOptions = {}): Promise<topics.Topic> {
@@ -124,7 +191,7 @@ export class Client {
   }
 
   /**
-   * Stops the workers, closes the readers, consumers and producers, and disconnects. `signal` abandons running handlers
+   * Stops the workers, closes the readers, consumers, receivers and producers, and disconnects. `signal` abandons running handlers
    * and unacknowledged records.
    *
    * In a handler or another callback, this resolves once the other callbacks have returned and the producers are

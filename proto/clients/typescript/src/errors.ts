@@ -4,7 +4,14 @@ import { format } from "node:util";
 
 /** What to do after an error. Newer clusters can add actions. */
 export type Action =
-  "FAIL" | "RETRY" | "REFRESH_METADATA" | "REJOIN" | "REFRESH_MEMBER" | "REINIT_PRODUCER" | (string & {});
+  | "FAIL"
+  | "RETRY"
+  | "REFRESH_METADATA"
+  | "REJOIN"
+  | "REFRESH_MEMBER"
+  | "REINIT_PRODUCER"
+  | "ABORT_TRANSACTION"
+  | (string & {});
 
 /** The fields of a {@link FlotillaError}. */
 export type ErrorDetails = Partial<
@@ -55,8 +62,10 @@ export class OffsetConflictError extends FlotillaError {}
 export class OffsetOutOfRangeError extends FlotillaError {}
 /** A batch has an incorrect checksum or cannot be decoded. */
 export class CorruptBatchError extends FlotillaError {}
-/** The consumer no longer owns the partition, or the worker no longer holds the lease. */
+/** The consumer has lost the partition, the job has lost its lease, or another producer has the transactional ID. */
 export class FencedError extends FlotillaError {}
+/** The transaction has not committed, because of the error in `cause`. The producer can start another one. */
+export class TransactionAbortedError extends FlotillaError {}
 /** A quota, a backlog limit or a node's capacity was exceeded until the timeout. */
 export class ThrottledError extends FlotillaError {}
 /** No node, leader or coordinator completed the request before the timeout. */
@@ -87,6 +96,7 @@ const REASONS: [typeof FlotillaError, string[]][] = [
       "UNRELEASED_INSTANCE_ID",
       "LEASE_EXPIRED",
       "INVALID_RECORD_STATE",
+      "PRODUCER_FENCED",
     ],
   ],
   [ThrottledError, ["QUOTA_EXCEEDED", "OVERLOADED", "DISK_FULL", "GROUP_MAX_SIZE_REACHED"]],

@@ -1,5 +1,8 @@
-// The public API. No other module can be imported from outside the package.
+// The public API. Only this module and testing.ts can be imported from outside the package.
 
+export type { GroupLag, JobCounts, PartitionLag, QueueDepth } from "./admin/backlog.js";
+export type { DeadLetter, DeadLetterResult } from "./admin/dead-letters.js";
+export type { QueueGroup } from "./admin/queue-groups.js";
 export { type Client, connect } from "./client.js";
 export type { Consumer } from "./consume/consumer.js";
 export type { Reader } from "./consume/reader.js";
@@ -18,6 +21,7 @@ export {
   OffsetOutOfRangeError,
   PermissionDeniedError,
   ThrottledError,
+  TransactionAbortedError,
   UnavailableError,
   UnsupportedError,
 } from "./errors.js";
@@ -25,5 +29,9 @@ export type * from "./options.js";
 export { type Partitioner, partitionFor } from "./produce/partitioner.js";
 export type { Producer } from "./produce/producer.js";
 export { type Job, Reject, Release, Retry } from "./queue/job.js";
+export type { ReceivedJob } from "./queue/received.js";
+export type { Receiver } from "./queue/receiver.js";
 export type { ConsumedRecord, Data, Position, Receipt, TopicPartition, TopicPartitionOffset } from "./records.js";
 export type { Topic } from "./topics.js";
+export type { TransactionalProducer } from "./transactions/producer.js";
+export type { Transaction } from "./transactions/transaction.js";

@@ -1,5 +1,6 @@
 // The options of the public API. An unknown option is an error, and `undefined` selects the default.
 
+import type { Consumer } from "./consume/consumer.js";
 import type { FlotillaError } from "./errors.js";
 import type { Partitioner } from "./produce/partitioner.js";
 import type { Job } from "./queue/job.js";
@@ -48,6 +49,19 @@ export interface ProducerOptions {
   deliveryTimeoutMs?: number | undefined;
   /** The ID of the registered schema with which you encode all values. It is stored with the records. */
   schemaId?: number | undefined;
+}
+
+export interface TransactionalProducerOptions extends ProducerOptions {
+  /**
+   * The cluster aborts a transaction that is open for longer, by default at most 15 min. Until then, the transaction of a
+   * crashed process blocks its readers. It also limits `deliveryTimeoutMs`. Default 60 s.
+   */
+  transactionTimeoutMs?: number | undefined;
+}
+
+export interface TransactionOptions {
+  /** A `transactional` consumer. The commit includes all records that it has returned, and an abort rewinds it. */
+  consumer?: Consumer | undefined;
 }
 
 export interface RecordOptions {
@@ -128,6 +142,11 @@ export interface ConsumerOptions extends FetchOptions {
   autoCommit?: boolean | undefined;
   /** Default 5 s. */
   autoCommitIntervalMs?: number | undefined;
+  /**
+   * Whether transactions commit the offsets. This disables `autoCommit`, and a new partition starts only once no open
+   * transaction has an offset for it. Default false.
+   */
+  transactional?: boolean | undefined;
   /** Enables static membership, in which a member keeps its partitions across a restart. */
   instanceId?: string | undefined;
   /** How long the group waits for this member to poll and release partitions. Default 30 s. */
@@ -187,6 +206,77 @@ export interface BreakerOptions {
   pauseMs?: number | undefined;
   /** The longest pause. Default 60 s. */
   pauseMaxMs?: number | undefined;
+}
+
+export interface ReceiverOptions {
+  group: string;
+  /** The time to settle or extend a job, from 1 s to 12 h. Default: the group's `leaseMs`. */
+  leaseMs?: number | undefined;
+  /** Whether to receive only the group's canary share. Default false. */
+  canary?: boolean | undefined;
+}
+
+export interface ReceiveOptions extends CallOptions {
+  /** From 1 to 1,000. Default 100. */
+  maxJobs?: number | undefined;
+  /** How long to wait for the first job. Default: no limit. */
+  timeoutMs?: number | undefined;
+}
+
+/** An omitted setting keeps its value. The defaults apply to a new group. */
+export interface QueueGroupOptions extends CallOptions {
+  group: string;
+  /** The lease of workers and receivers that request none, from 100 ms to 12 h. Default 30 s. */
+  leaseMs?: number | undefined;
+  /** The number of failed attempts after which a job is dead-lettered. Default 5. */
+  maxDeliveries?: number | undefined;
+  /** The limit of leased jobs per partition. Default 2,000. */
+  maxInFlight?: number | undefined;
+  /** With `key`, a job is delivered only after the previous one with its key is settled. Default `none`. */
+  order?: ("none" | "key") | undefined;
+  /** The backoff after the first failed attempt. Default 1 s. */
+  backoffMs?: number | undefined;
+  /** The longest backoff, at most 7 days. Default 5 min. */
+  backoffMaxMs?: number | undefined;
+  /** The factor by which the backoff grows after each failure. Default 2. */
+  backoffMultiplier?: number | undefined;
+  /** The largest fraction by which a backoff is shortened at random. Default 0.2. */
+  backoffJitter?: number | undefined;
+  /** Default `null`, which means `TOPIC.GROUP.dlq`. */
+  deadLetterTopic?: (string | null) | undefined;
+  /** Whether a dead letter has a copy of the record instead of a reference to it. Default true. */
+  deadLetterCopyValue?: boolean | undefined;
+  /** The group skips the records that do not match this expression. `null` removes it. */
+  filter?: (string | null) | undefined;
+  /** The limit of deliveries across all workers. `null` removes it. */
+  maxRate?: ({ readonly records: number; readonly periodMs: number } | null) | undefined;
+  /** The share of the jobs that canary workers receive, from 0 to 100. `null` removes it. */
+  canaryPercent?: (number | null) | undefined;
+}
+
+export interface DeadLetterSelection extends CallOptions {
+  group: string;
+  /** Conditions such as `cause=REJECTED reason~timeout age<1h`. Default: all dead letters. */
+  filter?: string | undefined;
+}
+
+export interface ListDeadLettersOptions extends DeadLetterSelection {
+  /** Default: no limit. */
+  limit?: number | undefined;
+}
+
+export interface PurgeOptions extends DeadLetterSelection {
+  /** Selects dead letters by their `storedOffset` instead of a filter. An empty array selects none. */
+  storedOffsets?: readonly bigint[] | undefined;
+  /** Whether to only count the selected dead letters. Default false. */
+  dryRun?: boolean | undefined;
+}
+
+export interface ReplayOptions extends PurgeOptions {
+  /** Whether to append the records to their topic, where every group receives them. Default: only this group does. */
+  republish?: boolean | undefined;
+  /** Default: no limit. */
+  recordsPerSecond?: number | undefined;
 }
 
 export interface QueueDepthOptions extends CallOptions {

@@ -22,8 +22,8 @@ export class Session {
   readonly outcomes: Outcomes;
   /** Open readers, consumers and workers. They close first, because their callbacks may still send. A consumer waits for the producers. */
   readonly receivers = new Set<Resource>();
-  /** The producers that have unacknowledged records or unreported failures. */
-  readonly producers = new Set<Resource & { flush(options: CallOptions): Promise<void> }>();
+  /** The transactional producers, and the others that have unacknowledged records or unreported failures. */
+  readonly producers = new Set<Resource & { flush?(options: CallOptions): Promise<void> }>();
 
   constructor(
     settings: Settings,
@@ -37,7 +37,7 @@ export class Session {
 
   async flush(options: CallOptions): Promise<void> {
     if (options.signal?.aborted) return;
-    await Promise.all([...this.producers].map((producer) => producer.flush(options)));
+    await Promise.all([...this.producers].map(async (producer) => producer.flush?.(options)));
   }
 
   /** Closes everything, and then throws the first error. */

@@ -157,12 +157,13 @@ function logWarnings(session: Session, warnings: Warnings | undefined): void {
   for (const message of warnings?.messages ?? []) session.warn(message);
 }
 
-/** Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */
-function isTransient(error: FlotillaError): boolean {
+/** @internal Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */
+export function isTransient(error: FlotillaError): boolean {
   return error.retriable && !["NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED"].includes(error.reason);
 }
 
-function hadNoEffect(error: FlotillaError): boolean {
+/** @internal */
+export function hadNoEffect(error: FlotillaError): boolean {
   return isTransient(error) && !error.outcomeUnknown;
 }
 

@@ -1,6 +1,6 @@
 // Batch codecs without native code. Node 20 has neither Zstandard nor LZ4 built in.
 
-import * as zstd from "@bokuweb/zstd-wasm";
+import * as zstd from "../embedded/zstd.js";
 import { Compression } from "../generated/flotilla/v1/records_pb.js";
 import { compressLz4, decompressLz4 } from "./lz4.js";
 

@@ -8,7 +8,7 @@ import { nameOf } from "../records.js";
 import type { Checkpoint } from "./cursor.js";
 import { isSameOwnership, type Member, type Membership } from "./member.js";
 
-const OFFSETS_PER_REQUEST = 10_000;
+export const OFFSETS_PER_REQUEST = 10_000;
 /** Leaves a final commit the time to try another node. */
 const COMMIT_ATTEMPT_MS = 4000;
 
@@ -60,10 +60,7 @@ export class Committer {
       if (number > (progress.committable?.number ?? 0)) progress.committable = { position, number };
     }
     const { member, signal } = this;
-    const shouldRetry = (error: FlotillaError) => {
-      if (error.action === "REJOIN") member.fence(membership, error.message);
-      return error.retriable || error.action === "REFRESH_MEMBER";
-    };
+    const shouldRetry = (error: FlotillaError) => recoverCommit(member, membership, error);
     const options = { timeoutMs, attemptTimeoutMs: COMMIT_ATTEMPT_MS, signal, shouldRetry };
     for (let at = 0; at < partitions.length; at += OFFSETS_PER_REQUEST) {
       await member.transport.retry(`commit to group ${member.options.group}`, options, (ms) =>
@@ -96,8 +93,7 @@ export class Committer {
       progress.committed = undefined;
       progress.commitNumber = commitNumber;
       sent.set(nameOf(entry), [progress, offset]);
-      const { topic, partition, topicId } = entry;
-      offsets.push({ topic, partition, topicId, committedOffset: offset, committedLeaderEpoch: leaderEpoch });
+      offsets.push(toOffsetCommit(entry, offset, leaderEpoch));
     }
     if (offsets.length > 0) {
       const request = { groupId: options.group, memberId, memberEpoch: membership.epoch, commitNumber, offsets };
@@ -123,4 +119,14 @@ export class Committer {
     const error = errors.find(({ action }) => action !== "FAIL") ?? errors[0];
     if (error) throw error;
   }
+}
+
+/** Applies the error of a commit to the member, and returns whether to retry. */
+export function recoverCommit(member: Member, membership: Membership, error: FlotillaError): boolean {
+  if (error.action === "REJOIN") member.fence(membership, error.message);
+  return error.retriable || error.action === "REFRESH_MEMBER";
+}
+
+export function toOffsetCommit({ topic, partition, topicId }: Assignment_Entry, offset: bigint, leaderEpoch?: bigint) {
+  return { topic, partition, topicId, committedOffset: offset, committedLeaderEpoch: leaderEpoch };
 }

@@ -21,12 +21,14 @@ import { FETCH_RULES, FetchBuffer } from "./buffer.js";
 import { Committer, type Progress } from "./commits.js";
 import { entriesOf, isSameOwnership, Member, type Membership } from "./member.js";
 import { Poller } from "./poller.js";
+import { TransactionalOffsets } from "./transactional.js";
 
 const RULES: check.Rules<ConsumerOptions> = {
   group: check.group,
   start: check.oneOf("earliest", "latest"),
   autoCommit: check.boolean,
   autoCommitIntervalMs: check.milliseconds(10, check.DAY_MS),
+  transactional: check.boolean,
   instanceId: check.text,
   rebalanceTimeoutMs: check.milliseconds(1000, check.DAY_MS),
   maxPollIntervalMs: check.milliseconds(100, check.DAY_MS),
@@ -52,6 +54,7 @@ export class Consumer extends Poller {
   readonly #barrier: CommitBarrier;
   readonly #committer: Committer;
   readonly #closer: Closer;
+  readonly #transactional: TransactionalOffsets | undefined;
   // What the application has seen, which can be behind the member.
   readonly #owned = new Map<string, Progress>();
   #membership: Membership;
@@ -66,12 +69,15 @@ export class Consumer extends Poller {
     this.#session = session;
     this.#options = options;
     this.#closer = new Closer(session.warn);
-    this.#autoCommit = options.autoCommit ?? true;
+    this.#autoCommit = options.autoCommit ?? !options.transactional;
     this.#buffer = new FetchBuffer(session.routes, options, options.group);
     this.#member = new Member(session.transport, topics, options, this.#buffer.changed);
     this.#barrier = new CommitBarrier(session.outcomes, topics);
     this.#committer = new Committer(this.#member, this.#barrier, this.#buffer.signal);
     this.#membership = this.#member.current;
+    if (options.transactional) {
+      this.#transactional = new TransactionalOffsets(this.#member, this.#buffer, this.#owned, () => this.#membership);
+    }
     session.receivers.add(this);
   }
 
@@ -79,6 +85,11 @@ export class Consumer extends Poller {
   static async open(session: Session, topics: string | readonly string[], options: ConsumerOptions): Promise<Consumer> {
     const names = check.topics(topics);
     check.options(options, RULES, ["group"]);
+    if (options.transactional && options.autoCommit) {
+      throw invalid(
+        "both transactional and autoCommit are set: remove autoCommit, because transactions commit the offsets",
+      );
+    }
     const consumer = new Consumer(session, names, { ...options });
     try {
       await consumer.#join(names);
@@ -88,6 +99,11 @@ export class Consumer extends Poller {
       throw error;
     }
     return consumer;
+  }
+
+  /** @internal */
+  get transactionalOffsets(): TransactionalOffsets | undefined {
+    return this.#transactional;
   }
 
   /** Returns the member's partitions as of the last poll. */
@@ -157,6 +173,7 @@ export class Consumer extends Poller {
         const records = this.#buffer.take(limit);
         if (records.length > 0) {
           this.#polls++;
+          this.#transactional?.onReturned(records);
           return records;
         }
         // The positions also advance over filtered and aborted records.
@@ -266,7 +283,10 @@ export class Consumer extends Poller {
       topicId: entry.topicId,
     };
     const progress = { entry, processed, committed: entry.committedOffset };
-    this.#buffer.start(entry, processed);
+    const previous = this.#owned.get(nameOf(entry));
+    if (previous) this.#transactional?.onDropped(previous);
+    if (this.#transactional) this.#transactional.start(progress);
+    else this.#buffer.start(entry, processed);
     this.#owned.set(nameOf(entry), progress);
     return progress;
   }
@@ -295,9 +315,10 @@ export class Consumer extends Poller {
   }
 
   #drop(partitions: Progress[]): void {
-    for (const { entry } of partitions) {
-      this.#buffer.remove(entry);
-      this.#owned.delete(nameOf(entry));
+    for (const progress of partitions) {
+      this.#transactional?.onDropped(progress);
+      this.#buffer.remove(progress.entry);
+      this.#owned.delete(nameOf(progress.entry));
     }
   }
 

@@ -26,6 +26,8 @@ export interface Checkpoint {
   readonly offset: bigint | "earliest" | "latest";
   readonly leaderEpoch?: bigint;
   readonly topicId?: string;
+  /** If set, the checkpoint is a placeholder for the result of this lookup. */
+  readonly locate?: (signal: AbortSignal) => Promise<Checkpoint>;
 }
 
 /** What the cursors of a reader or consumer share. */
@@ -116,6 +118,7 @@ export class Cursor {
   async #fetch(signal: AbortSignal) {
     const { routes, isolation } = this.context;
     if (this.#throttleMs > 0) await sleep(this.#throttleMs, signal);
+    if (this.#fetchFrom.locate) this.#fetchFrom = await this.#fetchFrom.locate(signal);
     const offset = await resolveOffset(routes, this.source, this.#fetchFrom.offset, isolation, signal);
     this.#fetchFrom = { ...this.#fetchFrom, offset };
     const fetched = await routes.atLeader(this.source, ATTEMPT_TIMEOUT_MS, signal, (leader, signal) =>

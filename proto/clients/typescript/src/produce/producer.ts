@@ -15,6 +15,7 @@ import type {
 import type { Data, Receipt } from "../records.js";
 import type { Session } from "../session.js";
 import { checkUsage } from "../topics.js";
+import type { Scope } from "../transactions/scope.js";
 import { Condition, now, sharedController } from "../waiting.js";
 import { Delivery, type Outcome } from "./delivery.js";
 import { Failures } from "./outcomes.js";
@@ -28,7 +29,8 @@ const TOPIC_SHARE = 7 / 8;
 const WARNING_INTERVAL_MS = 10_000;
 const CODECS = { none: Compression.UNSPECIFIED, lz4: Compression.LZ4, zstd: Compression.ZSTD };
 
-const RULES: check.Rules<ProducerOptions> = {
+/** @internal */
+export const PRODUCER_RULES: check.Rules<ProducerOptions> = {
   compression: check.oneOf(...Object.keys(CODECS)),
   partitioner: checkPartitioner,
   batchBytes: check.integer(1024, BATCH_MAX_BYTES),
@@ -65,15 +67,16 @@ export class Producer {
   /** The failures whose promises were ignored. */
   readonly #failures = new Failures();
   /** The requests for warnings about delivery and expiry times, by topic. */
-  readonly #timeChecks = new Map<string, Promise<void>>();
+  readonly #timeChecks: Map<string, Promise<void>>;
   #calls = 0;
   #pendingBytes = 0;
   #warnedAt = -Infinity;
   #isClosed = false;
 
-  /** @internal */
-  constructor(session: Session, options: ProducerOptions) {
-    check.options(options, RULES);
+  /** @internal Each transaction has its own producer, which inherits the quota and warnings of the previous one. */
+  constructor(session: Session, options: ProducerOptions, scope?: Scope, previous?: Producer) {
+    check.options(options, PRODUCER_RULES);
+    this.#timeChecks = previous ? previous.#timeChecks : new Map<string, Promise<void>>();
     this.#session = session;
     this.#partitioner = options.partitioner;
     this.#bufferBytes = options.bufferBytes ?? 32 << 20;
@@ -83,8 +86,9 @@ export class Producer {
       compression: CODECS[options.compression ?? "lz4"],
       batchBytes: options.batchBytes ?? 1 << 20,
       schemaId: options.schemaId,
-      signal: this.#abandoned.signal,
-      throttledUntil: 0,
+      signal: scope?.signal ?? this.#abandoned.signal,
+      scope,
+      throttledUntil: previous ? previous.#shared.throttledUntil : 0,
     };
   }
 
@@ -190,18 +194,25 @@ export class Producer {
     const delivery = new Delivery(topic);
     const number = ++this.#calls;
     this.#pending.set(number, delivery);
-    this.#session.outcomes.add(delivery);
     const state = this.#stateOf(topic);
     state.pendingBytes += size;
     this.#pendingBytes += size;
-    this.#session.producers.add(this);
+    // The records of a transaction are not lost if they fail, because its commit then fails too.
+    const { scope } = this.#shared;
+    if (!scope) {
+      this.#session.outcomes.add(delivery);
+      this.#session.producers.add(this);
+    }
     const settle = (outcome: Outcome) => {
       this.#pending.delete(number);
       state.pendingBytes -= size;
       this.#pendingBytes -= size;
       delivery.settle(outcome);
-      this.#session.outcomes.settled(delivery);
-      if (outcome instanceof FlotillaError && !delivery.isObserved) this.#keepFailure(delivery, outcome);
+      if (!scope) this.#session.outcomes.settled(delivery);
+      if (outcome instanceof FlotillaError) {
+        if (scope) scope.fail(outcome);
+        else if (!delivery.isObserved) this.#keepFailure(delivery, outcome);
+      }
       this.#unregisterIfIdle();
       this.#progressed.notify();
     };

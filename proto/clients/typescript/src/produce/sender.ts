@@ -12,6 +12,7 @@ import type { Routes } from "../net/routes.js";
 import { fromWire } from "../net/status.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { type Carrier, inSendSpan } from "../tracing.js";
+import type { Scope } from "../transactions/scope.js";
 import { now, sleep } from "../waiting.js";
 import type { Outcome } from "./delivery.js";
 import type { Prepared } from "./record.js";
@@ -43,6 +44,8 @@ export interface Shared {
   readonly batchBytes: number;
   readonly schemaId: number | undefined;
   readonly signal: AbortSignal;
+  /** The transaction of all records, which supplies the producer ID and epoch. */
+  readonly scope: Scope | undefined;
   throttledUntil: number;
   identity?: Promise<InitProducerResponse>;
 }
@@ -54,7 +57,7 @@ export class Sender {
   #batchBytes: number;
   #topicId = "";
   #identity: Shared["identity"];
-  #stamp = { producerId: 0n, producerEpoch: 0n, baseSequence: 0n };
+  #stamp: { producerId: bigint; producerEpoch: bigint; baseSequence: bigint };
   /** The start of the first attempt that may have stored the batch. Only the wall clock advances during a suspend. */
   #uncertainSince: { monotonic: number; wall: number } | undefined;
 
@@ -63,6 +66,8 @@ export class Sender {
     private readonly target: TopicPartition,
   ) {
     this.#batchBytes = shared.batchBytes;
+    const { producerId = 0n, producerEpoch = 0n } = shared.scope?.identity ?? {};
+    this.#stamp = { producerId, producerEpoch, baseSequence: 0n };
   }
 
   get hasQueued(): boolean {
@@ -118,6 +123,7 @@ export class Sender {
       compression,
     );
     batch.schemaId = this.shared.schemaId;
+    batch.transactional = this.shared.scope !== undefined;
     const options = {
       timeoutMs: deadline - now(),
       signal,
@@ -143,7 +149,7 @@ export class Sender {
       throw createError("QUOTA_EXCEEDED", "the producer is throttled", { action: "RETRY" });
     }
     if (now() >= deadline) throw createError("REQUEST_TIMED_OUT", "the record was still queued", { action: "RETRY" });
-    if (this.#identity) return;
+    if (this.#identity || shared.scope) return;
     this.#identity = shared.identity ??= transport.call(
       transport.preferred,
       Transactions.method.initProducer,
@@ -161,9 +167,12 @@ export class Sender {
   }
 
   #attempt(entries: Entry[], batch: RecordBatch, carrier: Carrier, timeoutMs: number): Promise<Entry[]> {
-    const { routes } = this.shared;
+    const { routes, scope } = this.shared;
     return routes.atLeader(this.target, timeoutMs, this.shared.signal, async ({ endpoint, topicId }, signal) => {
-      if (this.#topicId && this.#topicId !== topicId) this.#nextEpoch();
+      if (this.#topicId && this.#topicId !== topicId) {
+        if (scope) throw createError("TRANSACTION_ABORTABLE", `topic ${this.target.topic} was deleted and recreated`);
+        this.#nextEpoch();
+      }
       this.#topicId = topicId;
       const earlier = this.#uncertainSince;
       if (earlier && Math.max(now() - earlier.monotonic, Date.now() - earlier.wall) >= RETRY_WINDOW_MS) {
@@ -183,8 +192,10 @@ export class Sender {
         batch,
         timeoutMs: nodeTimeoutMs,
         expectedOffset: entries[0]?.expectedOffset,
+        transactionalId: scope?.identity.transactionalId,
       };
       signal.throwIfAborted();
+      scope?.touch();
       this.#uncertainSince ??= { monotonic: now(), wall: Date.now() };
       const response = await routes.transport
         .call(endpoint, Log.method.produce, request, timeoutMs, signal)
@@ -252,6 +263,7 @@ export class Sender {
     if (!IDENTITY_LOST.includes(error.reason) && error.action !== "REINIT_PRODUCER") {
       return error.retriable || error.outcomeUnknown;
     }
+    if (this.shared.scope) return false;
     this.#discardIdentity();
     // A new ID would defeat deduplication, or hide that the partition has lost acknowledged records.
     return !this.#uncertainSince && error.reason !== "OUT_OF_ORDER_SEQUENCE";

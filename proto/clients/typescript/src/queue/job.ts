@@ -8,7 +8,7 @@ import type { Claim, Settlement } from "./settlement.js";
 
 /** @internal What a job needs from the worker or receiver that holds its lease. */
 export interface JobLease {
-  readonly signal: AbortSignal;
+  readonly controller: { readonly signal: AbortSignal };
   isLost(): boolean;
   claim?(): Claim;
 }
@@ -33,7 +33,7 @@ export class Job extends ConsumedRecord {
 
   /** Aborted when the lease is lost, when the handler times out, or when a stopping worker no longer waits for the handler. */
   get signal(): AbortSignal {
-    return this.#lease.signal;
+    return this.#lease.controller.signal;
   }
 
   /** @internal */

@@ -10,8 +10,9 @@ import type { Duplex } from "../net/transport.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { now } from "../waiting.js";
 import { DEFAULT_LEASE_MS, type LeaseState, type QueueSettings } from "./messages.js";
-import { interpret, SETTLE_TIMEOUT_MS, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./settlement.js";
+import { interpret, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./settlement.js";
 
+const SETTLE_TIMEOUT_MS = 60_000;
 const { EXTEND } = pb.SettleRequest_Outcome;
 
 export interface Lease {

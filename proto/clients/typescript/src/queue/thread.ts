@@ -2,8 +2,10 @@
 // handler that blocks the event loop would stop the extension of every lease.
 
 import { once } from "node:events";
-import { join } from "node:path";
+import { existsSync } from "node:fs";
+import { basename, join } from "node:path";
 import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
+import { THREAD_SCRIPT } from "../embedded/thread.js";
 import { describe } from "../errors.js";
 import type { Session } from "../session.js";
 import { Dispatcher } from "./dispatcher.js";
@@ -33,7 +35,8 @@ export class LeaseThread {
     const workerData: ThreadData = { settings, preferred, nodes: addresses.advertised };
     try {
       // The application's flags, such as --import, do not apply to this thread.
-      const thread = new Worker(join(__dirname, "thread-main.js"), { workerData, execArgv: [] });
+      const file = findEntryPoint();
+      const thread = new Worker(file ?? THREAD_SCRIPT, { workerData, execArgv: [], eval: !file });
       await once(thread, "message");
       thread.on("message", warn);
       thread.on("error", (error) => warn(`the lease thread has failed: ${describe(error)}`));
@@ -41,11 +44,15 @@ export class LeaseThread {
       thread.unref();
       return thread;
     } catch (error) {
-      warn(
-        `cannot start the lease thread, so leases expire while the event loop is blocked: ${describe(error)}; ` +
-          "if you use a bundler, mark flotilla-client as external",
-      );
+      warn(`cannot start the lease thread, so leases expire while the event loop is blocked: ${describe(error)}`);
       return undefined;
     }
   }
+}
+
+/** A bundle does not have this file. Elsewhere it is preferred, because it uses the installed dependencies. */
+function findEntryPoint(): string | undefined {
+  if (typeof __filename !== "string" || basename(__filename) !== "thread.js") return undefined;
+  const file = join(__filename, "../thread-main.js");
+  return existsSync(file) ? file : undefined;
 }

@@ -190,10 +190,7 @@ export class Worker {
       const state = new LeaseState(memory, index);
       const controller = new AbortController();
       const job = new Job(delivery, this.#settings.group, {
-        // Node creates a signal on its first use, which most handlers avoid.
-        get signal() {
-          return controller.signal;
-        },
+        controller,
         isLost: () => !task.isClaimed && state.hasExpired(),
         claim: () => this.#claim(task, delivery.deliveryId),
       });

@@ -1,0 +1,144 @@
+// Creates, changes and reads queue groups.
+
+import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import * as check from "../check.js";
+import { createError, invalid, NotFoundError } from "../errors.js";
+import { type Group, Groups, GroupType } from "../generated/flotilla/v1/groups_pb.js";
+import { QueuePolicy_Order, type QueuePolicy as WirePolicy } from "../generated/flotilla/v1/queue_pb.js";
+import type { RetryOptions } from "../net/retry.js";
+import type { Transport } from "../net/transport.js";
+import type { CallOptions, QueueGroupOptions } from "../options.js";
+import { DEFAULT_LEASE_MS, LEASE_MAX_MS } from "../queue/messages.js";
+import { isTransient } from "../topics.js";
+
+type QueueSettings = {
+  readonly [K in Exclude<keyof QueueGroupOptions, "group" | "signal">]-?: Exclude<QueueGroupOptions[K], undefined>;
+};
+
+/** A queue group with its effective settings. */
+export interface QueueGroup extends QueueSettings {
+  readonly name: string;
+  readonly topics: readonly string[];
+}
+
+/** In the other fields of a policy, 0 selects the default. */
+const DEFAULT_JITTER = 0.2;
+const BACKOFF_MAX_MS = 7 * check.DAY_MS;
+const RATE_RULES = { records: check.integer(1, 1_000_000_000), periodMs: check.integer(1, check.DAY_MS) };
+
+const RULES: check.Rules<QueueGroupOptions> = {
+  group: check.group,
+  leaseMs: check.milliseconds(100, LEASE_MAX_MS),
+  maxDeliveries: check.integer(1, 1000),
+  maxInFlight: check.integer(1, 10_000),
+  order: check.oneOf("none", "key"),
+  backoffMs: check.milliseconds(0, BACKOFF_MAX_MS),
+  backoffMaxMs: check.milliseconds(0, BACKOFF_MAX_MS),
+  backoffMultiplier: check.number(1, 100),
+  backoffJitter: check.number(0, 1),
+  deadLetterTopic: check.nullable(check.name),
+  deadLetterCopyValue: check.boolean,
+  filter: check.nullable(check.text),
+  maxRate: check.nullable((_, rate) => check.options(rate as typeof RATE_RULES, RATE_RULES, ["records", "periodMs"])),
+  canaryPercent: check.nullable(check.number(0, 100)),
+  signal: check.signal,
+};
+
+const UPDATE_PATHS = { filter: "filter", maxRate: "max_rate", canaryPercent: "canary_percent" };
+
+/** @internal */
+export async function configure(
+  transport: Transport,
+  topics: string | readonly string[],
+  options: QueueGroupOptions,
+): Promise<QueueGroup> {
+  const names = check.topics(topics);
+  check.options(options, RULES, ["group"]);
+  const { group, filter, maxRate, canaryPercent, signal } = options;
+  // The request replaces the whole policy.
+  const current = await get(transport, group, { signal }).catch((error: unknown) => {
+    if (!(error instanceof NotFoundError)) throw error;
+  });
+  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
+    options[key as keyof QueueGroupOptions] === undefined ? [] : [path],
+  );
+  const request = {
+    group: {
+      groupId: group,
+      groupType: GroupType.QUEUE,
+      topics: names,
+      queuePolicy: mergePolicy(current?.queuePolicy, options),
+      filter: filter ? { expression: filter } : undefined,
+      maxRate: maxRate ? { records: BigInt(maxRate.records), period: durationFromMs(maxRate.periodMs) } : undefined,
+      canaryPercent: canaryPercent ?? undefined,
+    },
+    updateMask: { paths: ["queue_policy", ...paths] },
+  };
+  const updated = await transport.callAny(`configure group ${group}`, Groups.method.updateGroup, request, {
+    signal,
+    shouldRetry: isTransient,
+  });
+  for (const { message } of updated.warnings) transport.warn(message);
+  return fromWire(updated);
+}
+
+/** @internal */
+export async function describe(transport: Transport, group: string, options: CallOptions): Promise<QueueGroup> {
+  check.group("group", group);
+  check.options(options, { signal: check.signal });
+  return read(transport, group, options);
+}
+
+/** @internal */
+export async function read(transport: Transport, group: string, options: RetryOptions): Promise<QueueGroup> {
+  return fromWire(await get(transport, group, options));
+}
+
+async function get(transport: Transport, groupId: string, options: RetryOptions): Promise<Group> {
+  const group = await transport.callAny(`describe group ${groupId}`, Groups.method.getGroup, { groupId }, options);
+  if (group.groupType === GroupType.QUEUE) return group;
+  throw createError("GROUP_TYPE_MISMATCH", `group ${groupId} is a consumer group: pass the name of a queue group`);
+}
+
+function mergePolicy(current: WirePolicy | undefined, options: QueueGroupOptions) {
+  const { backoffMs, backoffMaxMs, order, deadLetterTopic } = options;
+  if (backoffMs !== undefined && backoffMaxMs !== undefined && backoffMaxMs < backoffMs) {
+    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
+  }
+  const time = (ms: number | undefined) => (ms === undefined ? undefined : durationFromMs(Math.ceil(ms)));
+  return {
+    leaseDuration: time(options.leaseMs) ?? current?.leaseDuration,
+    maxDeliveries: options.maxDeliveries ?? current?.maxDeliveries,
+    maxInFlight: options.maxInFlight ?? current?.maxInFlight,
+    order: order ? { none: QueuePolicy_Order.NONE, key: QueuePolicy_Order.KEY }[order] : current?.order,
+    backoff: {
+      initial: time(backoffMs) ?? current?.backoff?.initial,
+      max: time(backoffMaxMs) ?? current?.backoff?.max,
+      multiplier: options.backoffMultiplier ?? current?.backoff?.multiplier,
+      jitter: options.backoffJitter ?? current?.backoff?.jitter ?? DEFAULT_JITTER,
+    },
+    deadLetterTopic: deadLetterTopic === null ? "" : (deadLetterTopic ?? current?.deadLetterTopic),
+    deadLetterCopyValue: options.deadLetterCopyValue ?? current?.deadLetterCopyValue,
+  };
+}
+
+function fromWire({ groupId, topics, queuePolicy: policy, filter, maxRate, canaryPercent }: Group): QueueGroup {
+  const time = (duration: Duration | undefined) => (duration ? durationMs(duration) : 0);
+  return {
+    name: groupId,
+    topics,
+    leaseMs: time(policy?.leaseDuration) || DEFAULT_LEASE_MS,
+    maxDeliveries: policy?.maxDeliveries ?? 0,
+    maxInFlight: policy?.maxInFlight ?? 0,
+    order: policy?.order === QueuePolicy_Order.KEY ? "key" : "none",
+    backoffMs: time(policy?.backoff?.initial),
+    backoffMaxMs: time(policy?.backoff?.max),
+    backoffMultiplier: policy?.backoff?.multiplier ?? 0,
+    backoffJitter: policy?.backoff?.jitter ?? DEFAULT_JITTER,
+    deadLetterTopic: policy?.deadLetterTopic || null,
+    deadLetterCopyValue: policy?.deadLetterCopyValue ?? true,
+    filter: filter?.expression ?? null,
+    maxRate: maxRate ? { records: Number(maxRate.records), periodMs: time(maxRate.period) } : null,
+    canaryPercent: canaryPercent ?? null,
+  };
+}

@@ -1,0 +1,3 @@
+// The Zstandard codec with its WebAssembly module inlined. scripts/embed.mjs writes the code.
+
+export { compress, decompress, init } from "@bokuweb/zstd-wasm";

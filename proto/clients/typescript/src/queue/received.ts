@@ -1,0 +1,165 @@
+// A job that the application settles itself, and its lease.
+
+import * as check from "../check.js";
+import { amend, createError, describe, FencedError } from "../errors.js";
+import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import type { Transport } from "../net/transport.js";
+import { now } from "../waiting.js";
+import { alreadySettled, Job, type JobLease, labelOf, Retry, settlementOf } from "./job.js";
+import { LEASE_MAX_MS } from "./messages.js";
+import type { Claim, Settlement } from "./settlement.js";
+import type { Settler } from "./settler.js";
+
+const { ACK, EXTEND, REJECT, RELEASE } = SettleRequest_Outcome;
+
+/** @internal */
+export const checkLease = check.milliseconds(1000, LEASE_MAX_MS);
+
+/**
+ * A job from `Receiver.receive`. Its methods resolve when the cluster has accepted the outcome, and reject with
+ * `FencedError` if the lease was lost. Calls in the same turn of the event loop share a request.
+ */
+export class ReceivedJob extends Job {
+  readonly #lease: HeldLease;
+
+  /** @internal */
+  constructor(delivery: Delivery, group: string, lease: HeldLease) {
+    super(delivery, group, lease);
+    this.#lease = lease;
+  }
+
+  /** Completes the job. */
+  async ack(): Promise<void> {
+    await this.#lease.settle({ outcome: ACK });
+  }
+
+  /** Fails this attempt. The job is redelivered after `delayMs` (at most 7 days), or else after the group's backoff. */
+  async retry(reason = "", options: { delayMs?: number | undefined } = {}): Promise<void> {
+    await this.#lease.settle(settlementOf(new Retry(reason, options)));
+  }
+
+  /** Dead-letters the job. */
+  async reject(reason = ""): Promise<void> {
+    check.rule("a string", (value) => typeof value === "string")("reason", reason);
+    await this.#lease.settle({ outcome: REJECT, reason });
+  }
+
+  /** Returns the job to the queue without counting an attempt. */
+  async release(): Promise<void> {
+    await this.#lease.settle({ outcome: RELEASE });
+  }
+
+  /** Restarts the lease, by default with its original duration. */
+  async extend(options: { leaseMs?: number | undefined } = {}): Promise<void> {
+    check.options(options, { leaseMs: checkLease });
+    await this.#lease.extend(options.leaseMs);
+  }
+}
+
+/** @internal What the leases of a receiver share. */
+export interface LeaseOwner {
+  readonly transport: Transport;
+  readonly group: string;
+  readonly settler: Settler;
+  /** The leases that have been neither settled nor lost. */
+  readonly held: Set<HeldLease>;
+  hasWarned?: boolean;
+}
+
+/** @internal */
+export class HeldLease implements JobLease {
+  readonly controller = new AbortController();
+  readonly job: ReceivedJob;
+  readonly #deliveryId: Uint8Array;
+  #expiresAt = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #isSettled = false;
+
+  constructor(
+    private readonly owner: LeaseOwner,
+    delivery: Delivery,
+    private readonly leaseMs: number,
+  ) {
+    // A view would keep the whole response in memory.
+    this.#deliveryId = Uint8Array.from(delivery.deliveryId);
+    this.job = new ReceivedJob(delivery, owner.group, this);
+    owner.held.add(this);
+    this.#expireAt(now() + leaseMs);
+  }
+
+  isLost(): boolean {
+    return now() >= this.#expiresAt;
+  }
+
+  /** The leader decides whether the lease is still valid, so this also sends the settlement of an expired one. */
+  async settle(settlement: Settlement): Promise<void> {
+    this.#markSettled();
+    await this.#send(settlement);
+  }
+
+  async extend(leaseMs = this.leaseMs): Promise<void> {
+    if (this.#isSettled) throw alreadySettled(this.job);
+    const sentAt = now();
+    await this.#send({ outcome: EXTEND, delayMs: leaseMs });
+    if (this.owner.held.has(this)) this.#expireAt(sentAt + leaseMs);
+  }
+
+  claim(): Claim {
+    this.#markSettled();
+    return {
+      group: this.owner.group,
+      clusterId: this.owner.transport.settings.clusterId,
+      deliveryId: this.#deliveryId,
+      accept: () => undefined,
+      withdraw: (settlement) => this.#sendInBackground(settlement),
+      finish: (error) => {
+        if (error) this.#lose(error);
+      },
+    };
+  }
+
+  /** Releases the job on behalf of the application. */
+  giveBack(cause: Error, unprocessed: boolean): void {
+    this.#lose(cause);
+    this.#sendInBackground({ outcome: RELEASE, unprocessed });
+  }
+
+  #sendInBackground(settlement: Settlement): void {
+    this.#send(settlement).catch((error: unknown) => {
+      if (error instanceof FencedError || this.owner.hasWarned) return;
+      this.owner.hasWarned = true;
+      this.owner.transport.warn(`some jobs are redelivered only after their leases expire: ${describe(error)}`);
+    });
+  }
+
+  async #send(settlement: Settlement): Promise<void> {
+    try {
+      await this.owner.settler.settle(this.#deliveryId, settlement);
+    } catch (cause) {
+      const error = amend(cause, { message: `job ${labelOf(this.job)}: ${describe(cause)}` });
+      if (error instanceof FencedError) this.#lose(error);
+      throw error;
+    }
+  }
+
+  #markSettled(): void {
+    if (this.#isSettled) throw alreadySettled(this.job);
+    this.#isSettled = true;
+    if (this.owner.held.delete(this)) this.#expiresAt = Infinity;
+    clearTimeout(this.#timer);
+  }
+
+  #expireAt(time: number): void {
+    this.#expiresAt = time;
+    clearTimeout(this.#timer);
+    const expire = () => this.#lose(createError("LEASE_EXPIRED", `the lease of ${labelOf(this.job)} has expired`));
+    this.#timer = setTimeout(expire, Math.max(0, time - now())).unref();
+  }
+
+  #lose(cause: Error): void {
+    this.#expiresAt = 0;
+    clearTimeout(this.#timer);
+    this.owner.held.delete(this);
+    this.controller.abort(cause);
+  }
+}

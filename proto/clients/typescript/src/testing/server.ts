@@ -1,0 +1,184 @@
+// Runs `flotilla-server --dev` for a test.
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { get } from "node:http";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import * as check from "../check.js";
+import { type Client, open } from "../client.js";
+import { closed, createError, describe, invalid } from "../errors.js";
+import { loadSettings } from "../net/settings.js";
+import type { CallOptions, ClientOptions } from "../options.js";
+import { deferred, now, sleep } from "../waiting.js";
+
+export interface ServerOptions extends CallOptions {
+  /** The path of `flotilla-server`. Default: `FLOTILLA_SERVER`, or else a search of the `PATH`. */
+  program?: string | undefined;
+  /** Settings of the node, such as `{ "listen.kafka": "127.0.0.1:0" }`. */
+  settings?: Readonly<Record<string, string | number | boolean>> | undefined;
+  /** How long the node has to become ready. Default 60 s. */
+  timeoutMs?: number | undefined;
+}
+
+const POLL_INTERVAL_MS = 20;
+const PROBE_TIMEOUT_MS = 1000;
+const LOG_LINES = 10;
+const SETTINGS = {
+  "listen.client": "127.0.0.1:0",
+  "listen.peer": "127.0.0.1:0",
+  "listen.http": "127.0.0.1:0",
+  "listen.kafka": "",
+  "listen.web": "",
+  // A test writes little, and must also pass on a disk that is nearly full.
+  "store.ballast_max_bytes": 0,
+  "broker.disk.soft_free_percent": 0,
+  "broker.disk.soft_free_bytes": 0,
+  "broker.disk.hard_free_percent": 0,
+  "broker.disk.hard_free_bytes": 0,
+};
+
+const RULES: check.Rules<ServerOptions> = {
+  program: check.text,
+  settings: check.rule(
+    "an object whose values are strings, numbers or booleans",
+    (value) =>
+      check.isPlainObject(value) && Object.values(value).every((item) => /^(string|number|boolean)$/.test(typeof item)),
+  ),
+  timeoutMs: check.milliseconds(1, check.DAY_MS),
+  signal: check.signal,
+};
+
+/** The servers to kill if the process exits first. */
+const running = new Set<TestServer>();
+
+function discardAll(): void {
+  for (const server of running) server.discard();
+}
+
+/** Starts a single node on free loopback ports, with its data in a temporary directory. Resolves when it is ready. */
+export async function startServer(options: ServerOptions = {}): Promise<TestServer> {
+  check.options(options, RULES);
+  options.signal?.throwIfAborted();
+  const server = new TestServer();
+  try {
+    await server.start(options);
+  } catch (error) {
+    await server.stop();
+    throw error;
+  }
+  return server;
+}
+
+/** A node from {@link startServer}. It does not keep the process running, and is killed when the process exits. */
+export class TestServer {
+  /** The temporary directory. It contains the data and `server.log`. */
+  readonly directory = mkdtempSync(join(tmpdir(), "flotilla-test-"));
+  readonly #clients: Client[] = [];
+  readonly #exit = deferred();
+  #child: ChildProcess | undefined;
+  /** How the process has ended. */
+  #status: string | Error | undefined;
+  #endpoint = "";
+  #stopped: Promise<void> | undefined;
+
+  /** `127.0.0.1:PORT`, for `connect` or `FLOTILLA_ENDPOINTS`. */
+  get endpoint(): string {
+    return this.#endpoint;
+  }
+
+  /** Connects a client that ignores the `FLOTILLA_` variables. {@link stop} closes it. */
+  async connect(options: ClientOptions = {}): Promise<Client> {
+    if (this.#stopped) throw closed("test server");
+    const client = await open(await loadSettings(this.endpoint, options, {}), options);
+    this.#clients.push(client);
+    return client;
+  }
+
+  /** Closes the clients without waiting for their work, stops the node and deletes its directory. */
+  stop(): Promise<void> {
+    return (this.#stopped ??= this.#stop());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  /** @internal */
+  async start({ program: given, settings, timeoutMs = 60_000, signal }: ServerOptions): Promise<void> {
+    const program = given ?? (process.env.FLOTILLA_SERVER || "flotilla-server");
+    const deadline = now() + timeoutMs;
+    this.#spawn(program, { ...SETTINGS, ...settings });
+    for (;;) {
+      const log = readFileSync(join(this.directory, "server.log"), "utf8");
+      const [, endpoint = ""] = /^ +clients +(\S+)\n/m.exec(log) ?? [];
+      const [, http] = /^ +http +(http:\S+)\n/m.exec(log) ?? [];
+      this.#endpoint = endpoint;
+      if (endpoint && http && (await isReady(http))) return;
+      signal?.throwIfAborted();
+      if (this.#status instanceof Error) {
+        throw invalid(
+          `cannot run ${program} (${describe(this.#status)}): install flotilla-server in the PATH, or set FLOTILLA_SERVER or the option program to its path`,
+        );
+      }
+      if (this.#status) throw this.#failure(`${program} ${this.#status} before it was ready`);
+      if (now() >= deadline) throw this.#failure(`${program} was not ready within the timeoutMs of ${timeoutMs}`);
+      await sleep(POLL_INTERVAL_MS, signal);
+    }
+  }
+
+  /** @internal Kills the node, which is safe because its data is deleted. */
+  discard(): void {
+    this.#child?.kill("SIGKILL");
+    rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
+    running.delete(this);
+    if (running.size === 0) process.off("exit", discardAll);
+  }
+
+  #spawn(program: string, settings: Record<string, string | number | boolean>): void {
+    const overrides = Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${String(value)}`]);
+    // The variables of the developer's own node or clients must not configure this one.
+    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("FLOTILLA_")));
+    // Unlike a pipe, a file cannot block the node while the test blocks the event loop.
+    const log = openSync(join(this.directory, "server.log"), "a");
+    try {
+      const parameters = ["--dev", "--data-dir", join(this.directory, "data"), ...overrides];
+      this.#child = spawn(program, parameters, { env, stdio: ["ignore", log, log] });
+    } finally {
+      closeSync(log);
+    }
+    const onEnd = (status: string | Error) => {
+      this.#status ??= status;
+      this.#exit.resolve();
+    };
+    this.#child.on("error", onEnd);
+    this.#child.on("exit", (code, signal) =>
+      onEnd(signal ? `was ended by ${signal}` : `exited with code ${code ?? 0}`),
+    );
+    this.#child.unref();
+    if (running.add(this).size === 1) process.on("exit", discardAll);
+  }
+
+  #failure(event: string): Error {
+    const lines = readFileSync(join(this.directory, "server.log"), "utf8").trim().split("\n").slice(-LOG_LINES);
+    return createError("UNAVAILABLE", `${event}; its last output:\n${lines.join("\n") || "(none)"}`);
+  }
+
+  async #stop(): Promise<void> {
+    await Promise.allSettled(this.#clients.map((client) => client.close({ signal: AbortSignal.abort() })));
+    if (this.#child) {
+      this.#child.ref();
+      this.#child.kill("SIGKILL");
+      await this.#exit.promise;
+    }
+    this.discard();
+  }
+}
+
+function isReady(url: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const options = { agent: false, signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) };
+    const request = get(`${url}/readyz`, options, (response) => resolve(response.resume().statusCode === 200));
+    request.on("error", () => resolve(false));
+  });
+}

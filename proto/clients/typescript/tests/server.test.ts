@@ -1,0 +1,240 @@
+// Queue administration, receivers and transactions on one real node, which the package's own fixture starts.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { promisify } from "node:util";
+import {
+  type Client,
+  type Job,
+  type ReceivedJob,
+  type Receiver,
+  Reject,
+  TransactionAbortedError,
+} from "../src/index.js";
+import { startServer, type TestServer } from "../src/testing.js";
+
+const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
+const program = resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server");
+
+describe("a node from the fixture", { concurrency: true, skip }, () => {
+  let server: TestServer;
+  let client: Client;
+  before(async () => {
+    // Neither the node nor its clients may use these.
+    Object.assign(process.env, { FLOTILLA_CONFIG: "/missing", FLOTILLA_CAFILE: "/missing" });
+    server = await startServer({ program });
+    client = await server.connect({ logger: { warn: () => undefined } });
+  });
+  after(async () => {
+    await server.stop();
+    assert(!existsSync(server.directory));
+    await assert.rejects(client.listTopics(), { name: "ClosedError" });
+  });
+
+  /** Creates a topic with these values, and an empty `TOPIC-out`. */
+  async function fill(topic: string, values: string[]): Promise<void> {
+    await Promise.all([topic, `${topic}-out`].map((name) => client.createTopic(name, { partitions: 1 })));
+    if (values.length > 0) await client.producer().sendBatch(topic, values, { partition: 0 });
+  }
+
+  async function receive(receiver: Receiver, count: number): Promise<ReceivedJob[]> {
+    const jobs = [];
+    while (jobs.length < count) jobs.push(...(await receiver.receive({ maxJobs: count - jobs.length })));
+    return jobs.sort((a, b) => Number(a.offset - b.offset));
+  }
+
+  /** Returns the committed values before a marker that it appends. */
+  async function committed(topic: string): Promise<string[]> {
+    const marker = await client.producer().send(topic, null);
+    const values = [];
+    await using reader = await client.reader(topic);
+    for await (const { offset, value } of reader) {
+      if (offset === marker.offset) break;
+      if (value) values.push(String(value));
+    }
+    return values;
+  }
+
+  async function deadLetters(topic: string, count: number) {
+    while ((await client.queueDepth(topic)).unsettled > 0) await setTimeout(20);
+    const letters = await client.listDeadLetters(topic, { group: topic });
+    assert.equal(letters.length, count);
+    return letters;
+  }
+
+  test("configuring a queue group changes only the given settings", async () => {
+    const group = "policy";
+    await fill(group, []);
+    await assert.rejects(client.describeQueueGroup(group), { name: "NotFoundError" });
+    const settings = {
+      maxDeliveries: 7,
+      backoffJitter: 0,
+      deadLetterTopic: "dead",
+      maxRate: { records: 5, periodMs: 2000 },
+    };
+    const created = await client.configureQueueGroup(group, { group, filter: 'key == "a"', ...settings });
+    assert.deepEqual(created, { ...created, ...settings, leaseMs: 30_000, backoffMs: 1000, order: "none" });
+    const changes = { order: "key", filter: null, deadLetterTopic: null } as const;
+    await client.configureQueueGroup("policy-out", { group, ...changes });
+    assert.deepEqual(await client.describeQueueGroup(group), { ...created, ...changes, topics: [group, "policy-out"] });
+  });
+
+  test("a receiver settles each job once, and releases the rest on close", async () => {
+    const group = "batch";
+    await fill(group, ["ack", "retry", "release", "extend", "expire"]);
+    const receiver = client.receiver(group, { group });
+    const [acked, retried, released, extended, expired] = await receive(receiver, 5);
+    assert(acked && retried && released && extended && expired);
+    await Promise.all([
+      acked.ack(),
+      retried.retry("later", { delayMs: 3_600_000 }),
+      extended.extend({ leaseMs: 3_600_000 }),
+      expired.extend({ leaseMs: 1000 }),
+    ]);
+    await assert.rejects(acked.release(), /batch\/0@0 is already settled/);
+    if (!expired.signal.aborted) await once(expired.signal, "abort");
+    const [again] = await receive(receiver, 1);
+    assert.deepEqual([again?.offset, again?.attempt, expired.leaseLost, extended.leaseLost], [4n, 2, true, false]);
+    await assert.rejects(expired.ack(), { name: "FencedError" });
+    await released.release();
+    await receiver.close();
+    const { available, acquired, delayed, unsettled, partitions } = await client.queueDepth(group);
+    assert.deepEqual([available, acquired, delayed, unsettled, partitions.length], [3, 0, 1, 4, 1]);
+    assert.match(JSON.stringify(await client.groupLag(group)), /"committedOffset":"1","endOffset":"5"/);
+  });
+
+  test("dead letters are listed in pages, replayed and purged", async () => {
+    const group = "dead-letters";
+    await fill(
+      group,
+      Array.from({ length: 120 }, (_, index) => String(index)),
+    );
+    await using receiver = client.receiver(group, { group });
+    await Promise.all((await receive(receiver, 120)).map((job) => job.reject(job.offset === 7n ? "odd" : "bad")));
+    await deadLetters(group, 120);
+    assert.equal((await client.listDeadLetters(group, { group, limit: 101 })).length, 101);
+    const [letter] = await client.listDeadLetters(group, { group, filter: "reason~odd" });
+    assert(letter);
+    assert.deepEqual([String(letter.value), letter.cause, letter.hasContent], ["7", "REJECTED", true]);
+    assert.match(JSON.stringify(letter), /"offset":"7".*"storedOffset":"\d+"/);
+    assert.equal((await client.purgeDeadLetters(group, { group, storedOffsets: [] })).matched, 0);
+    assert.equal((await client.purgeDeadLetters(group, { group, dryRun: true })).matched, 120);
+    assert.equal((await client.replayDeadLetters(group, { group, storedOffsets: [letter.storedOffset] })).done, 1);
+    assert.equal((await receive(receiver, 1))[0]?.offset, 7n);
+    assert.deepEqual(await client.purgeDeadLetters(group, { group }), {
+      matched: 119,
+      done: 119,
+      failed: 0,
+      failures: [],
+    });
+  });
+
+  test("a worker outlives a hung handler, and stops once the delayed jobs are done", async () => {
+    const group = "timeout";
+    await fill(group, ["hang", "ok"]);
+    await client.configureQueueGroup(group, { group, maxDeliveries: 1 });
+    await client.producer().send(group, "delayed", { delayMs: 2000 });
+    const jobs: Job[] = [];
+    const handler = (job: Job) => jobs.push(job) && String(job.value) === "hang" && new Promise(() => undefined);
+    await client.work(group, { group, handler, handlerTimeoutMs: 1000, untilEmpty: true });
+    assert.deepEqual(jobs.map(({ value }) => String(value)).sort(), ["delayed", "hang", "ok"]);
+    const [letter] = await client.listDeadLetters(group, { group });
+    assert.equal(letter?.reason, "timed out after 1000ms");
+  });
+
+  test("a failed transaction rewinds its consumer", async () => {
+    const group = "copy";
+    await fill(group, ["a", "b", "c"]);
+    await using producer = await client.transactionalProducer(group);
+    await using consumer = await client.consumer(group, { group, transactional: true });
+    const copy = async (maxRecords: number, fault?: "throw" | "send") => {
+      const records = await consumer.poll({ maxRecords });
+      await producer.transaction(
+        async (transaction) => {
+          for (const { value } of records) await transaction.send("copy-out", value);
+          if (fault === "throw") throw new RangeError();
+          if (fault === "send") void transaction.sendBatch("copy-out", ["x"], { partition: 0, expectedOffset: 0n });
+        },
+        { consumer },
+      );
+    };
+    await assert.rejects(copy(2, "throw"), RangeError);
+    await copy(1);
+    await assert.rejects(copy(2, "send"), { name: "TransactionAbortedError", reason: "OFFSET_CONFLICT" });
+    await copy(2);
+    assert.deepEqual(await committed("copy-out"), ["a", "b", "c"]);
+    while ((await client.groupLag(group)).lag > 0) await setTimeout(20);
+  });
+
+  test("concurrent handlers settle their jobs in the transactions of one producer", async () => {
+    const group = "invoice";
+    await fill(group, ["a", "flaky", "bad", "b"]);
+    await client.configureQueueGroup(group, { group, backoffMs: 10 });
+    await using producer = await client.transactionalProducer(group);
+    const results: string[] = [];
+    await client.work(group, {
+      group,
+      concurrency: 4,
+      untilEmpty: true,
+      handler: (job) =>
+        producer.transaction(async (transaction) => {
+          if (String(job.value) === "bad") return transaction.settle(job, new Reject("no such order"));
+          void transaction.send("invoice-out", job.value);
+          await transaction.ack(job);
+          if (String(job.value) === "flaky" && job.attempt === 1) throw new Error("planned failure");
+        }),
+      onSettled: (job, error) => results.push(`${String(job.value)} ${error?.name ?? "ok"}`),
+    });
+    assert.deepEqual(results.sort(), ["a ok", "b ok", "bad ok", "flaky TransactionAbortedError", "flaky ok"]);
+    assert.deepEqual((await committed("invoice-out")).sort(), ["a", "b", "flaky"]);
+    assert.equal((await deadLetters(group, 1))[0]?.reason, "no such order");
+  });
+
+  test("a fenced producer cannot commit, and does not use up the attempts of jobs", async () => {
+    const group = "fenced";
+    await fill(group, ["job"]);
+    await using receiver = client.receiver(group, { group });
+    await using old = await client.transactionalProducer(group);
+    const transaction = await old.begin();
+    await transaction.send("fenced-out", "old");
+    await using successor = await client.transactionalProducer(group);
+    const fenced = { name: "FencedError", reason: "PRODUCER_FENCED" };
+    await assert.rejects(transaction.ack(await receive(receiver, 1)), fenced);
+    await assert.rejects(transaction.commit(), fenced);
+    await assert.rejects(old.begin(), fenced);
+    await successor.transaction((next) => next.send("fenced-out", "new"));
+    assert.deepEqual([await committed("fenced-out"), (await receive(receiver, 1))[0]?.attempt], [["new"], 1]);
+  });
+
+  test("a producer continues after the cluster has timed out its transaction", async () => {
+    const topic = "expiry";
+    await fill(topic, []);
+    await using producer = await client.transactionalProducer(topic, { transactionTimeoutMs: 3000 });
+    const transaction = await producer.begin();
+    await transaction.send(topic, "late");
+    assert.deepEqual(await committed(topic), []);
+    await assert.rejects(transaction.commit(), TransactionAbortedError);
+    await producer.transaction((next) => next.send(topic, "next"));
+    assert.deepEqual(await committed(topic), ["next"]);
+  });
+
+  test("the fixture reports the output of a node that does not start", async () => {
+    await assert.rejects(
+      startServer({ program, settings: { "listen.nothing": 1 } }),
+      /exited with code.*listen\.nothing/s,
+    );
+  });
+
+  test("a node that was not stopped ends with its process", async () => {
+    const script = `require(${JSON.stringify(join(__dirname, "../src/testing.js"))}).startServer().then((server) => console.log(server.directory))`;
+    const { stdout } = await promisify(execFile)(process.execPath, ["--eval", script], {
+      env: { FLOTILLA_SERVER: program },
+    });
+    assert(stdout.includes("flotilla-test-") && !existsSync(stdout.trim()));
+  });
+});
