@@ -75,7 +75,7 @@ const rows: Record<string, (client: Client) => Promise<object>> = {
     await Promise.all((await receive(receiver, RECORDS)).map((job) => job.reject("bad")));
     let letters;
     while ((letters = await client.listDeadLetters(topic, { group })).length < RECORDS) await setTimeout(50);
-    // The original record cannot be replayed while it is still being archived.
+    // A dead letter is stored before its record is settled.
     while ((await client.queueDepth(group)).unsettled > 0) await setTimeout(50);
     const storedOffsets = letters
       .filter(({ value }) => Number(String(value)) < 5)

@@ -36,6 +36,8 @@ export interface Call<I extends DescMessage = DescMessage, O extends DescMessage
   /** Also ends the call, unless it is a Receive stream. */
   reply(response: MessageInitShape<O>): void;
   fail(code?: grpc.status): void;
+  /** Fails with the details of a node. */
+  refuse(reason: keyof typeof ErrorReason): void;
 }
 
 export class FakeNode {
@@ -106,6 +108,7 @@ export class FakeNode {
             if (name !== "Receive") stream.end();
           },
           fail: (code = grpc.status.UNAVAILABLE) => stream.emit("error", { code, details: "planned failure" }),
+          refuse: (reason) => stream.emit("error", refusal(reason, "planned failure", ["action", "FAIL"])),
         };
         const handler = this.#handlers.get(name);
         const isHandshake = call.headers["flotilla-cluster-id"] === "?";
@@ -128,6 +131,10 @@ function refuseHandshake(forwards: boolean) {
 }
 
 function wrongCluster() {
+  return refusal("INVALID_ARGUMENT", "another cluster", ["expected_cluster_id", "fake"]);
+}
+
+function refusal(reason: string, details: string, [key, value]: [string, string]) {
   const message = (fields: Record<number, string | Uint8Array>) => {
     const writer = new BinaryWriter();
     for (const [number, value] of Object.entries(fields)) {
@@ -136,13 +143,13 @@ function wrongCluster() {
     return Buffer.from(writer.finish());
   };
   const info = message({
-    1: "INVALID_ARGUMENT",
+    1: reason,
     2: "flotilla.v1",
-    3: message({ 1: "expected_cluster_id", 2: "fake" }),
+    3: message({ 1: key, 2: value }),
   });
   const metadata = new grpc.Metadata();
   metadata.set("grpc-status-details-bin", message({ 3: message({ 1: "/google.rpc.ErrorInfo", 2: info }) }));
-  return { code: grpc.status.INVALID_ARGUMENT, details: "another cluster", metadata };
+  return { code: grpc.status.INVALID_ARGUMENT, details, metadata };
 }
 
 export async function setUp(t: TestContext, options: ClientOptions = {}) {

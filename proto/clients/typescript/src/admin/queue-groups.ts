@@ -39,7 +39,10 @@ const RULES: check.Rules<QueueGroupOptions> = {
   deadLetterTopic: check.nullable(check.name),
   deadLetterCopyValue: check.boolean,
   filter: check.nullable(check.text),
-  maxRate: check.nullable((_, rate) => check.options(rate as typeof RATE_RULES, RATE_RULES, ["records", "periodMs"])),
+  maxRate: check.nullable((name, rate) => {
+    check.rule("an object such as { records, periodMs }", check.isPlainObject)(name, rate);
+    check.options(rate as Record<"records" | "periodMs", unknown>, RATE_RULES, ["records", "periodMs"]);
+  }),
   canaryPercent: check.nullable(check.number(0, 100)),
   signal: check.signal,
 };
@@ -54,7 +57,10 @@ export async function configure(
 ): Promise<QueueGroup> {
   const names = check.topics(topics);
   check.options(options, RULES, ["group"]);
-  const { group, filter, maxRate, canaryPercent, signal } = options;
+  const { group, filter, maxRate, canaryPercent, backoffMs = 0, backoffMaxMs = Infinity, signal } = options;
+  if (backoffMaxMs < backoffMs) {
+    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
+  }
   // The request replaces the whole policy.
   const current = await get(transport, group, { signal }).catch((error: unknown) => {
     if (!(error instanceof NotFoundError)) throw error;
@@ -102,9 +108,6 @@ async function get(transport: Transport, groupId: string, options: RetryOptions)
 
 function mergePolicy(current: WirePolicy | undefined, options: QueueGroupOptions) {
   const { backoffMs, backoffMaxMs, order, deadLetterTopic } = options;
-  if (backoffMs !== undefined && backoffMaxMs !== undefined && backoffMaxMs < backoffMs) {
-    throw invalid(`invalid backoffMaxMs ${backoffMaxMs}: pass at least the backoffMs of ${backoffMs}`);
-  }
   const time = (ms: number | undefined) => (ms === undefined ? undefined : durationFromMs(Math.ceil(ms)));
   return {
     leaseDuration: time(options.leaseMs) ?? current?.leaseDuration,
