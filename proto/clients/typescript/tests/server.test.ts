@@ -71,6 +71,7 @@ describe("a node from the fixture", { concurrency: true, skip }, () => {
     const group = "policy";
     await fill(group, []);
     await assert.rejects(client.describeQueueGroup(group), { name: "NotFoundError" });
+    await assert.rejects(client.queueDepth(group), { name: "NotFoundError" });
     const settings = {
       maxDeliveries: 7,
       backoffJitter: 0,
@@ -168,6 +169,7 @@ describe("a node from the fixture", { concurrency: true, skip }, () => {
     await assert.rejects(copy(2, "send"), { name: "TransactionAbortedError", reason: "OFFSET_CONFLICT" });
     await copy(2);
     assert.deepEqual(await committed("copy-out"), ["a", "b", "c"]);
+    await assert.rejects(client.queueDepth(group), { reason: "GROUP_TYPE_MISMATCH" });
     while ((await client.groupLag(group)).lag > 0) await setTimeout(20);
   });
 

@@ -10,6 +10,7 @@ import { fromWire } from "../net/status.js";
 import type { Transport } from "../net/transport.js";
 import type { CallOptions, QueueDepthOptions } from "../options.js";
 import { nameOf, type TopicPartition } from "../records.js";
+import { read } from "./queue-groups.js";
 
 /** The numbers of unsettled jobs, by state. */
 export interface JobCounts {
@@ -54,7 +55,7 @@ export async function queueDepth(transport: Transport, group: string, options: Q
   check.group("group", group);
   check.options(options, { topic: check.name, signal: check.signal });
   const { topic, signal } = options;
-  return transport.retry(`read the depth of group ${group}`, { signal }, async (timeoutMs) => {
+  const depth = await transport.retry(`read the depth of group ${group}`, { signal }, async (timeoutMs) => {
     const request = { groupId: group, topic };
     const { partitions } = await transport.call(transport.preferred, Queue.method.stats, request, timeoutMs, signal);
     // A partial sum could report a queue as empty.
@@ -68,6 +69,9 @@ export async function queueDepth(transport: Transport, group: string, options: Q
       })),
     };
   });
+  // Nodes report no partitions for a misspelled name or a consumer group, which would look like an empty queue.
+  if (depth.partitions.length === 0) await read(transport, group, { signal });
+  return depth;
 }
 
 /** @internal */

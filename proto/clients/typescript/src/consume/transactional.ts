@@ -133,8 +133,8 @@ export class TransactionalOffsets {
       ATTEMPT_TIMEOUT_MS,
       signal,
     );
-    for (const { error } of errors)
-      throw error ? fromWire(error) : unavailable(`no offset for ${nameOf(progress.entry)}`);
+    const [failed] = errors;
+    if (failed) throw failed.error ? fromWire(failed.error) : unavailable(`no offset for ${nameOf(progress.entry)}`);
     const stored = offsets.find((entry) => entry.committedOffset >= 0n && (entry.topicId ?? topicId) === topicId);
     progress.committed = stored?.committedOffset;
     const offset = progress.committed ?? this.#returned.get(progress)?.first ?? options.start ?? "earliest";

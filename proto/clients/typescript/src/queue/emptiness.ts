@@ -25,7 +25,8 @@ export async function waitUntilEmpty(
   signal: AbortSignal,
 ): Promise<void> {
   let intervalMs = INTERVAL_MIN_MS;
-  for (let before = 0; !signal.aborted; await sleep(intervalMs, signal)) {
+  let before = 0;
+  while (!signal.aborted) {
     await worker.waitUntilIdle();
     intervalMs = worker.deliveries() === before ? Math.min(2 * intervalMs, INTERVAL_MAX_MS) : INTERVAL_MIN_MS;
     before = worker.deliveries();
@@ -39,5 +40,6 @@ export async function waitUntilEmpty(
       const isTransient = error instanceof NotFoundError || (error instanceof FlotillaError && error.retriable);
       if (!isTransient && error !== signal.reason) throw error;
     }
+    await sleep(intervalMs, signal);
   }
 }

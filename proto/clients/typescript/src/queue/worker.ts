@@ -326,8 +326,9 @@ export class Worker {
     if (!task.hasStarted) return;
     if (!onSettled) {
       // A transaction reports its own failure.
-      if (error && !task.isClaimed)
+      if (error && !task.isClaimed) {
         this.session.warn(`cannot confirm the settlement of ${labelOf(task.job)}: ${error.message}`);
+      }
       return;
     }
     this.#pendingCallbacks++;
