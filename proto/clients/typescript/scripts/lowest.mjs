@@ -13,11 +13,12 @@ const lowest = Object.entries({ ...manifest.dependencies, ...manifest.peerDepend
   return [name, version];
 });
 
-const directory = mkdtempSync(join(tmpdir(), "flotilla-lowest-"));
+const parent = mkdtempSync(join(tmpdir(), "flotilla-lowest-"));
+const directory = join(parent, "typescript");
 const env = { ...process.env, FLOTILLA_TEST_ROOT: resolve("../../..") };
 const npm = (...parameters) => execFileSync("npm", parameters, { cwd: directory, env, stdio: "inherit" });
 try {
-  for (const path of ["src", "tests", "scripts", "tsconfig.json", "package-lock.json", ".npmrc"]) {
+  for (const path of ["src", "tests", "scripts", "tsconfig.json", "package-lock.json", "../partitioner.json"]) {
     cpSync(path, join(directory, path), { recursive: true });
   }
   for (const [name, version] of lowest) {
@@ -32,5 +33,5 @@ try {
   console.error(error.message);
   process.exitCode = 1;
 } finally {
-  rmSync(directory, { recursive: true, force: true });
+  rmSync(parent, { recursive: true, force: true });
 }
