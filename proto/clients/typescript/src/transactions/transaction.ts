@@ -101,7 +101,7 @@ export class Transaction {
     await this.#ending;
   }
 
-  /** Discards the records, returns the jobs to their queues and rewinds the consumer. Has no effect after `commit`. */
+  /** Discards the records and settlements, and rewinds the consumer. Has no effect after `commit`. */
   async abort(): Promise<void> {
     await this.abortWith(createError("TRANSACTION_ABORTABLE", "abort() was called"));
   }
