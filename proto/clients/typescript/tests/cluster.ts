@@ -25,8 +25,9 @@ export class Cluster {
   #port = 0;
 
   async start(): Promise<void> {
-    for (const name of ["TOKEN", "CAFILE", "CERT", "CERT_KEY", "PROFILE", "FORWARD"])
+    for (const name of ["TOKEN", "CAFILE", "CERT", "CERT_KEY", "PROFILE", "FORWARD"]) {
       process.env[`FLOTILLA_${name}`] = "";
+    }
     this.#port = Number(process.env.FLOTILLA_PORT ?? (await freePort()));
     this.endpoints = [0, 1, 2].map((index) => `127.0.0.1:${this.#port + index}`).join();
     for (const certificate of ["ca", "node node 127.0.0.1", "client billing"]) {
