@@ -36,6 +36,8 @@ export interface Call<I extends DescMessage = DescMessage, O extends DescMessage
   /** Also ends the call, unless it is a Receive stream. */
   reply(response: MessageInitShape<O>): void;
   fail(code?: grpc.status): void;
+  /** Fails with the details of a node. */
+  refuse(reason: keyof typeof ErrorReason): void;
 }
 
 export class FakeNode {
@@ -45,6 +47,8 @@ export class FakeNode {
   metadata = { clusterId: "fake", topicId: "first", partitions: 1, leaderEpoch: 1n };
   /** The methods that respond as a node of another cluster. */
   foreign: string[] = [];
+  /** Whether the refusal of the handshake reports forwarding. If unset, the node ignores the handshake. */
+  forwards: boolean | undefined;
   readonly #server = new grpc.Server({ "grpc.max_concurrent_streams": 256 });
   readonly #handlers = new Map<string, (call: Call) => void>();
   readonly #calls: [string, Call][] = [];
@@ -104,9 +108,12 @@ export class FakeNode {
             if (name !== "Receive") stream.end();
           },
           fail: (code = grpc.status.UNAVAILABLE) => stream.emit("error", { code, details: "planned failure" }),
+          refuse: (reason) => stream.emit("error", refusal(reason, "planned failure", ["action", "FAIL"])),
         };
         const handler = this.#handlers.get(name);
-        if (this.foreign.includes(name)) stream.emit("error", wrongCluster());
+        const isHandshake = call.headers["flotilla-cluster-id"] === "?";
+        if (isHandshake && this.forwards !== undefined) stream.emit("error", refuseHandshake(this.forwards));
+        else if (this.foreign.includes(name)) stream.emit("error", wrongCluster());
         else if (handler) handler(call);
         else this.#calls.push([name, call]);
         this.#received.notify();
@@ -116,7 +123,18 @@ export class FakeNode {
   }
 }
 
+function refuseHandshake(forwards: boolean) {
+  const metadata = new grpc.Metadata();
+  metadata.set("flotilla-cluster-id", "fake");
+  if (forwards) metadata.set("flotilla-forward", "true");
+  return { code: grpc.status.INVALID_ARGUMENT, details: "handshake", metadata };
+}
+
 function wrongCluster() {
+  return refusal("INVALID_ARGUMENT", "another cluster", ["expected_cluster_id", "fake"]);
+}
+
+function refusal(reason: string, details: string, [key, value]: [string, string]) {
   const message = (fields: Record<number, string | Uint8Array>) => {
     const writer = new BinaryWriter();
     for (const [number, value] of Object.entries(fields)) {
@@ -125,13 +143,13 @@ function wrongCluster() {
     return Buffer.from(writer.finish());
   };
   const info = message({
-    1: "INVALID_ARGUMENT",
+    1: reason,
     2: "flotilla.v1",
-    3: message({ 1: "expected_cluster_id", 2: "fake" }),
+    3: message({ 1: key, 2: value }),
   });
   const metadata = new grpc.Metadata();
   metadata.set("grpc-status-details-bin", message({ 3: message({ 1: "/google.rpc.ErrorInfo", 2: info }) }));
-  return { code: grpc.status.INVALID_ARGUMENT, details: "another cluster", metadata };
+  return { code: grpc.status.INVALID_ARGUMENT, details, metadata };
 }
 
 export async function setUp(t: TestContext, options: ClientOptions = {}) {
