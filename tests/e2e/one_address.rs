@@ -173,6 +173,7 @@ async fn each_node_is_killed_behind_a_proxy() {
     scan(&cluster, TOPIC, PARTITIONS, &history).await;
     judge(&cluster, &history);
     use_the_cli(&proxy.address);
+    trace_a_forwarded_send(&cluster).await;
     cluster.assert_healthy();
     println!("figure: {} records through one address", history.acknowledged());
 }
@@ -186,4 +187,30 @@ fn use_the_cli(address: &str) {
         let output = run(&format!("{line} --forward"), "");
         assert_eq!(output.lines().collect::<BTreeSet<_>>(), ["1", "2", "3"].into(), "{line}");
     }
+}
+
+/// At least one node forwards the record, so the trace has a span for that hop on the leader.
+async fn trace_a_forwarded_send(cluster: &Cluster) {
+    let trace = "ab".repeat(16);
+    let record = v1::NewRecord { partition: Some(0), ..v1::NewRecord::default() };
+    for address in cluster.endpoints() {
+        let mut request =
+            tonic::Request::new(v1::SendRequest { topic: "jobs".to_owned(), records: vec![record.clone()] });
+        let context = format!("00-{trace}-00000000000000cd-01").parse().expect("the header is ASCII");
+        request.metadata_mut().insert("traceparent", context);
+        Wire::to(&address).messaging.send(request).await.expect("the record is stored");
+    }
+    until("the span of the forwarded hop", async || {
+        let mut spans = Vec::new();
+        for address in cluster.endpoints() {
+            let request = v1::GetTraceRequest { of: Some(v1::get_trace_request::Of::TraceId(trace.clone())) };
+            let response = Wire::to(&address).cluster.get_trace(request).await;
+            spans.extend(response.into_iter().flat_map(|response| response.into_inner().spans));
+        }
+        let is_send = |id: &str| {
+            spans.iter().any(|span| span.span_id == id && span.name == "flotilla.v1.Messaging/Send")
+        };
+        spans.iter().any(|span| span.name == "forwarded produce" && is_send(&span.parent_span_id))
+    })
+    .await;
 }

@@ -11,9 +11,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
-from typing import Unpack
 
-from flotilla_client import Client, FlotillaError, Job, Receiver, Retry, WorkerOptions, connect
+from flotilla_client import Client, FlotillaError, Job, Receiver, Retry, connect
 from flotilla_client.testing import DevServer
 
 RECORDS = 20
@@ -25,7 +24,7 @@ def number(value: bytes | None) -> int:
     return int(value)
 
 
-def work(client: Client, topic: str, handler: Callable[[Job], None], **options: Unpack[WorkerOptions]) -> int:
+def work(client: Client, topic: str, handler: Callable[[Job], None], handler_timeout: float | None = None) -> int:
     """Returns the number of jobs whose handler has returned and whose settlement is stored."""
     returned, settled = set(), set()
 
@@ -37,8 +36,7 @@ def work(client: Client, topic: str, handler: Callable[[Job], None], **options: 
         if not error:
             settled.add((job.offset, job.attempt))
 
-    options |= {"until_empty": True, "on_settled": on_settled}
-    client.work(topic, group=topic, handler=handle, **options)
+    client.work(topic, group=topic, handler=handle, handler_timeout=handler_timeout, until_empty=True, on_settled=on_settled)
     return len(returned & settled)
 
 
