@@ -404,10 +404,23 @@ mod tests {
             let TraceSettings { otlp, ratio, .. } = session.traces().unwrap();
             let (profile, jaeger) =
                 (session.profile_name().map(str::to_owned), session.jaeger(None).unwrap());
-            (endpoints, options.token.is_some(), options.tls.is_some(), otlp, ratio, profile, jaeger)
+            (
+                endpoints,
+                options.token.is_some(),
+                options.tls.is_some(),
+                otlp,
+                ratio,
+                profile,
+                jaeger,
+                session.is_forwarding().unwrap(),
+            )
         };
         for &(name, _) in VARIABLES.iter().filter(|(name, _)| name.starts_with("FLOTILLA_")) {
-            let value = if name == "FLOTILLA_TRACE_RATIO" { "0.5" } else { "a:1" };
+            let value = match name {
+                "FLOTILLA_TRACE_RATIO" => "0.5",
+                "FLOTILLA_FORWARD" => "true",
+                _ => "a:1",
+            };
             assert_ne!(resolved(name, value), resolved(name, ""), "{name}");
         }
     }

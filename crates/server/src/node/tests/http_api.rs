@@ -129,7 +129,7 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         (post(r#"{"record":[{"value":"a"}]}"#), "", 400, "unknown field `record`"),
         (second(r#"{"vaule":"b"}"#), "", 400, "vaule"),
         (second(r#""b""#), "", 400, "record 1"),
-        (second(r#"{"value":{"base64":"?"}}"#), "", 400, "record 1"),
+        (second(r#"{"value":"?","value_encoding":"base64"}"#), "", 400, "record 1: value is not base64"),
         (second(r#"{"value":"b","partition":1}"#), "", 400, "expected 0 to 0"),
         (second(&format!(r#"{{"value":"{}"}}"#, "x".repeat(2 << 20))), "", 413, "record 1"),
         (get(&format!("cursor={}", foreign.as_str().unwrap())), "", 400, "is for another topic"),
