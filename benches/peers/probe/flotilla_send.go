@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"sync"
 	"time"
 
@@ -31,11 +32,15 @@ type sendProducer struct {
 	mu       sync.Mutex
 	open     []*sendCall // by partition
 	inFlight sync.WaitGroup
+	// The values of one call. The node would compress the identical values of the workloads.
+	noise []byte
 }
 
 func (d sendDriver) Producer(topic string, parts int, _ bool) (Producer, error) {
 	conn, err := grpc.NewClient("passthrough:///"+d.us[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
-	return &sendProducer{topic: topic, conn: conn, open: make([]*sendCall, parts)}, err
+	noise := make([]byte, recordsPerCall*(*size))
+	rand.Read(noise)
+	return &sendProducer{topic: topic, conn: conn, open: make([]*sendCall, parts), noise: noise}, err
 }
 
 func (p *sendProducer) Send(part int, payload []byte, done func(error)) {
@@ -53,7 +58,8 @@ func (p *sendProducer) Send(part int, payload []byte, done func(error)) {
 		})
 	}
 	partition := int32(part)
-	call.records = append(call.records, &pb.NewRecord{Partition: &partition, Value: payload})
+	value := p.noise[len(call.records)*len(payload):][:len(payload)]
+	call.records = append(call.records, &pb.NewRecord{Partition: &partition, Value: value})
 	call.done = append(call.done, done)
 	if len(call.records) == recordsPerCall {
 		p.start(part, call)
