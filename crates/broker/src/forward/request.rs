@@ -23,6 +23,14 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// `time_left` reaches a remote handler only with [`Wire::transaction`].
     fn handle(self, component: &Self::Component, time_left: Duration) -> BoxFuture<'_, ResultOf<Self>>;
 
+    /// A large field that is sent after the JSON instead of in it.
+    fn payload(&self) -> &[u8] {
+        &[]
+    }
+
+    /// Restores the field of [`Request::payload`].
+    fn set_payload(&mut self, _payload: &[u8]) {}
+
     /// Overrides the name of the receiver's span, which is otherwise derived from the wire name.
     fn span_name(&self, _component: &Self::Component) -> Option<String> {
         None
@@ -109,7 +117,7 @@ pub(crate) trait Component: Sized + Send + Sync + 'static {
 /// Declares a request: implements [`Request`] and, given `leader` and `retry`, [`LeaderRequest`].
 ///
 /// Start with `struct Name { fields }` to define the type too, or with `type Name;` for an existing one. A third
-/// parameter of `handle` receives the sender's remaining time.
+/// parameter of `handle` receives the sender's remaining time. `payload` names a `Bytes` field that serde skips.
 macro_rules! declare_request {
     (
         $(#[$doc:meta])*
@@ -127,6 +135,7 @@ macro_rules! declare_request {
     (
         type $name:ty;
         wire: $wire:expr,
+        $(payload: $payload:ident,)?
         $(
             leader: $leader_type:ty = |$leader_of:pat_param| $leader:expr,
             retry: |$retry_of:pat_param| $retry:expr,
@@ -138,6 +147,16 @@ macro_rules! declare_request {
             type Component = $component_type;
             type Response = $response;
             const WIRE: $crate::forward::Wire = $wire;
+
+            $(
+                fn payload(&self) -> &[u8] {
+                    &self.$payload
+                }
+
+                fn set_payload(&mut self, payload: &[u8]) {
+                    self.$payload = bytes::Bytes::copy_from_slice(payload);
+                }
+            )?
 
             fn handle(
                 self,

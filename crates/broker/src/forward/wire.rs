@@ -9,6 +9,8 @@
 //! | `Group` | `{"Group":{"Seek":…}}` | `{"Ok":{"Group":{"Sought":…}}}` |
 //! | `Transaction` | `{"Transaction":[{"End":…},milliseconds left]}` | `{"Ok":{"Transaction":{"Producer":…}}}` |
 //! | `Queue` | `{"Queue":{"Take":…}}` | `{"Ok":{"Taken":…}}` |
+//!
+//! A request may end with a tab, which compact JSON never contains, and a payload of raw bytes.
 
 use super::error::OUTCOME_UNKNOWN_PREFIX;
 use super::failure::FailureDto;
@@ -25,6 +27,7 @@ use std::time::Duration;
 const UNREADABLE_REQUEST: &str = "forwarded call cannot be read";
 
 const VERSION: u8 = 1;
+const PAYLOAD_SEPARATOR: u8 = b'\t';
 const GROUP: &str = "Group";
 const TRANSACTION: &str = "Transaction";
 const QUEUE: &str = "Queue";
@@ -82,11 +85,14 @@ pub(crate) struct Message<'a> {
     /// The sender's remaining time; zero outside the `Transaction` envelope.
     pub time_left: Duration,
     body: &'a str,
+    payload: &'a [u8],
 }
 
 impl<'a> Message<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let (outer, body) = split_tag(json_of(bytes)?)?;
+        let mut parts = bytes.splitn(2, |byte| *byte == PAYLOAD_SEPARATOR);
+        let (json, payload) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let (outer, body) = split_tag(json_of(json)?)?;
         let (envelope, (tag, body), millis) = match outer {
             GROUP | QUEUE => (Some(outer), split_tag(body)?, 0),
             TRANSACTION => {
@@ -96,21 +102,24 @@ impl<'a> Message<'a> {
             }
             _ => (None, (outer, body), 0),
         };
-        Ok(Self { name: Name { envelope, tag }, time_left: Duration::from_millis(millis), body })
+        Ok(Self { name: Name { envelope, tag }, time_left: Duration::from_millis(millis), body, payload })
     }
 
     pub fn decode<R: Request>(&self) -> Result<R, String> {
-        decode(self.body)
+        let mut request: R = decode(self.body)?;
+        request.set_payload(self.payload);
+        Ok(request)
     }
 }
 
 pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration) -> Bytes {
-    let request = Tagged(R::WIRE.name.tag, request);
-    match R::WIRE.name.envelope {
+    let (payload, request) = (request.payload(), Tagged(R::WIRE.name.tag, request));
+    let json = match R::WIRE.name.envelope {
         None => encode(&request),
         Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
         Some(envelope) => encode(&Tagged(envelope, &request)),
-    }
+    };
+    if payload.is_empty() { json } else { [&json[..], &[PAYLOAD_SEPARATOR], payload].concat().into() }
 }
 
 pub(crate) fn encode_response<R: Request>(response: &R::Response) -> Bytes {

@@ -4,7 +4,7 @@ use super::Gateway;
 use crate::config::Config;
 use crate::context::{Context, Traced, current, traced};
 use crate::core::admission::{Overloaded, Permit};
-use crate::forward::{Wire, as_text, batches, declare_request, failure};
+use crate::forward::{Wire, batches, declare_request, failure};
 use crate::produce::{self, Answer, RecordError};
 use bytes::Bytes;
 use flotilla_types::bytesize::ByteSize;
@@ -54,7 +54,7 @@ declare_request! {
         partition: PartitionId,
         #[serde(with = "batches::header")]
         header: BatchHeader,
-        #[serde(with = "as_text")]
+        #[serde(skip)]
         body: Bytes,
         has_checksum: bool,
         expected_offset: Option<Offset>,
@@ -65,6 +65,7 @@ declare_request! {
         traceparent: String,
     }
     wire: Wire::new("Produce", "Appended"),
+    payload: body,
     handle: |request, gateway: &Gateway| -> Result<Answer, Rejected> { Ok(gateway.append_here(request).await) }
 }
 

@@ -601,12 +601,12 @@ impl Samples {
         use crate::gateway::receive::{CloseStream, InterruptStream, OpenStream, PollStream};
         let header = format!("AQAAAAEA{}", "A".repeat(56));
         let produce = json!({
-            "topic": "orders", "topic_id": 7, "partition": 1, "header": header, "body": "CgA=", "has_checksum": true,
+            "topic": "orders", "topic_id": 7, "partition": 1, "header": header, "has_checksum": true,
             "expected_offset": 4, "transactional_id": "t", "default_dedup_window": secs(300), "timeout": secs(30),
             "traceparent": "",
         });
         let answer = json!({"base_offset": 4, "append_time": 1001, "log_start": 3, "duplicate": true});
-        self.add("Produce", of::<ForwardProduce>(&produce), json!({"Ok": answer}));
+        self.add("Produce", ForwardProduce { body: "a\tb".into(), ..of(&produce) }, json!({"Ok": answer}));
         let rejected = json!({"failure": failure(), "records": [{"index": 2, "failure": failure()}]});
         self.add("Produce.Rejected", of::<ForwardProduce>(produce), json!({"Err": rejected}));
         let fetch = json!({

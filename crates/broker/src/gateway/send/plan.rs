@@ -19,6 +19,8 @@ use std::time::Duration;
 const DEFAULT_DEDUP_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// Smaller bodies are not compressed, unless they exceed the topic's limit.
 const COMPRESS_MIN_BYTES: usize = 1024;
+/// The start of a large batch, which decides whether the batch is worth compressing.
+const SAMPLE_BYTES: usize = 8 << 10;
 
 pub(super) struct Plan<'a> {
     pub topic: &'a TopicRoute,
@@ -91,7 +93,12 @@ impl<'a> Plan<'a> {
     /// A batch of these records, without a producer.
     pub fn request(&self, partition: PartitionId, indexes: &[usize]) -> produce::Request {
         let plain = indexes.iter().map(|index| &self.bodies[*index][..]).collect::<Vec<_>>().concat();
-        let (compression, body) = compress(plain);
+        // A single record may have to be compressed to be within the topic's limit.
+        let (compression, body) = if indexes.len() == 1 || is_compressible(&plain) {
+            compress(plain)
+        } else {
+            (Compression::None, plain)
+        };
         let schema_id = self.records[indexes[0]].schema_id;
         let header = BatchHeader {
             base_timestamp: self.timestamp,
@@ -163,6 +170,11 @@ impl Gateway {
             .find(|partition| self.leader_of(&(topic.name.clone(), *partition)).is_ok())
             .unwrap_or(PartitionId(first))
     }
+}
+
+fn is_compressible(plain: &[u8]) -> bool {
+    plain.len() <= 2 * SAMPLE_BYTES
+        || compression::compress(Compression::Lz4, &plain[..SAMPLE_BYTES]).len() < SAMPLE_BYTES / 16 * 15
 }
 
 /// The body stays uncompressed unless that saves space, within the expansion that a leader accepts.
