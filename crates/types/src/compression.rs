@@ -62,7 +62,7 @@ const ZSTD_LEVEL: i32 = 1;
 pub fn expansion_limit(compressed: usize) -> usize {
     compressed
         .saturating_mul(limits::BATCH_MAX_EXPANSION)
-        .clamp(limits::BATCH_FREE_EXPANSION, limits::BATCH_MAX_DECOMPRESSED_BYTES)
+        .clamp(limits::BATCH_FREE_EXPANSION, limits::BODY_MAX_BYTES)
 }
 
 /// Decompresses into `scratch`, which is cleared first and never grows beyond [`expansion_limit`].

@@ -50,6 +50,7 @@ pub mod random;
 pub mod rate;
 pub mod record;
 pub mod schema;
+pub mod scram;
 pub mod share;
 pub mod shell;
 pub mod stored;

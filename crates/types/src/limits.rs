@@ -4,11 +4,17 @@ use std::time::Duration;
 
 /// Maximum length of a topic name, group name or transactional id, in bytes.
 pub const NAME_MAX_LEN: usize = 249;
-/// Maximum size of a record: its key, value, headers and message id together, excluding encoding overhead.
+/// The size of a record that every topic accepts: its key, value, headers and message id together, excluding encoding
+/// overhead. From feature level 15 on, a higher `max_batch_bytes` raises it.
 pub const RECORD_MAX_BYTES: usize = 1 << 20;
-/// Maximum batch size that a topic may allow, in bytes as sent. A topic's own limit is `max_batch_bytes`.
+/// Maximum size of a batch that a producer accumulates, and the highest `max_batch_bytes` below feature level 15.
 pub const BATCH_MAX_BYTES: usize = 8 << 20;
-/// Maximum uncompressed size of a record in a Kafka batch. With dead-letter headers, it still fits in a batch.
+/// The highest `max_batch_bytes`, and thus the size of the largest record.
+pub const LARGE_RECORD_MAX_BYTES: usize = 64 << 20;
+/// Maximum size of any batch body, compressed or not.
+pub const BODY_MAX_BYTES: usize = largest_body(LARGE_RECORD_MAX_BYTES);
+/// Maximum uncompressed size of a record in a Kafka batch below feature level 15. With dead-letter headers, it still fits
+/// in a batch.
 pub const KAFKA_RECORD_MAX_BYTES: usize = BATCH_MAX_BYTES - (64 << 10);
 /// Default batch size limit of a topic.
 pub const BATCH_DEFAULT_MAX_BYTES: usize = 1 << 20;
@@ -20,7 +26,7 @@ pub const fn largest_body(limit: usize) -> usize {
 }
 /// Maximum number of records in a batch.
 pub const BATCH_MAX_RECORDS: u32 = 10_000;
-/// A compressed body may not grow beyond this many bytes when it is checked, nor beyond
+/// A compressed native body may not grow beyond this many bytes, unless its topic allows larger batches, nor beyond
 /// [`BATCH_MAX_EXPANSION`] times its compressed size where that is more than [`BATCH_FREE_EXPANSION`].
 pub const BATCH_MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
 /// See [`BATCH_MAX_DECOMPRESSED_BYTES`].

@@ -63,17 +63,18 @@ macro_rules! topic_settings {
                 help: "Retention size per partition, such as 10GiB",
                 summary: "retention size per partition; empty if unlimited",
             }
-            /// Maximum batch size in bytes as sent, 1 KiB to 8 MiB. The default is 1 MiB.
+            /// Maximum batch size in bytes as sent, 1 KiB to 64 MiB. The default is 1 MiB. A higher value also allows larger
+            /// records.
             max_batch_bytes {
                 value: Size(u32),
                 /// Maximum batch size in bytes as sent.
                 resolved: usize = |bytes| bytes.unwrap_or_default() as usize,
                 default: Some(Value::Size(limits::BATCH_DEFAULT_MAX_BYTES as u32)),
                 min: Value::Size(1024),
-                max: Some(Value::Size(limits::BATCH_MAX_BYTES as u32)),
+                max: Some(Value::Size(limits::LARGE_RECORD_MAX_BYTES as u32)),
                 parse_checks_bounds: false,
                 must_fit_message: true,
-                expected: "expected 1024 to 8388608",
+                expected: "expected 1024 to 67108864",
                 level: FeatureLevel::BASE,
                 help: "Maximum batch size after compression",
                 summary: "maximum batch size",
@@ -405,7 +406,7 @@ mod tests {
         let bad = TopicSettings { max_batch_bytes: Some(12), ..TopicSettings::default() };
         assert_eq!(
             bad.check().unwrap_err().to_string(),
-            "config.max_batch_bytes is 12, expected 1024 to 8388608"
+            "config.max_batch_bytes is 12, expected 1024 to 67108864"
         );
         assert!(TopicSettings::default().check().is_ok());
         let nan = TopicSettings { trace_sample_ratio: Some(f64::NAN), ..TopicSettings::default() };
