@@ -188,7 +188,7 @@ const CASES: &[Case] = &[
     Case {
         flag: "max-retention-delay",
         valid: ("60s", "\"1m\""),
-        stored: "020f0000000000000000000000000000013c00000000000000000000000000",
+        stored: "020f0000000000000000000000000000013c0000000000000000000000000000",
         default: "null",
         resets: &["0"],
         bounds: ["1s", "36500d"],
@@ -207,7 +207,7 @@ const CASES: &[Case] = &[
     Case {
         flag: "schema-framing",
         valid: ("batch", "\"batch\""),
-        stored: "020f000000000000000000000000000000010100",
+        stored: "020f00000000000000000000000000000001010000",
         default: "null",
         resets: &["any"],
         bounds: ["prefix", "batch"],
@@ -217,12 +217,22 @@ const CASES: &[Case] = &[
     Case {
         flag: "schema-message",
         valid: ("B", "\"B\""),
-        stored: "020f00000000000000000000000000000000010100000042",
+        stored: "020f0000000000000000000000000000000001010000004200",
         default: "null",
         resets: &[],
         bounds: ["A", "z.B"],
         outside: &[],
         invalid: &[("z/B", "is not a message name"), ("", "expected 1 to 249")],
+    },
+    Case {
+        flag: "schema-extra-subjects",
+        valid: ("a,b*", "\"a,b*\""),
+        stored: "020f00000000000000000000000000000000000104000000612c622a",
+        default: "null",
+        resets: &[],
+        bounds: ["*", "z"],
+        outside: &[],
+        invalid: &[("a*b", "end a prefix with *"), ("a,", "name has 0 bytes"), ("", "expected 1 to 249")],
     },
 ];
 
@@ -297,10 +307,11 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
         reset[name] = json(case.default);
         let mut restore = format!("update t --{flag} {}", case.valid.0);
         if name == "schema_subject" {
-            for dependent in ["schema_check", "schema_framing", "schema_message"] {
+            for dependent in ["schema_check", "schema_framing", "schema_message", "schema_extra_subjects"] {
                 reset[dependent] = json("null");
             }
             restore += " --schema-check id --schema-framing batch --schema-message B";
+            restore += " --schema-extra-subjects a,b*";
         }
         let mut resets = vec![format!("--unset {name}"), format!("--unset {flag}")];
         resets.extend(case.resets.iter().map(|text| format!("--{flag} {text}")));

@@ -51,7 +51,7 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::SizeLimit | Kind::CountLimit => "int64",
         Kind::Size => "int32",
         Kind::Ratio => "double",
-        Kind::Subject | Kind::Message => "string",
+        Kind::Subject | Kind::Message | Kind::Subjects => "string",
         Kind::SchemaFraming => "flotilla.v1.TopicConfig.SchemaFraming",
         Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",
         Kind::Cleanup => "flotilla.v1.TopicConfig.Cleanup",
@@ -72,7 +72,7 @@ fn table() -> String {
     for setting in SETTINGS {
         let unset = match setting.kind {
             Kind::SizeLimit | Kind::CountLimit => "`unlimited`",
-            Kind::Subject | Kind::Message => "none",
+            Kind::Subject | Kind::Message | Kind::Subjects => "none",
             Kind::SchemaFraming => "`any`",
             Kind::SchemaCheck => "`body`",
             _ => "`0`",

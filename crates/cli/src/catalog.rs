@@ -42,6 +42,7 @@ pub(crate) const ENTRY: Shape = Shape {
             "what ACLs hide: the subject's settings and versions (subject), or only its versions",
         ),
         Column::new("description", "the topic's label `description`, or else the description of its subject"),
+        Column::wide("extra_subjects", "further subjects that the topic accepts, as names and prefixes"),
     ],
 };
 

@@ -96,6 +96,7 @@ pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Marku
     let summary = html! {
         (counted(topic.partitions.len(), "partition")) " · " (counted(replication_factor(topic), "replica"))
         @if let Some(subject) = &topic.config.schema_subject { " · schema " (subject_page::link(request, subject)) }
+        @if let Some(list) = &topic.config.schema_extra_subjects { " and " (list.as_str()) }
         @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (link(request, source)) }
     };
     let actions = html! {

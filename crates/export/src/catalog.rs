@@ -99,6 +99,7 @@ fn entry((name, labels, settings): Topic<'_>) -> Entry {
         description: label("description"),
         subject: subject.map(|subject| subject.as_str().to_owned()),
         schema_check: subject.map(|_| settings.schema_check.unwrap_or_default().name()),
+        extra_subjects: settings.schema_extra_subjects.as_ref().map(ToString::to_string),
         ..Entry::default()
     }
 }

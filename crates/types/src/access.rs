@@ -252,6 +252,11 @@ impl<'a> Resource<'a> {
         Self { kind: ResourceClass::Subject, name, is_prefix: false }
     }
 
+    /// All subjects whose names start with `prefix`, whether or not they exist.
+    pub fn subjects(prefix: &'a str) -> Self {
+        Self { is_prefix: true, ..Self::subject(prefix) }
+    }
+
     /// A transactional id.
     pub fn transactional_id(name: &'a str) -> Self {
         Self { kind: ResourceClass::TransactionalId, name, is_prefix: false }

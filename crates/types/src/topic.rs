@@ -4,12 +4,14 @@ mod base;
 mod cleanup;
 mod inline_name;
 mod setting;
+mod subject_patterns;
 pub mod warnings;
 
 pub use base::{Resolved, TopicConfig};
 pub use cleanup::Cleanup;
 pub use inline_name::InlineName;
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
+pub use subject_patterns::{SubjectPattern, SubjectPatterns};
 
 use crate::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName, limits};
 use std::time::Duration;
@@ -244,6 +246,21 @@ macro_rules! topic_settings {
                 level: FeatureLevel::V0_2,
                 help: "Require record values to use this Protobuf message of the subject",
                 summary: "Protobuf message that record values must use; empty if each record selects its own",
+            }
+            /// Further subjects whose schema ids records may have. They need not exist. By default, there are none.
+            schema_extra_subjects {
+                value: Subjects(SubjectPatterns),
+                /// Whether the topic accepts further subjects.
+                resolved: bool = |subjects| subjects.is_some(),
+                default: None,
+                min: Value::Subjects(InlineName::SUBJECTS_MIN),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected names of subjects, separated by commas",
+                level: FeatureLevel::V0_2,
+                help: "Also accept the schema ids of these subjects",
+                summary: "further subjects whose schema ids are accepted; empty if there are none",
             }
         }
     };

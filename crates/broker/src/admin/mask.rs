@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 const WHOLE: [&str; 4] = ["config", "labels", "partition_count", "replication_factor"];
 /// The settings that are removed together with the subject.
-const NEED_SUBJECT: [&str; 3] = ["schema_check", "schema_framing", "schema_message"];
+const NEED_SUBJECT: [&str; 4] = ["schema_check", "schema_framing", "schema_message", "schema_extra_subjects"];
 
 /// Refuses names of fields that do not exist or cannot be changed.
 pub(crate) fn check(fields: &[String]) -> Result<(), Error> {

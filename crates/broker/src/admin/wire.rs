@@ -38,7 +38,8 @@ pub(super) mod config {
                     | Value::SchemaCheck(_)
                     | Value::Cleanup(_)
                     | Value::SchemaFraming(_)
-                    | Value::Message(_)),
+                    | Value::Message(_)
+                    | Value::Subjects(_)),
                 ) => Json::from(text.to_string()),
             };
             fields.push((key(setting), json));
@@ -63,7 +64,12 @@ pub(super) mod config {
             Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
-            Kind::Subject | Kind::SchemaCheck | Kind::Cleanup | Kind::SchemaFraming | Kind::Message => {
+            Kind::Subject
+            | Kind::SchemaCheck
+            | Kind::Cleanup
+            | Kind::SchemaFraming
+            | Kind::Message
+            | Kind::Subjects => {
                 return setting.parse(&String::deserialize(json)?).map_err(serde::de::Error::custom);
             }
         }))
@@ -80,7 +86,8 @@ pub(super) mod config {
             | Kind::SchemaCheck
             | Kind::Cleanup
             | Kind::SchemaFraming
-            | Kind::Message => setting.name.to_owned(),
+            | Kind::Message
+            | Kind::Subjects => setting.name.to_owned(),
         }
     }
 

@@ -34,7 +34,7 @@ type Reading<'r> = (Decoded, Option<value::Encoded<'r>>);
 pub struct SchemaName {
     /// The schema id.
     pub id: i32,
-    /// The topic's subject, if that has the schema.
+    /// A subject that has the schema: preferably the topic's own, or else one of its extra subjects.
     pub subject: SubjectName,
     /// The version in that subject.
     pub version: SchemaVersion,
@@ -94,10 +94,15 @@ impl Converter {
     ) -> Self {
         let config = routes.topics.get(topic).map(|topic| &topic.config);
         let own = config.and_then(|config| config.schema_subject.as_ref());
-        let mut readable = BTreeMap::new();
+        let extra = config.and_then(|config| config.schema_extra_subjects.as_ref());
+        let is_extra = |subject: &SubjectName| extra.is_some_and(|list| list.matches(subject.as_str()));
+        let mut readable: BTreeMap<i32, SchemaName> = BTreeMap::new();
         for (subject, version, stored) in routes.schemas.versions() {
             let name = SchemaName { id: stored.id.get() as i32, subject: subject.clone(), version };
-            if (own == Some(subject) || !readable.contains_key(&name.id)) && may_read(&name) {
+            let is_preferred = readable.get(&name.id).is_none_or(|known| {
+                own == Some(subject) || (own != Some(&known.subject) && is_extra(subject))
+            });
+            if is_preferred && may_read(&name) {
                 readable.insert(name.id, name);
             }
         }

@@ -1,4 +1,4 @@
-//! Checks the values of a batch against the subject that its topic requires.
+//! Checks the values of a batch against the subjects that its topic accepts.
 
 mod problem;
 
@@ -10,6 +10,7 @@ use flotilla_schema::Schema;
 use flotilla_schema::value::{Encoded, Place};
 use flotilla_types::record::{self, WalkError};
 use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::topic::SubjectPatterns;
 use flotilla_types::{
     Failure, MessageName, Reason, SchemaCheck, SchemaFraming, SchemaId, SubjectName, TopicName, limits,
 };
@@ -33,14 +34,15 @@ pub struct InvalidRecords {
 /// Validates one batch.
 pub(crate) struct Validator {
     subject: SubjectName,
+    extra_subjects: Option<SubjectPatterns>,
     check: SchemaCheck,
     framing: Option<SchemaFraming>,
     message: Option<MessageName>,
     schemas: Arc<Schemas>,
     cache: Arc<SchemaCache>,
     latest: Option<i32>,
-    /// The ids in the batch so far.
-    resolved: BTreeMap<i32, Result<Option<Compiled>, Problem>>,
+    /// The ids in the batch so far, and whether a record named them.
+    resolved: BTreeMap<(i32, bool), Result<Option<Compiled>, Problem>>,
     /// Whether a way to read the current record led to an id that the subject lacks.
     met_unknown_id: bool,
 }
@@ -49,6 +51,8 @@ struct Compiled {
     schema: Schema,
     /// The indexes of the message that the topic requires.
     message: Option<Vec<u32>>,
+    /// The extra subject that has this schema. The topic's message then does not apply.
+    extra: Option<SubjectName>,
 }
 
 impl Validator {
@@ -60,6 +64,7 @@ impl Validator {
         let (schemas, cache) = (Arc::clone(&routes.schemas), Arc::clone(cache));
         Some(Self {
             subject,
+            extra_subjects: topic.config.schema_extra_subjects.clone(),
             check: topic.resolved.schema_check,
             framing: topic.resolved.schema_framing,
             message: topic.config.schema_message.clone(),
@@ -95,7 +100,7 @@ impl Validator {
             let Err(problem) = self.check_record(value, batch_id, header) else { continue };
             has_unknown_id |= self.met_unknown_id;
             let failure = if detail_bytes < DETAILS_MAX_BYTES {
-                problem.failure(&self.subject)
+                problem.failure(&self.subject, self.extra_subjects.as_ref())
             } else {
                 Failure::new(Reason::InvalidRecord, "value failed the schema check")
             };
@@ -150,16 +155,18 @@ impl Validator {
     }
 
     fn check_without_id(&mut self, latest: i32, value: &[u8]) -> Result<(), Problem> {
-        let Some(compiled) = self.resolve(latest)? else { return Ok(()) };
+        let Some(compiled) = self.resolve(latest, false)? else { return Ok(()) };
         let codec = compiled.schema.codec(compiled.message.as_deref().unwrap_or_default());
-        codec.and_then(|codec| codec.validate(value)).map_err(|error| Problem::Mismatch(latest, None, error))
+        let checked = codec.and_then(|codec| codec.validate(value));
+        checked.map_err(|error| Problem::Mismatch { id: latest, place: None, extra: None, error })
     }
 
     fn check_encoded(&mut self, encoded: Encoded<'_>) -> Result<(), Problem> {
         let (Encoded { id, place, .. }, checks_body) = (encoded, self.check == SchemaCheck::Body);
         let framing = self.framing;
-        let Some(compiled) = self.resolve(id)? else { return Ok(()) };
-        let mismatch = |error| Problem::Mismatch(id, Some(place), error);
+        let Some(compiled) = self.resolve(id, true)? else { return Ok(()) };
+        let mismatch =
+            |error| Problem::Mismatch { id, place: Some(place), extra: compiled.extra.clone(), error };
         let (codec, value) = encoded.codec(&compiled.schema).map_err(mismatch)?;
         let intended = match &compiled.message {
             Some(indexes) => Some(compiled.schema.codec(indexes).map_err(mismatch)?),
@@ -175,30 +182,36 @@ impl Validator {
                 selected: codec.message_name().unwrap_or_default().to_owned(),
                 intended: intended.message_name().unwrap_or_default().to_owned(),
                 is_required: compiled.message.is_some(),
+                extra: compiled.extra.clone(),
                 prefix: intended.prefix(id),
             })));
         }
         if checks_body { codec.validate(value).map_err(mismatch) } else { Ok(()) }
     }
 
-    /// `None` if the id is valid and the topic does not need its schema.
-    fn resolve(&mut self, given: i32) -> Result<Option<&Compiled>, Problem> {
+    /// `None` if the id is valid and the topic does not need its schema. `is_named`: a record has this id.
+    fn resolve(&mut self, given: i32, is_named: bool) -> Result<Option<&Compiled>, Problem> {
         let (id, compiles_schemas) = (SchemaId(given as u32), self.compiles_schemas());
-        let resolved = self.resolved.entry(given).or_insert_with(|| {
+        let resolved = self.resolved.entry((given, is_named)).or_insert_with(|| {
             let exists = self.schemas.definitions().contains_key(&id);
-            if !exists || !self.schemas.live(&self.subject).rev().any(|(_, live)| live == id) {
+            let has_id = |subject: &SubjectName| self.schemas.live(subject).rev().any(|(_, live)| live == id);
+            // Extra subjects take precedence, because the subjects of all messages of a Protobuf file share its id.
+            let extra = self.extra_subjects.as_ref().filter(|_| exists && is_named).and_then(|list| {
+                self.schemas.matching(list).find(|&name| *name != self.subject && has_id(name)).cloned()
+            });
+            if !exists || (extra.is_none() && !has_id(&self.subject)) {
                 return Err(Problem::UnknownId(given));
             }
             if !compiles_schemas {
                 return Ok(None);
             }
             let schema = self.cache.get(&self.schemas, id).map_err(Problem::Uncompilable)?;
-            let message = self.message.as_ref().map(|name| {
+            let message = self.message.as_ref().filter(|_| extra.is_none()).map(|name| {
                 let indexes = schema.message_codec(name.as_str()).map(|codec| codec.indexes());
                 indexes.map_err(|_| Problem::NoMessage(given, name.clone()))
             });
             let message = message.transpose()?;
-            Ok(Some(Compiled { schema, message }))
+            Ok(Some(Compiled { schema, message, extra }))
         });
         self.met_unknown_id |= matches!(resolved, Err(Problem::UnknownId(_)));
         resolved.as_ref().map(Option::as_ref).map_err(Problem::clone)

@@ -1,6 +1,7 @@
 //! The registry on in-process nodes.
 
 mod access;
+mod extra_subjects;
 mod framing;
 mod records;
 

@@ -5,28 +5,38 @@ use crate::access::Denied;
 use crate::context::Context;
 use crate::core::Core;
 use crate::routes::Routes;
+use flotilla_types::topic::SubjectPatterns;
 use flotilla_types::{Operation, Resource, SchemaVersion, SubjectName, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
+type Topics<'a> = BTreeMap<&'a str, Vec<&'a TopicName>>;
+
 /// Maps each subject to the permissions that imply read access to it.
 pub(crate) struct Readers<'a> {
     routes: &'a Routes,
-    topics: BTreeMap<SubjectName, Vec<&'a TopicName>>,
+    /// The topics that accept a subject, by its name.
+    by_name: Topics<'a>,
+    /// The topics that accept all subjects with a prefix.
+    by_prefix: Topics<'a>,
 }
 
 impl<'a> Readers<'a> {
     pub fn new(routes: &'a Routes) -> Self {
-        let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let (mut by_name, mut by_prefix) = (Topics::new(), Topics::new());
         for (name, topic) in &routes.topics {
             if let Some(subject) = &topic.config.schema_subject {
-                topics.entry(subject.clone()).or_default().push(name);
+                by_name.entry(subject.as_str()).or_default().push(name);
+            }
+            for item in topic.config.schema_extra_subjects.iter().flat_map(SubjectPatterns::items) {
+                let topics = if item.is_prefix { &mut by_prefix } else { &mut by_name };
+                topics.entry(item.stem).or_default().push(name);
             }
         }
-        Self { routes, topics }
+        Self { routes, by_name, by_prefix }
     }
 
-    /// `read` or `write` on the subject, on a topic that requires it, or on the topic that it is named after.
+    /// `read` or `write` on the subject, on a topic that accepts it, or on the topic that it is named after.
     pub fn grants<'s>(&self, subject: &'s SubjectName) -> Vec<(Operation, Resource<'s>)>
     where
         'a: 's,
@@ -36,7 +46,7 @@ impl<'a> Readers<'a> {
         let mut resources = vec![Resource::subject(name)];
         resources
             .extend(named_after.filter(|topic| self.routes.topics.contains_key(*topic)).map(Resource::topic));
-        for &topic in self.requiring(subject) {
+        for topic in self.accepting(subject) {
             resources.push(Resource::topic(topic.as_str()));
         }
         resources
@@ -45,8 +55,10 @@ impl<'a> Readers<'a> {
             .collect()
     }
 
-    fn requiring(&self, subject: &SubjectName) -> &[&'a TopicName] {
-        self.topics.get(subject).map(Vec::as_slice).unwrap_or_default()
+    fn accepting(&self, subject: &SubjectName) -> BTreeSet<&'a TopicName> {
+        let name = subject.as_str();
+        let by_prefix = (0..=name.len()).filter_map(|end| self.by_prefix.get(&name[..end]));
+        self.by_name.get(name).into_iter().chain(by_prefix).flatten().copied().collect()
     }
 }
 
@@ -94,7 +106,11 @@ impl<'a> Visibility<'a> {
         let is_visible = |topic: &&TopicName| {
             self.core.may(self.context, Operation::Describe, &Resource::topic(topic.as_str()))
         };
-        self.readers.requiring(subject).iter().copied().filter(is_visible).cloned().collect()
+        let requires = |topic: &&TopicName| {
+            let route = self.readers.routes.topics.get(topic.as_str());
+            route.is_some_and(|route| route.config.schema_subject.as_ref() == Some(subject))
+        };
+        self.readers.accepting(subject).into_iter().filter(requires).filter(is_visible).cloned().collect()
     }
 
     fn find_referenced(&self) -> BTreeSet<(SubjectName, SchemaVersion)> {

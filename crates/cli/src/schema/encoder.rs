@@ -56,7 +56,7 @@ impl Encoder {
         if is_raw && !options.is_explicit() {
             return Ok(None);
         }
-        let settings = if options.is_explicit() && options.schema.is_none() {
+        let mut settings = if options.is_explicit() && options.schema.is_none() {
             admin.describe_topic(topic).await?.settings
         } else {
             registry::probe_settings(admin, topic).await
@@ -72,6 +72,12 @@ impl Encoder {
             }
             (None, None) => return Ok(None),
         };
+        // The topic's message does not apply to its extra subjects.
+        if settings.schema_subject.as_ref() != Some(&name.subject)
+            && settings.schema_extra_subjects.as_ref().is_some_and(|list| list.matches(name.subject.as_str()))
+        {
+            settings.schema_message = None;
+        }
         let version = name.fetch(admin).await?;
         let (schema, name) = (registry::compile(admin, &version).await?, registry::name_of(&version));
         let encoder = Self::new(schema, version.schema_id, name, options, &settings, is_raw)?;

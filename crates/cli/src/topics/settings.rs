@@ -44,11 +44,12 @@ impl Args for Settings {
                 Kind::Cleanup => "POLICY",
                 Kind::SchemaFraming => "FRAMING",
                 Kind::Message => "NAME",
+                Kind::Subjects => "SUBJECTS",
             };
             Arg::new(setting.name)
                 .long(flag.as_str())
                 .value_name(value_name)
-                .allow_hyphen_values(setting.kind != Kind::Subject)
+                .allow_hyphen_values(!matches!(setting.kind, Kind::Subject | Kind::Subjects))
                 .value_parser(move |text: &str| setting.parse(text))
                 .help(format!("{} ({})", setting.help, setting.valid_values()))
         }))
@@ -108,7 +109,8 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
                 | Value::SchemaCheck(_)
                 | Value::Cleanup(_)
                 | Value::SchemaFraming(_)
-                | Value::Message(_)),
+                | Value::Message(_)
+                | Value::Subjects(_)),
             ) => Json::from(name.to_string()),
         };
         (setting.name.to_owned(), json)

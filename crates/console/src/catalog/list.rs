@@ -83,6 +83,7 @@ fn schema(entry: &Entry) -> Markup {
             @if let Some(latest) = entry.versions.last() { " · v" (latest) }
             @if let Some(level) = entry.compatibility { " · " (level) }
         }
+        @if let Some(list) = &entry.extra_subjects { div.detail { "Also accepts " (list) } }
     }
 }
 

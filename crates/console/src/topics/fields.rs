@@ -41,7 +41,9 @@ pub(super) fn labels(value: &str) -> Markup {
 pub(super) fn default_text(setting: &Setting) -> String {
     let absent = match setting.kind {
         Kind::Retention | Kind::SizeLimit | Kind::CountLimit => "unlimited",
-        Kind::Duration | Kind::Size | Kind::Subject | Kind::Cleanup | Kind::Message => "none",
+        Kind::Duration | Kind::Size | Kind::Subject | Kind::Cleanup | Kind::Message | Kind::Subjects => {
+            "none"
+        }
         Kind::SchemaFraming => "any",
         Kind::Ratio => "0",
         Kind::SchemaCheck => SchemaCheck::default().name(),

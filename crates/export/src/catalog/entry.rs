@@ -22,6 +22,7 @@ pub struct Entry {
     pub dead_letter_topics: BTreeSet<String>,
     pub dead_letters_of: BTreeSet<String>,
     pub hidden: Option<Hidden>,
+    pub extra_subjects: Option<String>,
 }
 
 /// A group that reads the topic.
@@ -46,7 +47,7 @@ pub enum Hidden {
 
 impl Entry {
     /// The columns of the CSV format.
-    pub const FIELDS: [&str; 12] = [
+    pub const FIELDS: [&str; 13] = [
         "topic",
         "owner",
         "subject",
@@ -59,6 +60,7 @@ impl Entry {
         "dead_letters_of",
         "hidden",
         "description",
+        "extra_subjects",
     ];
 
     /// The entry with its groups as text, for a table or CSV.

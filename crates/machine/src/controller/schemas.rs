@@ -15,11 +15,12 @@ pub use settings::Settings;
 use super::outcome::Refusal;
 use super::recovery::SKIPPED_INDEXES;
 use flotilla_types::schema::{SchemaReference, SubjectMode};
-use flotilla_types::topic::TopicSettings;
+use flotilla_types::topic::{SubjectPatterns, TopicSettings};
 use flotilla_types::{
     LogIndex, MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaVersion, SubjectName, TimestampMs,
 };
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The limit of [`Schemas::bytes`]. Every snapshot of the controller contains the registry.
@@ -105,6 +106,16 @@ impl Schemas {
         versions.filter(|(_, version)| !version.is_deleted).map(|(number, version)| (*number, version.id))
     }
 
+    /// The subjects that each item of the list matches.
+    pub fn matching<'a>(&'a self, list: &'a SubjectPatterns) -> impl Iterator<Item = &'a SubjectName> {
+        list.items().flat_map(move |item| {
+            // The stem of `*` is empty, and therefore not a name.
+            let first = SubjectName::new(item.stem).map_or(Bound::Unbounded, Bound::Included);
+            let names = self.subjects.range((first, Bound::Unbounded)).map(|(name, _)| name);
+            names.take_while(move |name| item.matches(name.as_str()))
+        })
+    }
+
     /// All versions of all subjects, including soft-deleted ones.
     pub fn versions(&self) -> impl Iterator<Item = (&SubjectName, SchemaVersion, &Version)> {
         self.subjects.iter().flat_map(|(name, subject)| {
@@ -131,10 +142,12 @@ impl Schemas {
 
     /// Refuses topic settings that require a subject without versions, or that apply only with a subject.
     pub fn check_topic(&self, config: &TopicSettings) -> Result<(), Refusal> {
+        let extra_subjects = config.schema_extra_subjects.as_ref().map(SubjectPatterns::as_str);
         let dependent = [
             ("config.schema_check", config.schema_check.map(SchemaCheck::name)),
             ("config.schema_framing", config.schema_framing.map(SchemaFraming::name)),
             ("config.schema_message", config.schema_message.as_ref().map(MessageName::as_str)),
+            ("config.schema_extra_subjects", extra_subjects),
         ];
         let dependent = dependent.into_iter().find_map(|(field, value)| Some((field, value?)));
         match (&config.schema_subject, dependent) {

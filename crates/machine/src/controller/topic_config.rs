@@ -5,7 +5,7 @@
 
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::topic::{
-    Cleanup, Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
+    Cleanup, Entry, Kind, Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings, Value, required_level,
 };
 use flotilla_types::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName};
 use std::time::Duration;
@@ -50,7 +50,7 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
             Some(Value::Cleanup(cleanup)) => (cleanup as u8).put(out),
             Some(Value::SchemaFraming(framing)) => (framing as u8).put(out),
-            Some(Value::Message(name)) => name.as_str().to_owned().put(out),
+            Some(Value::Message(name) | Value::Subjects(name)) => name.as_str().to_owned().put(out),
         }
     }
 }
@@ -97,6 +97,10 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::Message => {
             let name = MessageName::new(&String::take(reader)?);
             Value::Message(name.map_err(|_| Bad("an invalid message name"))?.into())
+        }
+        Kind::Subjects => {
+            let list = SubjectPatterns::new(&String::take(reader)?);
+            Value::Subjects(list.map_err(|_| Bad("an invalid list of subjects"))?.into())
         }
         Kind::SchemaCheck => {
             Value::SchemaCheck(if bool::take(reader)? { SchemaCheck::Body } else { SchemaCheck::Id })

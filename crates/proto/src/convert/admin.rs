@@ -3,7 +3,7 @@
 use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck, SchemaFraming};
-use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
+use flotilla_types::topic::{Retention, SETTINGS, Setting, SubjectPatterns, TopicSettings};
 use flotilla_types::{MessageName, SubjectName, schema, topic};
 use std::time::Duration;
 
@@ -180,6 +180,19 @@ impl WireValue for MessageName {
     }
 }
 
+impl WireValue for SubjectPatterns {
+    type Wire = String;
+
+    fn read(setting: &Setting, wire: String) -> Result<Option<Self>, Invalid> {
+        let list = (!wire.is_empty()).then(|| Self::new(&wire));
+        list.transpose().map_err(|why| Invalid::new(setting.path, format!("is invalid: {why}")))
+    }
+
+    fn write(value: Option<Self>) -> String {
+        value.as_ref().map(Self::to_string).unwrap_or_default()
+    }
+}
+
 impl WireValue for topic::Cleanup {
     type Wire = i32;
 
@@ -258,6 +271,7 @@ mod tests {
         assert_eq!(with(|c| c.schema_subject = "a b".to_owned()), "config.schema_subject");
         assert_eq!(with(|c| c.schema_framing = 44), "config.schema_framing");
         assert_eq!(with(|c| c.schema_message = "a..b".to_owned()), "config.schema_message");
+        assert_eq!(with(|c| c.schema_extra_subjects = "a,".to_owned()), "config.schema_extra_subjects");
         assert_eq!(with(|c| c.flush = 44), "config.flush");
         assert_eq!(with(|c| c.retention_bytes = -2), "config.retention_bytes");
         assert_eq!(with(|c| c.max_batch_bytes = -1), "config.max_batch_bytes");

@@ -1,6 +1,6 @@
 //! The description of a topic setting, and its values as users write them.
 
-use super::{Cleanup, InlineName};
+use super::{Cleanup, InlineName, SubjectPatterns};
 use crate::bytesize::ByteSize;
 use crate::{FeatureLevel, MessageName, SchemaCheck, SchemaFraming, SubjectName, duration};
 use std::fmt;
@@ -62,6 +62,8 @@ pub enum Kind {
     SchemaFraming,
     /// The name of a Protobuf message.
     Message,
+    /// Names and prefixes of subjects, separated by commas.
+    Subjects,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
@@ -89,6 +91,8 @@ pub enum Value {
     SchemaFraming(SchemaFraming),
     /// See [`Kind::Message`].
     Message(InlineName),
+    /// See [`Kind::Subjects`].
+    Subjects(InlineName),
 }
 
 /// How long records are kept.
@@ -141,6 +145,7 @@ impl Setting {
             Kind::Cleanup => return "delete, compact or compact+delete".to_owned(),
             Kind::SchemaFraming => return "prefix, batch or any".to_owned(),
             Kind::Message => return "a message of the subject".to_owned(),
+            Kind::Subjects => return "comma-separated names, or prefixes that end in *".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -154,7 +159,7 @@ impl Setting {
         match self.kind.parse(text) {
             Ok(Some(value)) if self.parse_checks_bounds && !self.accepts(value) => Err(expected),
             Ok(value) => Ok(value),
-            Err(why) if matches!(self.kind, Kind::Subject | Kind::Message) => Err(why),
+            Err(why) if matches!(self.kind, Kind::Subject | Kind::Message | Kind::Subjects) => Err(why),
             Err(_) if self.kind.is_well_formed(text) => {
                 Err(format!("{} is too large; {expected}", text.trim()))
             }
@@ -210,6 +215,7 @@ impl Kind {
                 Some(Value::SchemaFraming(framing.ok_or_else(|| format!("{text:?} is not a framing"))?))
             }
             Self::Message => Some(Value::Message(MessageName::new(text)?.into())),
+            Self::Subjects => Some(Value::Subjects(SubjectPatterns::new(text)?.into())),
             Self::Cleanup => {
                 let cleanup = Cleanup::parse(text)?;
                 cleanup.is_compacted().then_some(Value::Cleanup(cleanup))
@@ -260,7 +266,7 @@ impl fmt::Display for Value {
             Self::Size(bytes) => write!(f, "{}", ByteSize(bytes.into())),
             Self::CountLimit(count) => write!(f, "{count}"),
             Self::Ratio(ratio) => write!(f, "{ratio}"),
-            Self::Subject(name) | Self::Message(name) => f.write_str(name.as_str()),
+            Self::Subject(name) | Self::Message(name) | Self::Subjects(name) => f.write_str(name.as_str()),
             Self::SchemaFraming(framing) => f.write_str(framing.name()),
             Self::SchemaCheck(check) => f.write_str(check.name()),
             Self::Cleanup(cleanup) => f.write_str(cleanup.name()),

@@ -9,8 +9,9 @@ use crate::schemas::{
     RegisterSchema, RegistryView, SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
 };
 use flotilla_types::schema::{SubjectMode, SubjectSetting};
-use flotilla_types::topic::TopicSettings;
+use flotilla_types::topic::{SubjectPatterns, TopicSettings};
 use flotilla_types::{Operation, SchemaId, SchemaVersion, SubjectName, TopicName};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 impl Broker {
@@ -74,7 +75,7 @@ impl Broker {
     }
 
     /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller
-    /// needs read access to it.
+    /// needs read access to it. A prefix also matches future subjects, so only an ACL that covers it is sufficient.
     pub(super) fn needs_of_topic<'a>(
         &self,
         context: &Context,
@@ -83,13 +84,25 @@ impl Broker {
         config: &'a TopicSettings,
     ) -> Vec<Need<'a>> {
         let routes = self.core.routes();
-        let current = routes.topics.get(name).and_then(|topic| topic.config.schema_subject.as_ref());
+        let current = routes.topics.get(name).map(|topic| &topic.config);
+        let visibility = LazyCell::new(|| Visibility::new(&self.core, context, &routes));
         let mut needs = vec![topic(operation, name)];
         if let Some(new) = &config.schema_subject
-            && current != Some(new)
-            && !Visibility::new(&self.core, context, &routes).may_read(new)
+            && current.and_then(|current| current.schema_subject.as_ref()) != Some(new)
+            && !visibility.may_read(new)
         {
             needs.push(subject(Operation::Read, new));
+        }
+        let accepted = current.and_then(|current| current.schema_extra_subjects.as_ref());
+        for item in config.schema_extra_subjects.iter().flat_map(SubjectPatterns::items) {
+            let is_readable = if item.is_prefix {
+                self.core.may(context, Operation::Write, &item.resource())
+            } else {
+                SubjectName::new(item.stem).is_ok_and(|subject| visibility.may_read(&subject))
+            };
+            if !is_readable && accepted.is_none_or(|accepted| !accepted.covers(item)) {
+                needs.push((Operation::Read, item.resource()));
+            }
         }
         needs
     }

@@ -3,6 +3,7 @@
 use flotilla_schema::ValueError;
 use flotilla_schema::value::Place;
 use flotilla_types::schema::VALUE_SCHEMA_ID;
+use flotilla_types::topic::SubjectPatterns;
 use flotilla_types::{Failure, MessageName, Reason, SchemaFraming, SchemaReason, SubjectName};
 
 #[derive(Clone)]
@@ -18,8 +19,14 @@ pub(super) enum Problem {
     /// The version with this id lacks the topic's message.
     NoMessage(i32, MessageName),
     WrongMessage(Box<WrongMessage>),
-    /// The place is `None` if the value was checked against the latest version.
-    Mismatch(i32, Option<Place>, ValueError),
+    Mismatch {
+        id: i32,
+        /// `None` if the value was checked against the latest version.
+        place: Option<Place>,
+        /// The extra subject that has the schema.
+        extra: Option<SubjectName>,
+        error: ValueError,
+    },
 }
 
 /// A record selects another Protobuf message than the one that it should have.
@@ -32,16 +39,25 @@ pub(super) struct WrongMessage {
     pub intended: String,
     /// Whether the topic requires the intended message. Otherwise it was inferred from the value.
     pub is_required: bool,
+    /// The extra subject that has the schema.
+    pub extra: Option<SubjectName>,
     /// The prefix that selects the intended message.
     pub prefix: Vec<u8>,
 }
 
 impl Problem {
-    pub fn failure(self, subject: &SubjectName) -> Failure {
+    pub fn failure(self, own: &SubjectName, extra_subjects: Option<&SubjectPatterns>) -> Failure {
+        let accepted = extra_subjects.map_or_else(|| own.to_string(), |list| format!("{own} or {list}"));
+        let extra = match &self {
+            Self::Mismatch { extra, .. } => extra.clone(),
+            Self::WrongMessage(wrong) => wrong.extra.clone(),
+            _ => None,
+        };
+        let subject = extra.as_ref().unwrap_or(own);
         let unknown = |message: String| SchemaReason::Unknown.failure(message);
         let failure = match self {
             Self::NoId => unknown(format!(
-                "value has no schema id, but the topic requires one of subject {subject}; send an id, or set the \
+                "value has no schema id, but the topic requires one of subject {accepted}; send an id, or set the \
                  topic's schema_check to body"
             )),
             Self::NoPrefix => unknown(
@@ -59,7 +75,7 @@ impl Problem {
                  without a prefix, and set the producer's schema id or put the prefix in the header {VALUE_SCHEMA_ID}"
             )),
             Self::UnknownId(id) => {
-                unknown(format!("schema {id} is not a version of subject {subject}, or was deleted"))
+                unknown(format!("schema {id} is not a version of subject {accepted}, or was deleted"))
                     .with("schema_id", id)
             }
             Self::Uncompilable(why) => unknown(why),
@@ -71,7 +87,7 @@ impl Problem {
             Self::WrongMessage(wrong) => {
                 Failure::new(Reason::InvalidRecord, wrong.message()).with("schema_id", wrong.id).with("path", "$")
             }
-            Self::Mismatch(id, place, error) => {
+            Self::Mismatch { id, place, error, .. } => {
                 let source = match place {
                     Some(Place::Header) => format!(", which its header {VALUE_SCHEMA_ID} selects"),
                     _ => String::new(),
@@ -89,6 +105,8 @@ impl WrongMessage {
         let Self { id, selected, intended, .. } = self;
         let (conflict, alternative) = if self.is_required {
             (format!("the topic's schema_message is {intended}"), String::new())
+        } else if self.extra.is_some() {
+            (format!("the value has the fields of {intended}"), String::new())
         } else {
             (
                 format!("the value has the fields of {intended}"),

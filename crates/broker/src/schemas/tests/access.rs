@@ -4,7 +4,7 @@ use super::*;
 use crate::Context;
 use flotilla_types::{Operation, Principal};
 
-fn caller(principal: &str) -> Context {
+pub(super) fn caller(principal: &str) -> Context {
     Context { principal: Principal::Named(principal.into()), ..context() }
 }
 

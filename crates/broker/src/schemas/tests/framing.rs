@@ -6,16 +6,16 @@ use flotilla_types::SchemaFraming::{self, Batch, Prefix};
 use flotilla_types::record::add_header;
 use flotilla_types::{Compression, MessageName};
 
-const SHOP: &str = "syntax = 'proto3'; package shop; message Address { string city = 1; }
+pub(super) const SHOP: &str = "syntax = 'proto3'; package shop; message Address { string city = 1; }
     message Customer { string name = 1; int32 age = 2; }";
 /// Confluent's prefixes for the two messages of schema 1.
-const ADDRESS: &str = "\0\0\0\0\x01\0";
-const CUSTOMER: &str = "\0\0\0\0\x01\x02\x02";
+pub(super) const ADDRESS: &str = "\0\0\0\0\x01\0";
+pub(super) const CUSTOMER: &str = "\0\0\0\0\x01\x02\x02";
 /// A value of both messages, and one with a field that only `Customer` has.
-const NAME: &str = "\x0a\x01a";
-const AGE: &str = "\x10\x07";
+pub(super) const NAME: &str = "\x0a\x01a";
+pub(super) const AGE: &str = "\x10\x07";
 
-fn settings(subject: &str, schema_framing: Option<SchemaFraming>, message: &str) -> TopicSettings {
+pub(super) fn settings(subject: &str, schema_framing: Option<SchemaFraming>, message: &str) -> TopicSettings {
     TopicSettings {
         schema_framing,
         schema_message: MessageName::new(message).ok(),
@@ -23,7 +23,7 @@ fn settings(subject: &str, schema_framing: Option<SchemaFraming>, message: &str)
     }
 }
 
-async fn start() -> Node {
+pub(super) async fn start() -> Node {
     let node = Node::start(config()).await;
     while node.broker.core.require_level(FeatureLevel::V0_2).is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -33,7 +33,13 @@ async fn start() -> Node {
 }
 
 /// The error of a record, or an empty string if it was stored.
-async fn send(node: &Node, topic: &str, batch_id: Option<i32>, header: Option<&str>, value: &str) -> String {
+pub(super) async fn send(
+    node: &Node,
+    topic: &str,
+    batch_id: Option<i32>,
+    header: Option<&str>,
+    value: &str,
+) -> String {
     let mut bytes = record(value.as_bytes(), None);
     if let Some(header) = header {
         add_header(&mut bytes, "__value_schema_id", header.as_bytes());

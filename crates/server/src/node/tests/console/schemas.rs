@@ -181,7 +181,7 @@ async fn the_catalog_is_searched_and_exported() {
         ("?q=billing", ["orders – – audit billing –", "1–1 of 1"]),
         (
             "/export?file=catalog.csv&q=audit",
-            ["hidden,description orders,", "audit (consumer), billing (consumer)"],
+            ["hidden,description,extra_subjects orders,", "audit (consumer), billing (consumer)"],
         ),
         ("/export?file=asyncapi.yaml", ["The queue group workers reads jobs", "type: integer"]),
     ] {
