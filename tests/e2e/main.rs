@@ -45,6 +45,7 @@ mod interop;
 mod jaeger;
 mod jaeger_ui;
 mod lag;
+mod large_records;
 mod logs;
 mod metrics;
 mod mixed_load;

@@ -66,15 +66,15 @@ const CASES: &[Case] = &[
         stored: "000001001000000000",
         default: "1048576",
         resets: &["0"],
-        bounds: ["1KiB", "8MiB"],
+        bounds: ["1KiB", "64MiB"],
         outside: &[
-            (Value::Size(1023), "1023, expected 1024 to 8388608"),
-            (Value::Size(8_388_609), "8388609, expected 1024 to 8388608"),
+            (Value::Size(1023), "1023, expected 1024 to 67108864"),
+            (Value::Size(67_108_865), "67108865, expected 1024 to 67108864"),
         ],
         invalid: &[
-            ("1MB", "with B, KiB, MiB, GiB or TiB; expected 1KiB to 8MiB"),
-            ("-1", "expected 1KiB to 8MiB, or 0 for the default"),
-            ("2GiB", "is too large; expected 1KiB to 8MiB"),
+            ("1MB", "with B, KiB, MiB, GiB or TiB; expected 1KiB to 64MiB"),
+            ("-1", "expected 1KiB to 64MiB, or 0 for the default"),
+            ("2GiB", "is too large; expected 1KiB to 64MiB"),
         ],
     },
     Case {

@@ -40,7 +40,7 @@ pub struct Task {
 }
 
 /// A record that no topic takes: sending it spoils its transaction, which is how a worker gives one up.
-const TOO_LARGE: usize = 64 << 20;
+const TOO_LARGE: usize = (64 << 20) + 1;
 
 /// Runs a worker until `stop` is ready. Pieces of work that it gives up are named on stdout, before they are.
 pub async fn run(task: &Task, stop: impl Future<Output = ()>) -> Result<(), ProcessError> {

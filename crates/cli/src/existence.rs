@@ -1,6 +1,7 @@
 //! Checks that a named resource exists, where a misspelled name would cause an empty result or an endless wait.
 
 use crate::exit::{Failed, is_not_found};
+use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Isolation, OffsetQuery};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -37,13 +38,15 @@ pub(crate) async fn require_topics(
     futures::future::try_join_all(lookups).await.map(drop)
 }
 
-async fn require_topic(admin: &Admin, topic: &str) -> Result<(), Failed> {
-    if !matches!(timeout(TIMEOUT, admin.topic(topic)).await, Ok(Err(error)) if is_not_found(&error)) {
-        return Ok(());
+/// Like [`require_topics`], and returns the topic if the lookup has succeeded.
+pub(crate) async fn require_topic(admin: &Admin, topic: &str) -> Result<Option<Topic>, Failed> {
+    match timeout(TIMEOUT, admin.topic(topic)).await {
+        Ok(Err(error)) if is_not_found(&error) => {}
+        lookup => return Ok(lookup.ok().and_then(Result::ok)),
     }
     // Like a producer, this request waits briefly for a topic that is being created.
     match admin.offsets(topic, OffsetQuery::Earliest, Isolation::ReadUncommitted).await {
         Err(error) if is_not_found(&error) => Err(error.into()),
-        _ => Ok(()),
+        _ => Ok(None),
     }
 }

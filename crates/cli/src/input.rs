@@ -50,6 +50,8 @@ pub struct InputError {
 #[derive(Debug)]
 pub struct Records {
     format: InputFormat,
+    /// Maximum size of a decoded record.
+    record_max_bytes: usize,
     /// Maximum size of a record in this format.
     max_bytes: usize,
     scanner: Scanner,
@@ -73,7 +75,8 @@ impl Records {
     /// With `raw`, a byte order mark and the CR of CRLF are part of the records.
     pub fn new(format: InputFormat, raw: bool) -> Self {
         Self {
-            max_bytes: format.overhead().map_or(ENCODED_MAX_BYTES, |overhead| RECORD_MAX_BYTES + overhead),
+            record_max_bytes: RECORD_MAX_BYTES,
+            max_bytes: encoded_limit(&format, RECORD_MAX_BYTES),
             format,
             scanner: Scanner::default(),
             csv: CsvReader::default(),
@@ -88,6 +91,12 @@ impl Records {
             has_json_values: false,
             value_info: ValueInfo::default(),
         }
+    }
+
+    /// Accepts the larger records that a topic with this `max_batch_bytes` allows.
+    pub fn allow_records_of(&mut self, max_batch_bytes: usize) {
+        self.record_max_bytes = max_batch_bytes.max(RECORD_MAX_BYTES);
+        self.max_bytes = encoded_limit(&self.format, self.record_max_bytes);
     }
 
     /// Declares that values are JSON documents. Blank lines are then skipped, and in the JSON format a value does not
@@ -186,8 +195,9 @@ impl Records {
             self.scanner.reset();
             self.report_line_endings(was_crlf);
             match decoded.map_err(|cause| self.invalid(&cause))? {
-                Some(timed) if size(&timed.record) > RECORD_MAX_BYTES => {
-                    return Err(self.too_large("", SPLIT_RECORD));
+                Some(timed) if size(&timed.record) > self.record_max_bytes => {
+                    let detail = format!(" with {} bytes", size(&timed.record));
+                    return Err(self.too_large(&detail, SPLIT_RECORD));
                 }
                 Some(timed) => return Ok(Some(timed)),
                 None => {}
@@ -266,7 +276,7 @@ impl Records {
         };
         let encoded = match self.format.overhead() {
             Some(_) => String::new(),
-            None => format!(" ({} before decoding)", ByteSize(ENCODED_MAX_BYTES as u64)),
+            None => format!(" ({} before decoding)", ByteSize(self.max_bytes as u64)),
         };
         self.too_large(&encoded, &format!("{SPLIT_RECORD}, or {remedy}"))
     }
@@ -274,7 +284,7 @@ impl Records {
     fn too_large(&self, detail: &str, remedy: &str) -> InputError {
         let cause = format!(
             "the record exceeds the limit of {}{detail}; {remedy}",
-            ByteSize(RECORD_MAX_BYTES as u64)
+            ByteSize(self.record_max_bytes as u64)
         );
         InputError { line: self.line, cause, is_too_large: true }
     }
@@ -285,7 +295,13 @@ impl Records {
     }
 }
 
-/// The size to which [`RECORD_MAX_BYTES`] applies.
+/// The maximum size in `format` of a record of `record_bytes`.
+fn encoded_limit(format: &InputFormat, record_bytes: usize) -> usize {
+    let escaped = record_bytes * (ENCODED_MAX_BYTES / RECORD_MAX_BYTES);
+    format.overhead().map_or(escaped, |overhead| record_bytes + overhead)
+}
+
+/// The size to which the record limit applies.
 fn size(record: &Record) -> usize {
     let headers: usize = record.headers.iter().map(|header| header.key.len() + header.value.len()).sum();
     let len = |bytes: Option<&Bytes>| bytes.map_or(0, Bytes::len);

@@ -8,7 +8,7 @@ pub use arguments::{Arguments, PartitionerName};
 pub(crate) use summary::SUMMARY;
 
 use crate::args::path;
-use crate::existence::require_topics;
+use crate::existence::require_topic;
 use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
 use crate::output::Output;
@@ -25,7 +25,7 @@ use flotilla_client::{
     Admin, Client, Error, Header, Producer, ProducerOptions, TimedRecord, TransactionOptions,
 };
 use flotilla_types::plural::{counted, counted_as};
-use flotilla_types::{Clock, PartitionId, Reason};
+use flotilla_types::{Clock, PartitionId, Reason, limits};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -54,10 +54,13 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     let client = session.connect(false).await?;
     let admin = client.admin();
     let is_raw = arguments.raw || format.has_binary_value();
-    require_topics(&admin, [&arguments.topic]).await?;
+    let topic = require_topic(&admin, &arguments.topic).await?;
     let encoder = Encoder::load(&admin, &arguments.topic, &arguments.encoding, is_raw).await?;
     let keeps_blank_lines = arguments.tombstone && format.is_lines();
     let mut records = Records::new(format, arguments.raw);
+    // If the lookup has failed, the producer applies the topic's limit.
+    let max_batch_bytes = topic.map(|topic| topic.config.max_batch_bytes.unwrap_or(0) as usize);
+    records.allow_records_of(max_batch_bytes.unwrap_or(limits::LARGE_RECORD_MAX_BYTES));
     if encoder.is_some() && !is_raw && !keeps_blank_lines {
         records.expect_json_values();
     }
@@ -100,7 +103,8 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             let stored = counted_as(summary.records, "earlier record was", "earlier records were");
             let message = format!("{why} ({stored} stored)");
             if sending.is_record_too_large {
-                Error::fatal(Reason::BatchTooLarge, message).into()
+                let remedy = "`flotilla topic update TOPIC --max-batch-bytes SIZE` allows up to 64MiB";
+                Error::fatal(Reason::BatchTooLarge, format!("{message}; {remedy}")).into()
             } else {
                 Failed::Input(message)
             }

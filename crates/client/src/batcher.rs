@@ -131,13 +131,14 @@ impl PendingBatch {
     }
 }
 
-/// The body as it will be sent: compressed if that makes it smaller.
+/// The body as it will be sent: compressed if that makes it smaller, unless nodes would reject the ratio.
 pub(crate) fn pack(wanted: Compression, body: Bytes) -> (Compression, Bytes) {
     if wanted == Compression::None {
         return (Compression::None, body);
     }
     let packed = compression::compress(wanted, &body);
-    if packed.len() < body.len() { (wanted, packed.into()) } else { (Compression::None, body) }
+    let is_usable = packed.len() < body.len() && body.len() <= compression::expansion_limit(packed.len());
+    if is_usable { (wanted, packed.into()) } else { (Compression::None, body) }
 }
 
 /// Where a record went.
@@ -335,5 +336,11 @@ mod tests {
         assert_eq!(pack(Compression::Lz4, noise.clone()), (Compression::None, noise));
         let (compression, packed) = pack(Compression::Zstd, vec![1; 10_000].into());
         assert!(compression == Compression::Zstd && packed.len() < 1_000);
+    }
+
+    #[test]
+    fn a_body_that_would_exceed_the_expansion_limit_is_not_compressed() {
+        let zeros = vec![0; flotilla_types::limits::BATCH_FREE_EXPANSION + 1];
+        assert_eq!(pack(Compression::Zstd, zeros.into()).0, Compression::None);
     }
 }

@@ -37,8 +37,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
 /// Longest pause between two pings on the metadata connection, and longest wait for an answer.
 const METADATA_KEEPALIVE: Duration = Duration::from_secs(1);
-/// A fetch answers with at most 8 MiB and one batch more.
-pub(crate) const DECODE_MAX_BYTES: usize = 32 << 20;
+/// A response may contain a record of 64 MiB in addition to its usual size.
+pub(crate) const DECODE_MAX_BYTES: usize = 72 << 20;
 
 /// A connection with its number, so that only this one is discarded when it fails.
 #[derive(Clone, Debug)]

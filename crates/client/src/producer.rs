@@ -113,6 +113,8 @@ struct Topic {
     name: TopicName,
     /// The size at which batches are closed. Pipelines lower it when the topic's limit was lowered.
     batch_bytes: Arc<AtomicUsize>,
+    /// The last known size limit of a record. A larger record causes a lookup.
+    record_bytes: AtomicUsize,
     buffer: Arc<TopicBuffer>,
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
@@ -285,8 +287,10 @@ impl Producer {
         partition: Option<PartitionId>,
         record: ProducerRecord,
     ) -> Result<Delivery> {
-        let record = self.measure(record)?;
+        let mut record = self.measure(record)?;
         let topic = self.topic(topic).await?;
+        let limit = self.require_record_limit(&topic, record.content_bytes()).await?;
+        record.keep_within(limit);
         let count = self.partition_count(&topic, partition)?;
         self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
@@ -347,6 +351,9 @@ impl Producer {
         }
         let mut records = records.into_iter().map(|r| self.measure(r)).collect::<Result<Vec<_>>>()?;
         let topic = self.topic(topic).await?;
+        let largest = records.iter().map(Encodable::content_bytes).max().unwrap_or(0);
+        let record_bytes = self.require_record_limit(&topic, largest).await?;
+        records.iter_mut().for_each(|record| record.keep_within(record_bytes));
         let partitions = self.partition_count(&topic, Some(partition))?;
         records.iter().for_each(|record| self.check(&topic, record, partitions, true));
         let bytes: usize = records.iter().map(Encodable::max_len).sum();
@@ -470,6 +477,26 @@ impl Producer {
         })
     }
 
+    /// Returns the topic's size limit of a record, or fails if it is below `bytes`.
+    async fn require_record_limit(&self, topic: &Topic, bytes: usize) -> Result<usize> {
+        let known = topic.record_bytes.load(Ordering::Relaxed);
+        if bytes <= known {
+            return Ok(known);
+        }
+        // The limit may have been raised. The box keeps this rare request out of the future of every send.
+        let current = Box::pin(crate::admin::topic_of(&self.shared.client, topic.name.as_str())).await?;
+        let limit = record_limit(Some(&current.config));
+        topic.record_bytes.store(limit, Ordering::Relaxed);
+        if bytes > limit {
+            let message = format!(
+                "record has {bytes} bytes, limit {limit}; split it, or raise max_batch_bytes of topic {}",
+                topic.name
+            );
+            return Err(Error::fatal(Reason::BatchTooLarge, message));
+        }
+        Ok(limit)
+    }
+
     async fn reserve(&self, topic: &Topic, bytes: usize) -> Result<()> {
         if topic.buffer.try_reserve(bytes) {
             return Ok(());
@@ -498,6 +525,7 @@ impl Producer {
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
+            record_bytes: AtomicUsize::new(record_limit(config)),
             buffer: Arc::new(TopicBuffer::new(self.shared.buffer.clone(), self.shared.options.buffer_bytes)),
             queues: Mutex::new(HashMap::new()),
             sticky: Mutex::new(None),
@@ -576,6 +604,10 @@ impl Producer {
 fn batch_limit(config: Option<&TopicConfig>) -> usize {
     let limit = config.and_then(|config| config.max_batch_bytes);
     limit.map_or(limits::BATCH_DEFAULT_MAX_BYTES, |bytes| bytes as usize)
+}
+
+fn record_limit(config: Option<&TopicConfig>) -> usize {
+    batch_limit(config).max(limits::RECORD_MAX_BYTES)
 }
 
 fn closed() -> Error {

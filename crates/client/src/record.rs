@@ -267,6 +267,8 @@ const RECORDS_TAG: u8 = 0x0a;
 pub(crate) struct Encodable {
     wire: v1::Record,
     len: usize,
+    /// The size to which the record limit applies.
+    content_bytes: usize,
     timestamp: TimestampMs,
     pub(crate) schema_id: Option<i32>,
     given: Given,
@@ -277,7 +279,10 @@ pub(crate) struct Encodable {
 /// Why a record cannot be sent to any cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidRecord {
-    #[error("record has {bytes} bytes, limit {max}", max = limits::RECORD_MAX_BYTES)]
+    #[error(
+        "record has {bytes} bytes, limit {max}; split it, or send a reference to the data",
+        max = limits::LARGE_RECORD_MAX_BYTES
+    )]
     TooLarge { bytes: usize },
     #[error("record has {count} headers, limit {max}", max = limits::RECORD_MAX_HEADERS)]
     TooManyHeaders { count: usize },
@@ -316,12 +321,25 @@ impl Encodable {
             expire_at_ms: expire_at,
         };
         let bytes = content_len(&wire);
-        if bytes > limits::RECORD_MAX_BYTES {
+        if bytes > limits::LARGE_RECORD_MAX_BYTES {
             return Err(InvalidRecord::TooLarge { bytes });
         }
-        let room = if bytes + room > limits::RECORD_MAX_BYTES { 0 } else { room };
-        let len = wire.encoded_len();
-        Ok(Self { wire, len, timestamp: record.timestamp.unwrap_or(now), schema_id, given, room })
+        let (len, timestamp) = (wire.encoded_len(), record.timestamp.unwrap_or(now));
+        Ok(Self { wire, len, content_bytes: bytes, timestamp, schema_id, given, room })
+    }
+
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.content_bytes
+    }
+
+    /// Omits the trace header if it would push the record over the topic's `limit`, or over the limit that applies
+    /// to all topics below feature level 15.
+    pub(crate) fn keep_within(&mut self, limit: usize) {
+        let limit =
+            if self.content_bytes > limits::RECORD_MAX_BYTES { limit } else { limits::RECORD_MAX_BYTES };
+        if self.content_bytes + self.room > limit {
+            self.room = 0;
+        }
     }
 
     /// The trace context that the application gave it, once.
@@ -432,9 +450,24 @@ mod tests {
 
     #[test]
     fn a_record_beyond_the_limit_is_refused_before_it_is_queued() {
-        let record = Record::new(vec![0u8; limits::RECORD_MAX_BYTES]).key("k");
+        let record = Record::new(vec![0u8; limits::LARGE_RECORD_MAX_BYTES]).key("k");
         assert!(matches!(Encodable::new(record, 0, false), Err(InvalidRecord::TooLarge { .. })));
-        let fits = Record::new(vec![0u8; limits::RECORD_MAX_BYTES]);
+        let fits = Record::new(vec![0u8; limits::LARGE_RECORD_MAX_BYTES]);
         assert!(Encodable::new(fits, 0, true).is_ok());
+    }
+
+    #[test]
+    fn a_trace_header_does_not_push_a_record_over_the_limit() {
+        let (usual, large) = (limits::RECORD_MAX_BYTES, 2 * limits::RECORD_MAX_BYTES);
+        for (bytes, expected) in [
+            (usual - TRACEPARENT_BYTES, true),
+            (usual, false),
+            (large - TRACEPARENT_BYTES, true),
+            (large, false),
+        ] {
+            let mut record = Encodable::new(Record::new(vec![0u8; bytes]), 0, true).unwrap();
+            record.keep_within(large);
+            assert_eq!(record.takes_header(), expected, "{bytes}");
+        }
     }
 }

@@ -425,6 +425,8 @@ async fn what_cannot_be_sent_is_refused_at_once() {
     let producer = client(&mock).await.producer(options());
     let error = producer.send(TOPIC, Record::new(vec![0; 2 << 20])).await.unwrap_err();
     assert_eq!((error.class(), error.reason()), (Class::Fatal, Some(Reason::BatchTooLarge)));
+    let expected = "2097152 bytes, limit 1048576; split it, or raise max_batch_bytes";
+    assert!(error.message().contains(expected), "{error}");
     let error = producer.send("no/name", Record::new("x")).await.unwrap_err();
     assert_eq!(error.reason(), Some(Reason::InvalidArgument));
     let error = producer.send("elsewhere", Record::new("x")).await.unwrap_err();

@@ -179,6 +179,21 @@ fn every_format_accepts_the_largest_record_and_stops_at_its_limit_in_linear_time
 }
 
 #[test]
+fn a_topic_with_larger_batches_raises_the_record_limit() {
+    for (format, start, end) in [("%v\\n", "", "\n"), ("json", "{\"value\":\"", "\"}\n")] {
+        let is_accepted = |max_batch_bytes: usize, bytes: usize| {
+            let mut records = Records::new(InputFormat::parse(format).unwrap(), false);
+            records.allow_records_of(max_batch_bytes);
+            let mut input = BytesMut::from([start, &"a".repeat(bytes), end].concat().as_bytes());
+            records.next(&mut input, true).is_ok()
+        };
+        assert!(is_accepted(1_024, RECORD_MAX_BYTES), "{format}");
+        assert!(is_accepted(9 << 20, 9 << 20), "{format}");
+        assert!(!is_accepted(2 << 20, (2 << 20) + 1), "{format}");
+    }
+}
+
+#[test]
 fn a_large_invalid_record_causes_a_short_error() {
     for (format, start, repeated, end, cause) in [
         ("%v\\n", "", "a line of some length\r", "", "convert CR line endings"),

@@ -9,7 +9,7 @@ use crate::warnings;
 use clap::Args;
 use flotilla_client::{Client, NewTopic, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::limits::{BATCH_MAX_BYTES, PRODUCER_REMEMBERED_BATCHES};
+use flotilla_types::limits::{LARGE_RECORD_MAX_BYTES, PRODUCER_REMEMBERED_BATCHES};
 use flotilla_types::plural::counted;
 use flotilla_types::random::Seeded;
 use flotilla_types::{Random, Reason};
@@ -113,7 +113,7 @@ fn buffer_bytes(text: &str) -> Result<ByteSize, String> {
 }
 
 fn value_size(text: &str) -> Result<ByteSize, String> {
-    let [min, max] = [super::mark::MARK_BYTES, BATCH_MAX_BYTES].map(|bytes| ByteSize(bytes as u64));
+    let [min, max] = [super::mark::MARK_BYTES, LARGE_RECORD_MAX_BYTES].map(|bytes| ByteSize(bytes as u64));
     Some(size(text)?)
         .filter(|size| (min..=max).contains(size))
         .ok_or_else(|| format!("expected {min} to {max}"))

@@ -153,7 +153,7 @@ impl Outbox {
     pub(crate) fn take_credit(&mut self) -> Option<v1::Credit> {
         let records = std::mem::take(&mut self.credit) as i64;
         // Records alone are what is counted; each has the bytes that the largest one takes.
-        let bytes = records * limits::largest_body(limits::RECORD_MAX_BYTES) as i64;
+        let bytes = records * limits::BODY_MAX_BYTES as i64;
         (records > 0).then_some(v1::Credit { bytes, records })
     }
 

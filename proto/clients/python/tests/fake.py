@@ -13,7 +13,16 @@ import grpc
 from google.rpc import error_details_pb2, status_pb2
 
 from flotilla_client import TopicPartition, _codec
-from flotilla_client._proto import cluster_pb2, errors_pb2, groups_pb2, log_pb2, queue_pb2, records_pb2, transactions_pb2
+from flotilla_client._proto import (
+    admin_pb2,
+    cluster_pb2,
+    errors_pb2,
+    groups_pb2,
+    log_pb2,
+    queue_pb2,
+    records_pb2,
+    transactions_pb2,
+)
 
 T0, T1 = TopicPartition("t", 0), TopicPartition("t", 1)
 LOST = grpc.StatusCode.UNAVAILABLE
@@ -97,6 +106,9 @@ class FakeNode:
 
     def __exit__(self, *_: object) -> None:
         self._server.stop(None).wait()
+
+    def describe_topics(self, **config: int) -> None:
+        self._add("Admin", "GetTopic", admin_pb2, lambda request: {"topic": request.topic, "config": config}, "Topic")
 
     def end(self, partition: int) -> int:
         return sum(stored.record_count for stored in self.log[partition])

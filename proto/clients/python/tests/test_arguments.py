@@ -33,7 +33,7 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("work", {"group": "é" * 125}, "249 bytes"),
     ("send", {"topic": "missing"}, "create it first"),
     ("send", {"value": {"a": 1}}, "json.dumps"),
-    ("send", {"value": bytes(1 << 20), "key": "k"}, "1048577.*1048576"),
+    ("send", {"value": bytes(64 << 20), "key": "k"}, "67108865.*67108864"),
     ("send", {"key": 7}, "key is 7"),
     ("send", {"partition": 1}, "0 to 0"),
     ("send", {"partition": -1}, "is -1"),

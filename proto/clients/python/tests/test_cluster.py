@@ -156,6 +156,13 @@ def test_a_conditional_batch_above_grpcs_default_limit(client: fc.Client) -> Non
     assert [record.value for record in client.reader("large").poll()] == values
 
 
+def test_a_record_above_the_buffer_size(client: fc.Client) -> None:
+    client.create_topic("huge", partitions=1, max_batch_bytes=64 << 20)
+    value = os.urandom(40 << 20)
+    client.producer().send("huge", value).result()
+    assert next(iter(client.reader("huge"))).value == value
+
+
 def test_message_ids_filters_delays_and_dead_letters(client: fc.Client) -> None:
     client.create_topic("orders", partitions=1, dedup_window=600)
     producer, only_eu, seen = client.producer(), 'route("eu.#")', []

@@ -154,3 +154,18 @@ def test_a_system_suspend_ends_the_retries(node: FakeNode, client: fc.Client, mo
     node.script["Produce"].append(LOST)
     assert outcome(client.producer().send("t", "v")) == "unknown"
     assert stamps(node) == [(1, 0, 0)]
+
+
+def test_a_record_above_the_topics_limit_fails_before_it_is_sent(node: FakeNode, client: fc.Client) -> None:
+    node.describe_topics(max_batch_bytes=2 << 20)
+    node.script["GetTopic"].append({"topic": "t"})
+    producer, large = client.producer(buffer_bytes=1024), bytes(2 << 20)
+    producer.send("t", "before")
+    with pytest.raises(fc.InvalidArgumentError, match=r"2097152 bytes.*1048576.*raise max_batch_bytes of topic t"):
+        producer.send("t", large)
+    producer.send("t", large)
+    with pytest.raises(fc.InvalidArgumentError, match=r"2097153 bytes.*2097152"):
+        producer.send_batch("t", ["small", large + b"x"], partition=0)
+    producer.send("t", "after")
+    producer.flush()
+    assert node.values() == [b"before", large, b"after"]

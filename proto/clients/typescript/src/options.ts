@@ -293,7 +293,7 @@ export interface TopicOptions extends CallOptions {
   retentionMs?: (number | null) | undefined;
   /** The retained size of each partition, or `null` for no limit. */
   retentionBytes?: (number | null) | undefined;
-  /** The batch size after compression, from 1 KiB to 8 MiB. */
+  /** The batch size after compression, from 1 KiB to 64 MiB. Above 1 MiB, it also limits a record. */
   maxBatchBytes?: number | undefined;
   /** How long message IDs are deduplicated, from 1 s to 7 days, or `null` to disable this. */
   dedupWindowMs?: (number | null) | undefined;

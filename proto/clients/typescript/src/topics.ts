@@ -34,7 +34,7 @@ const RULES: check.Rules<TopicOptions> = {
   replicationFactor: check.integer(1, 7),
   retentionMs: check.nullable(check.milliseconds(1000, 36_500 * check.DAY_MS)),
   retentionBytes: check.nullable(check.integer(1024, Number.MAX_SAFE_INTEGER)),
-  maxBatchBytes: check.integer(1024, 8 << 20),
+  maxBatchBytes: check.integer(1024, 64 << 20),
   dedupWindowMs: check.nullable(check.milliseconds(1000, 7 * check.DAY_MS)),
   cleanup: check.oneOf(...CLEANUP_NAMES),
   labels: check.rule(

@@ -81,7 +81,7 @@ test("an invalid argument fails with its value and the remedy", async (t) => {
     [client, "listOffsets", ["t", "end"], /'end'.*"latest"/],
     [producer, "send", ["t", { id: 1 }], /{ id: 1 }.*JSON.stringify/],
     [producer, "send", ["t"], /value undefined/],
-    [producer, "send", ["t", "é".repeat(1 << 19), { key: "k" }], /1048577 bytes.*1048576: split/],
+    [producer, "send", ["t", "é".repeat(1 << 25), { key: "k" }], /67108865 bytes.*67108864: split/],
     [producer, "send", ["t", "", { key: 7 }], /key 7/],
     [producer, "send", ["t", "", { headers: { n: 1 } }], /header n 1/],
     [producer, "send", ["t", "", { headers: ["ab"] }], /pair/],

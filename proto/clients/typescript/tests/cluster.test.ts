@@ -192,6 +192,14 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
     );
   });
 
+  test("a record above the buffer size is written and read", async () => {
+    await client.createTopic("huge", { partitions: 1, maxBatchBytes: 64 << 20 });
+    const value = randomBytes(40 << 20);
+    await client.producer({ compression: "none" }).send("huge", value);
+    await using reader = await client.reader("huge");
+    assert((await read(reader, 1)).every((record) => record.value && value.equals(record.value)));
+  });
+
   test("batches are split for the topic's limit and for repeated message IDs", async () => {
     await client.createTopic("ids", { partitions: 1, dedupWindowMs: 600_000, maxBatchBytes: 1024 });
     const producer = client.producer();

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, Log } from "../src/codec/batch.js";
+import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
 import type { ProduceRequest } from "../src/generated/flotilla/v1/log_pb.js";
 import { ClosedError, PermissionDeniedError } from "../src/index.js";
 import { failure, FakeNode, setUp } from "./fake.js";
@@ -155,4 +156,21 @@ test("a throttled producer sends nothing, and reports the quota at its timeout",
   const { hrtime } = process;
   t.mock.method(process, "hrtime", () => [hrtime()[0] + 121, 0]);
   await assert.rejects(send, { name: "ThrottledError", outcomeUnknown: false });
+});
+
+test("a record above the topic's limit fails before it is sent, without its neighbors", async (t) => {
+  const { node, client } = await setUp(t);
+  const producer = client.producer({ batchBytes: 8 << 20 });
+  const allowed = "a".repeat(2 << 20);
+  const before = producer.send("t", allowed);
+  const refused = assert.rejects(producer.send("t", `${allowed}a`), {
+    reason: "BATCH_TOO_LARGE",
+    message: /2097153 bytes.*2097152.*raise maxBatchBytes of topic t/,
+  });
+  const after = producer.send("t", "b");
+  (await node.next(Admin.method.getTopic)).reply({ config: { maxBatchBytes: 2 << 20 } });
+  const sent = await node.next(produce);
+  assert.deepEqual(valuesOf(sent.request), [allowed, "b"]);
+  sent.reply({});
+  await Promise.all([before, refused, after]);
 });

@@ -45,7 +45,7 @@ fn credit_goes_first_and_settlements_go_together() {
     outbox.grant(3);
     let Some(Request::Credit(credit)) = outbox.next("billing", at(0)) else { panic!("credit comes first") };
     assert_eq!(credit.records, 5);
-    assert!(credit.bytes >= 5 * limits::RECORD_MAX_BYTES as i64);
+    assert!(credit.bytes >= 5 * limits::LARGE_RECORD_MAX_BYTES as i64);
     assert_eq!(ids(outbox.next("billing", at(0))), ["a", "b"]);
     assert!(outbox.next("billing", at(0)).is_none() && outbox.is_empty());
 }

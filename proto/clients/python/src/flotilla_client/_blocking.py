@@ -220,7 +220,7 @@ class _Sender(Generic[_W]):
         """
         record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms)
         while not (buffered := self._core.try_send(topic, partition, record)):
-            complete(self._core.ready(topic, partition))
+            complete(self._core.ready(topic, partition, record.content))
         return Delivery(self._core, *buffered)
 
     def send_batch(

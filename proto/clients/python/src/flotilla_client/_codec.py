@@ -15,7 +15,7 @@ from ._types import Record, TopicPartition
 
 R = TypeVar("R", bound=Record)
 
-BODY_MAX = 32 << 20
+BODY_MAX = 65 << 20
 # Nodes reject a body above this size if it exceeds the compression ratio.
 _RATIO_APPLIES_ABOVE = 4 << 20
 _RATIO_MAX = 256

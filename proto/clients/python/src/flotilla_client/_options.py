@@ -220,7 +220,7 @@ class TopicOptions(TypedDict, total=False):
         replication_factor: From 1 to 7.
         retention: How long records are kept, or None for no limit.
         retention_bytes: The retained size of each partition, or None for no limit.
-        max_batch_bytes: The batch size after compression, from 1 KiB to 8 MiB.
+        max_batch_bytes: The batch size after compression, from 1 KiB to 64 MiB. Above 1 MiB, it also limits a record.
         dedup_window: How long message IDs are deduplicated, from 1 s to 7 days, or None to disable this.
         cleanup: "delete" applies the retention, "compact" keeps the latest record of each key, "compact+delete" both.
         labels: An update replaces all labels.

@@ -116,7 +116,7 @@ def _to_wire(name: str, options: TopicOptions) -> pb.Topic:
         size = options["retention_bytes"]
         config.retention_bytes = -1 if size is None else _check.integer("retention_bytes", size, 1024)
     if "max_batch_bytes" in options:
-        config.max_batch_bytes = _check.integer("max_batch_bytes", options["max_batch_bytes"], 1024, 8 << 20)
+        config.max_batch_bytes = _check.integer("max_batch_bytes", options["max_batch_bytes"], 1024, 64 << 20)
     if "cleanup" in options:
         _check.choice("cleanup", options["cleanup"], *_CLEANUPS)
         config.cleanup = _CLEANUPS[options["cleanup"]]

@@ -34,7 +34,8 @@ class NewRecord:
     """A record for `Producer.send_batch`. `Producer.send` takes the same fields as arguments. Text is sent as UTF-8.
 
     Attributes:
-        value: The payload, or None for a tombstone. The limit is 1 MiB, including the key, headers and message ID.
+        value: The payload, or None for a tombstone. The limit is 1 MiB or the topic's `max_batch_bytes`, whichever is
+            higher, including the key, headers and message ID.
         key: Selects the partition.
         headers: A mapping, or pairs if a name repeats. At most 1,000.
         message_id: Deduplicates the record if the topic has a `dedup_window`. Selects the partition if there is no key.

@@ -257,7 +257,7 @@ class _Sender(Generic[_W]):
         record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms)
         await self._core.session.mode.checkpoint()
         while not (buffered := self._core.try_send(topic, partition, record)):
-            await self._core.ready(topic, partition)
+            await self._core.ready(topic, partition, record.content)
         return Delivery(self._core, *buffered)
 
     async def send_batch(

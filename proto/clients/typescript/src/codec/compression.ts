@@ -4,7 +4,7 @@ import * as zstd from "../embedded/zstd.js";
 import { Compression } from "../generated/flotilla/v1/records_pb.js";
 import { compressLz4, decompressLz4 } from "./lz4.js";
 
-const DECOMPRESSED_MAX_BYTES = 32 << 20;
+const DECOMPRESSED_MAX_BYTES = 65 << 20;
 /** Nodes accept any compression ratio for a body up to this size. */
 const FREE_EXPANSION_BYTES = 4 << 20;
 const RATIO_MAX = 256;

@@ -36,7 +36,7 @@ const TOKEN_RELOAD_MS = 10_000;
 const CLUSTER_ID = "flotilla-cluster-id";
 const FORWARD = "flotilla-forward";
 const CHANNEL_OPTIONS: grpc.ChannelOptions = {
-  "grpc.max_receive_message_length": 32 << 20,
+  "grpc.max_receive_message_length": 72 << 20,
   "grpc-node.flow_control_window": 4 << 20,
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5000,

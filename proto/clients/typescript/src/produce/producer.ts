@@ -24,6 +24,7 @@ import { checkValue, prepare, type Prepared, RECORD_RULES } from "./record.js";
 import { BATCH_MAX_RECORDS, DEADLINE_SPREAD_MS, type Entry, Sender, type Shared } from "./sender.js";
 
 const BATCH_MAX_BYTES = 8 << 20;
+const BODY_MAX_BYTES = 65 << 20;
 /** The part of the buffer that one topic can use, so that a throttled topic does not block the others. */
 const TOPIC_SHARE = 7 / 8;
 const WARNING_INTERVAL_MS = 10_000;
@@ -93,8 +94,9 @@ export class Producer {
   }
 
   /**
-   * Buffers a record of at most 1 MiB, and resolves when a majority of the replicas has stored it. A `null` value is a
-   * tombstone. The record carries the caller's OpenTelemetry context. Invalid arguments throw synchronously.
+   * Buffers a record, and resolves when a majority of the replicas has stored it. A `null` value is a tombstone. The
+   * record carries the caller's OpenTelemetry context. Invalid arguments throw synchronously. A record above 1 MiB
+   * rejects if it exceeds the topic's `maxBatchBytes`.
    *
    * For high throughput, await {@link ready} instead of each record. If you ignore the promise, {@link flush} or
    * {@link close} reports its failure, or else the process exits with code 1.
@@ -184,10 +186,10 @@ export class Producer {
     if (this.#isClosed) throw closed("producer");
     this.#session.transport.signal.throwIfAborted();
     const size = records.reduce((sum, record) => sum + record.size, 0);
-    if (size > BATCH_MAX_BYTES) {
+    if (size > BODY_MAX_BYTES) {
       throw createError(
         "BATCH_TOO_LARGE",
-        `the batch has about ${size} bytes and the limit is ${BATCH_MAX_BYTES}: split it`,
+        `the batch has about ${size} bytes and the limit is ${BODY_MAX_BYTES}: split it`,
       );
     }
     this.#checkTimes(topic, records);

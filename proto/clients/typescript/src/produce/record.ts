@@ -8,7 +8,9 @@ import type { RecordOptions } from "../options.js";
 import { type Data, ROUTING_KEY } from "../records.js";
 import * as tracing from "../tracing.js";
 
-const RECORD_MAX_BYTES = 1 << 20;
+/** Every topic accepts a record of this size. A higher `maxBatchBytes` raises the limit. */
+export const RECORD_MAX_BYTES = 1 << 20;
+const LARGE_RECORD_MAX_BYTES = 64 << 20;
 const HEADERS_MAX = 1000;
 const DELAY_MAX_MS = 3650 * check.DAY_MS;
 /** Upper bounds for tags, lengths and times. */
@@ -20,6 +22,8 @@ type Header = [string, Buffer];
 export interface Prepared {
   wire: pb.Record;
   timestampMs: number;
+  /** The size to which the record limit applies. */
+  contentBytes: number;
   /** An upper bound for the encoded size. */
   size: number;
   context?: tracing.Context;
@@ -53,10 +57,10 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
     Buffer.byteLength(value ?? "") + Buffer.byteLength(key ?? "") + Buffer.byteLength(messageId ?? "");
   const sizeWith = (list: Header[]) =>
     list.reduce((sum, [name, data]) => sum + Buffer.byteLength(name) + data.length, payloadBytes);
-  if (sizeWith(headers) > RECORD_MAX_BYTES) {
+  if (sizeWith(headers) > LARGE_RECORD_MAX_BYTES) {
     throw createError(
       "BATCH_TOO_LARGE",
-      `the record has ${sizeWith(headers)} bytes and the limit is ${RECORD_MAX_BYTES}: split it, or send a reference to the data`,
+      `the record has ${sizeWith(headers)} bytes and the limit is ${LARGE_RECORD_MAX_BYTES}: split it, or send a reference to the data`,
     );
   }
 
@@ -78,8 +82,9 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
     deliverAtMs: after(delayMs),
     expireAtMs: after(ttlMs),
   });
-  const size = sizeWith(headers) + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.length;
-  return { wire, timestampMs: options.timestampMs ?? sentAt, size, context };
+  const contentBytes = sizeWith(headers);
+  const size = contentBytes + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.length;
+  return { wire, timestampMs: options.timestampMs ?? sentAt, contentBytes, size, context };
 }
 
 function headersOf({ headers = [], routingKey }: RecordOptions): Header[] {

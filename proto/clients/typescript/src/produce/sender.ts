@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { checksum, encodeBatch, Log } from "../codec/batch.js";
 import { loadZstd } from "../codec/compression.js";
 import { amend, createError, FlotillaError } from "../errors.js";
+import { Admin } from "../generated/flotilla/v1/admin_pb.js";
 import type { ProduceResponse } from "../generated/flotilla/v1/log_pb.js";
 import { Compression, type RecordBatch } from "../generated/flotilla/v1/records_pb.js";
 import { type InitProducerResponse, Transactions } from "../generated/flotilla/v1/transactions_pb.js";
@@ -15,7 +16,7 @@ import { type Carrier, inSendSpan } from "../tracing.js";
 import type { Scope } from "../transactions/scope.js";
 import { now, sleep } from "../waiting.js";
 import type { Outcome } from "./delivery.js";
-import type { Prepared } from "./record.js";
+import { type Prepared, RECORD_MAX_BYTES } from "./record.js";
 
 export const BATCH_MAX_RECORDS = 10_000;
 /** A partition can discard an idle producer's state after five minutes, and would then store a retry again. */
@@ -55,6 +56,8 @@ export class Sender {
   #isRunning = false;
   /** Lowered when the topic rejects a batch for its size. */
   #batchBytes: number;
+  /** The last known size limit of a record. A larger record causes a lookup. */
+  #recordBytes = RECORD_MAX_BYTES;
   #topicId = "";
   #identity: Shared["identity"];
   #stamp: { producerId: bigint; producerEpoch: bigint; baseSequence: bigint };
@@ -84,7 +87,11 @@ export class Sender {
     // Records that are sent in the same turn of the event loop share a batch.
     await setImmediate();
     while (this.hasQueued) {
-      const entries = this.#takeBatch();
+      let entries = this.#takeBatch();
+      if (entries.some((entry) => largestRecord(entry) > this.#recordBytes)) {
+        entries = await this.#failOversized(entries);
+      }
+      if (entries.length === 0) continue;
       try {
         const rest = await this.#send(entries);
         if (rest.length > 0) this.#queue = rest.concat(this.#queue);
@@ -107,6 +114,37 @@ export class Sender {
       return isFull || entry.deadline > first.deadline + DEADLINE_SPREAD_MS || (first.isAtomic ?? entry.isAtomic);
     });
     return this.#queue.splice(0, end === -1 ? Infinity : end);
+  }
+
+  /** Fails the entries with a record above the topic's current limit, and returns the others. */
+  async #failOversized(entries: Entry[]): Promise<Entry[]> {
+    const { routes, signal } = this.shared;
+    const { topic } = this.target;
+    const options = { timeoutMs: (entries.at(-1)?.deadline ?? 0) - now(), signal };
+    let failure: FlotillaError | undefined;
+    try {
+      const { config } = await routes.transport.callAny(
+        `describe topic ${topic}`,
+        Admin.method.getTopic,
+        { topic },
+        options,
+      );
+      this.#recordBytes = Math.max(RECORD_MAX_BYTES, config?.maxBatchBytes ?? 0);
+    } catch (cause) {
+      failure = amend(cause, { outcomeUnknown: false });
+    }
+    const remedy = `split it, or raise maxBatchBytes of topic ${topic}`;
+    const allowed = [];
+    for (const entry of entries) {
+      const bytes = largestRecord(entry);
+      if (bytes <= this.#recordBytes) {
+        allowed.push(entry);
+      } else {
+        const message = `the record has ${bytes} bytes and the limit is ${this.#recordBytes}: ${remedy}`;
+        settle(entry, failure ?? createError("BATCH_TOO_LARGE", message));
+      }
+    }
+    return allowed;
   }
 
   /** Retries the entries as one batch. Returns those that must be sent in another batch. */
@@ -280,6 +318,10 @@ export class Sender {
     this.#stamp.baseSequence = 0n;
     this.#uncertainSince = undefined;
   }
+}
+
+function largestRecord({ records }: Entry): number {
+  return records.reduce((largest, { contentBytes }) => Math.max(largest, contentBytes), 0);
 }
 
 function messageIdOf(entry: Entry): string | undefined {

@@ -15,7 +15,7 @@ T = TypeVar("T")
 Metadata = tuple[tuple[str, str], ...]
 
 _OPTIONS = (
-    ("grpc.max_receive_message_length", 32 << 20),
+    ("grpc.max_receive_message_length", 72 << 20),
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_http_proxy", 0),
     ("grpc.enable_retries", 0),

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from .. import _check, _codec, _runtime, _topics
-from .._errors import ClosedError, FlotillaError
+from .._errors import ClosedError, FlotillaError, InvalidArgumentError
 from .._modes import Signal
 from .._net.retry import RANDOM
 from .._options import ProducerOptions
@@ -18,7 +18,7 @@ from .._types import Data, Duration, NewRecord, Receipt, TopicPartition
 from .batch import RECORDS_MAX, Batch
 from .outcomes import HANDLER_SENDS, PROCESS_FAILURES, Failures
 from .partitioner import hash_function
-from .record import Prepared, prepare
+from .record import RECORD_MAX, Prepared, prepare
 from .sender import Sender, Shared
 
 _SETTINGS_TIMEOUT = 2
@@ -50,6 +50,8 @@ class ProducerCore(Resource):
         self._drained = Signal()
         self._dedup_checked: set[str] = set()
         self._times_checked: set[str] = set()
+        # The last known size limit of a record, for the topics that were sent a large one.
+        self._record_limits: dict[str, int] = {}
         # Guards the following fields. It is reentrant so that a signal handler that sends does not deadlock.
         self._lock = threading.RLock()
         self._partitions: dict[tuple[str, int], _Partition] = {}
@@ -69,6 +71,8 @@ class ProducerCore(Resource):
         count = len(self.session.routes.topics.get(topic, ()))
         if not count or not self._has_room(topic) or (self.is_transaction and not self.opened):
             return None
+        if record.content > self._record_limits.get(topic, RECORD_MAX):
+            return None
         if partition is not None:
             if _check.integer("partition", partition, 0, 9999) >= count:
                 return None
@@ -87,8 +91,8 @@ class ProducerCore(Resource):
             sends.add(batch, index, self._observe)
         return batch, index
 
-    async def ready(self, topic: str, partition: int | None) -> None:
-        """Waits for the topic's route and for buffer space, which the delivery timeout of earlier records bounds."""
+    async def ready(self, topic: str, partition: int | None, record_bytes: int) -> None:
+        """Waits for the topic's route and limit, and for buffer space, which earlier records hold until their timeout."""
         self.check()
         if self.is_transaction:
             await self.open()
@@ -96,6 +100,13 @@ class ProducerCore(Resource):
         partition = 0 if partition is None else _check.integer("partition", partition, 0, 9999)
         if partition >= len(self.session.routes.topics.get(topic, ())):
             await self.session.call(self.session.routes.lookup, topic, partition)
+        if record_bytes > self._record_limits.get(topic, RECORD_MAX):
+            described = await self.session.call(_topics.describe, self.session, topic)
+            limit = self._record_limits[topic] = max(RECORD_MAX, described.max_batch_bytes)
+            if record_bytes > limit:
+                remedy = f"split it, or raise max_batch_bytes of topic {topic}"
+                message = f"the record has {record_bytes} bytes, expected at most {limit}; {remedy}"
+                raise InvalidArgumentError(message, reason="BATCH_TOO_LARGE")
         await self.session.mode.until(self._drained, lambda: self._has_room(topic))
 
     def _has_room(self, topic: str) -> bool:
@@ -116,7 +127,7 @@ class ProducerCore(Resource):
         size = _check.integer("the batch size in bytes", sum(record.size for record in prepared), 1, _codec.BODY_MAX)
         if expected_offset is not None:
             _check.integer("expected_offset", expected_offset, 0)
-        await self.ready(topic, _check.integer("partition", partition, 0, 9999))
+        await self.ready(topic, _check.integer("partition", partition, 0, 9999), max(record.content for record in prepared))
         batch = Batch(TopicPartition(topic, partition), prepared[0].timestamp, time.monotonic() + self._timeout)
         batch.atomic, batch.sealed, batch.expected_offset = True, True, expected_offset
         for record in prepared:

@@ -9,7 +9,9 @@ from .._errors import InvalidArgumentError
 from .._proto import records_pb2 as pb
 from .._types import ROUTING_KEY, Data, Duration, Headers, NewRecord
 
-_RECORD_MAX = 1 << 20
+# Every topic accepts a record of this size. A higher `max_batch_bytes` raises the limit.
+RECORD_MAX = 1 << 20
+_LARGE_RECORD_MAX = 64 << 20
 _HEADERS_MAX = 1000
 _DELAY_MAX = 3650 * _check.DAY
 _TIMESTAMP_MAX = 253_402_300_799_999  # The end of the year 9999.
@@ -19,9 +21,13 @@ _HEADER_OVERHEAD = 12
 
 
 class Prepared:
-    """A valid record. `size` is an upper bound for its encoding, and `trace` its context if that is sampled."""
+    """A valid record.
 
-    __slots__ = ("hash_key", "size", "timestamp", "trace", "wire")
+    `content` is the size to which the record limit applies, `size` an upper bound for its encoding, and `trace` its context
+    if that is sampled.
+    """
+
+    __slots__ = ("content", "hash_key", "size", "timestamp", "trace", "wire")
 
     def __init__(
         self,
@@ -60,14 +66,11 @@ class Prepared:
                 raise _check.invalid("ttl", ttl, f"more than the delay of {delay}, because both start now")
         context = _tracing.current()
         if context or headers is not None or routing_key is not None:
-            content += self._add_headers(
-                [] if headers is None else _pairs(headers), routing_key, context, _RECORD_MAX - content
-            )
-        if content > _RECORD_MAX:
-            message = (
-                f"the record has {content} bytes, expected at most {_RECORD_MAX}; split it, or send a reference to the data"
-            )
+            content += self._add_headers([] if headers is None else _pairs(headers), routing_key, context, RECORD_MAX - content)
+        if content > _LARGE_RECORD_MAX:
+            message = f"the record has {content} bytes, expected at most {_LARGE_RECORD_MAX}; split it, or send a reference"
             raise InvalidArgumentError(message, reason="BATCH_TOO_LARGE")
+        self.content = content
         self.size += content
 
     def _add_headers(
