@@ -1,6 +1,8 @@
 //! `flotilla access`: what principals may do.
 
 pub(crate) mod checks;
+mod kafka_dump;
+pub mod password;
 
 use crate::args::OutputArgument;
 use crate::exit::{Failed, is_not_found};
@@ -19,7 +21,7 @@ pub enum Command {
     /// Grant a principal operations on a resource, in addition to its existing ACLs
     #[command(after_help = GRANT_EXAMPLES)]
     Grant {
-        /// Principal of a token or certificate, or '*' for all authenticated principals
+        /// Principal of a token, password or certificate, or '*' for all authenticated principals
         principal: String,
         /// Comma-separated operations: read, write, create, delete, alter, describe, admin
         #[arg(value_parser = operations)]
@@ -64,6 +66,9 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
+    /// Manage the passwords of Kafka clients
+    #[command(subcommand)]
+    Password(password::Command),
 }
 
 const GRANT_EXAMPLES: &str = "Examples:
@@ -109,6 +114,7 @@ fn row(rule: &AccessRule) -> Value {
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
+        Command::Password(command) => password::run(session, command).await,
         Command::Grant { principal, operations, resource, output } => {
             let printer = output.printer(&RULE)?;
             checks::reject_token(&principal)?;

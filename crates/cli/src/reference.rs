@@ -71,6 +71,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Token", &crate::token::TOKEN, &["token list"]),
     ("New token", &crate::token::NEW, &["token create", "token rotate"]),
     ("ACL", &crate::access::RULE, &["access grant", "access list", "access check"]),
+    ("Password", &crate::access::password::PASSWORD, &["access password list", "access password import"]),
     ("Quota", &crate::quota::QUOTA, &["quota set", "quota list"]),
     ("Benchmark report", &crate::load::report::REPORT, &["bench"]),
     ("Certificate", &crate::cert::SHAPE, &["cert ca", "cert node", "cert client"]),

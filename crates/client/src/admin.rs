@@ -27,6 +27,7 @@ mod features;
 mod log_time;
 mod moves;
 mod nodes;
+mod passwords;
 mod recovery;
 mod schemas;
 mod scrub;
@@ -42,6 +43,7 @@ pub use flotilla_types::trace::{TraceEvent, TraceSpan};
 pub use log_time::LogTimeReset;
 pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};
 pub use nodes::{ControllerRole, NodeDescription, NodeState, StopCheck};
+pub use passwords::PasswordInfo;
 pub use recovery::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
 pub use schemas::{
     BreakingChange, Compatibility, CompatibilityCheck, CompatibilityReport, Deletion, NewSchema,

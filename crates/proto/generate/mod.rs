@@ -43,7 +43,11 @@ pub fn generate(out: &Path) -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .out_dir(out)
         .bytes(".")
-        .skip_debug([".flotilla.v1.CreateTokenResponse"])
+        .skip_debug([
+            ".flotilla.v1.CreateTokenResponse",
+            ".flotilla.v1.ScramCredential",
+            ".flotilla.v1.SetPasswordRequest",
+        ])
         .codec_path("crate::codec::Codec")
         .build_transport(true)
         .compile_fds(all)?;

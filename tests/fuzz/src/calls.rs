@@ -73,6 +73,9 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/PlanRecovery", false),
     ("/flotilla.v1.Cluster/ApplyRecovery", false),
     ("/flotilla.v1.Admin/CompactTopic", false),
+    ("/flotilla.v1.Admin/SetPassword", false),
+    ("/flotilla.v1.Admin/DeletePassword", false),
+    ("/flotilla.v1.Admin/ListPasswords", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

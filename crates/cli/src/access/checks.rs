@@ -46,13 +46,16 @@ pub(crate) async fn principal(admin: &Admin, name: &str) {
         let others = rules.iter().map(|rule| rule.principal.as_str());
         let others: Vec<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
         let tokens: Vec<KnownToken> = tokens.iter().map(known).collect();
-        warn_all(principals::unmatched(name, &tokens, &others));
+        // Older nodes do not have this call.
+        let passwords = admin.passwords(None).await.unwrap_or_default();
+        let users: Vec<&str> = passwords.iter().map(|password| password.principal.as_str()).collect();
+        warn_all(principals::unmatched(name, &tokens, &users, &others));
         Ok(())
     })
     .await;
 }
 
-/// Warns if the principal of a new token is unlikely to match the intended ACLs.
+/// Warns if the principal of a new token or password is unlikely to match the intended ACLs.
 pub(crate) async fn token_principal(admin: &Admin, name: &str) {
     briefly("a misspelled principal", async {
         let acls: Vec<Acl> = admin.access_rules(None).await?.iter().map(acl).collect();

@@ -20,6 +20,8 @@ const WITHOUT_RESULT: &[&str] = &[
     "token revoke",
     "token generate",
     "access revoke",
+    "access password set",
+    "access password delete",
     "quota remove",
     "profile use",
     "profile create",

@@ -114,11 +114,11 @@ fn kind_to_wire(kind: ResourceClass) -> ResourceType {
     }
 }
 
-fn nodes(ids: &[i32]) -> Vec<NodeId> {
+pub(super) fn nodes(ids: &[i32]) -> Vec<NodeId> {
     ids.iter().filter_map(|id| u32::try_from(*id).ok()).map(NodeId).collect()
 }
 
-fn filter(principal: Option<&str>) -> String {
+pub(super) fn filter(principal: Option<&str>) -> String {
     principal.map_or_else(String::new, |name| format!("principal={name}"))
 }
 

@@ -374,6 +374,21 @@ impl Admin for Node {
     async fn rotate_token(&self, _: Request<v1::RotateTokenRequest>) -> Answer<v1::CreateTokenResponse> {
         Err(Status::unimplemented("not here"))
     }
+    async fn set_password(&self, _: Request<v1::SetPasswordRequest>) -> Answer<v1::SetPasswordResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn delete_password(
+        &self,
+        _: Request<v1::DeletePasswordRequest>,
+    ) -> Answer<v1::DeletePasswordResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn list_passwords(
+        &self,
+        _: Request<v1::ListPasswordsRequest>,
+    ) -> Answer<v1::ListPasswordsResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn revoke_token(&self, _: Request<v1::RevokeTokenRequest>) -> Answer<v1::RevokeTokenResponse> {
         Err(Status::unimplemented("not here"))
     }

@@ -48,7 +48,8 @@ async fn verdict(request: &Request) -> Result<Markup, Error> {
             ui::notice(Tone::Good, &format!("{principal} may {operation} {resource}"), reason)
         }
         None => {
-            let hint = warnings::principal(&broker.access_state(context)?, &principal);
+            let state = broker.access_state(context)?;
+            let hint = warnings::principal(request, &state, &principal).await;
             let grant =
                 page::url(Grant::PATH, &principal).with(operation.name(), CHECKED).with(RESOURCE, &resource);
             let reason = html! {

@@ -106,7 +106,7 @@ impl Action for Set {
         let before = request.broker.access_state(&request.context)?;
         request.broker.set_quota(&request.context, self.principal.clone(), self.quota).await?;
         let mut warnings = remaining::after_quota_change(&before.quotas, &self.principal, Some(self.quota));
-        warnings.extend(warnings::principal(&before, &self.principal));
+        warnings.extend(warnings::principal(request, &before, &self.principal).await);
         Ok(Outcome {
             message: format!("Set the quota of {}", self.principal),
             warnings,

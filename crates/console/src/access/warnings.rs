@@ -1,7 +1,7 @@
 //! Collects the data for the warnings that the CLI also gives. A failed check never fails an action.
 
 use crate::request::Request;
-use flotilla_broker::admin::{Rule, TokenInfo};
+use flotilla_broker::admin::{ListAccess, Rule, TokenInfo};
 use flotilla_broker::monitor::AccessState;
 use flotilla_input::access::{Acl, KnownToken, principals, remaining, resources};
 use flotilla_types::ResourceClass;
@@ -13,10 +13,12 @@ pub(super) async fn anonymous_access(request: &Request) -> Option<String> {
 }
 
 /// For the principal of an ACL or a quota.
-pub(super) fn principal(state: &AccessState, name: &str) -> Option<String> {
+pub(super) async fn principal(request: &Request, state: &AccessState, name: &str) -> Option<String> {
+    let users = password_users(request).await;
+    let users: Vec<&str> = users.iter().map(String::as_str).collect();
     let others = state.rules.iter().map(|rule| rule.principal.as_str());
     let others: Vec<&str> = others.chain(state.quotas.iter().map(|(name, _)| name.as_str())).collect();
-    principals::unmatched(name, &tokens(state), &others)
+    principals::unmatched(name, &tokens(state), &users, &others)
 }
 
 pub(super) fn new_token(state: &AccessState, principal: &str) -> Option<String> {
@@ -39,7 +41,7 @@ pub(super) async fn grant(request: &Request, state: &AccessState, rule: &Rule) -
     };
     let mut warnings = resources::inapplicable(&acl(rule));
     warnings.extend(resources::unmatched(&rule.resource, &existing));
-    warnings.extend(principal(state, &rule.principal));
+    warnings.extend(principal(request, state, &rule.principal).await);
     warnings
 }
 
@@ -49,6 +51,20 @@ pub(super) fn revoked_acl(before: &AccessState, revoked: &Rule) -> Vec<String> {
 
 pub(super) fn revoked_token(request: &Request, before: &AccessState, revoked: &TokenInfo) -> Option<String> {
     remaining::other_tokens(&tokens(before), &known(revoked), request.clock.wall())
+}
+
+/// The principals that have a password.
+async fn password_users(request: &Request) -> Vec<String> {
+    let (mut users, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let list = ListAccess { principal: None, page_size: 1_000, page_token };
+        let Ok(page) = request.broker.list_passwords(&request.context, list).await else { return users };
+        users.extend(page.items.into_iter().map(|password| password.principal));
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            return users;
+        }
+    }
 }
 
 fn acls(state: &AccessState) -> Vec<Acl> {

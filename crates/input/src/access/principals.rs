@@ -25,9 +25,10 @@ pub fn reject_token(principal: &str) -> Result<(), String> {
     Err(format!("expected a principal, but got a token; {remedy}"))
 }
 
-/// The warning for the principal of an ACL or a quota. `others` are the principals of all ACLs and quotas.
-pub fn unmatched(name: &str, tokens: &[KnownToken], others: &[&str]) -> Option<String> {
-    if name == EVERYONE || tokens.iter().any(|token| token.principal == name) {
+/// The warning for the principal of an ACL or a quota. `others` are the principals of all ACLs and quotas, and `users`
+/// those that have a password.
+pub fn unmatched(name: &str, tokens: &[KnownToken], users: &[&str], others: &[&str]) -> Option<String> {
+    if name == EVERYONE || users.contains(&name) || tokens.iter().any(|token| token.principal == name) {
         return None;
     }
     if let Some(token) = tokens.iter().find(|token| token.token_id == name) {
@@ -36,7 +37,8 @@ pub fn unmatched(name: &str, tokens: &[KnownToken], others: &[&str]) -> Option<S
             quote(&token.principal)
         ));
     }
-    let known = tokens.iter().map(|token| token.principal.as_str()).chain(others.iter().copied());
+    let known =
+        tokens.iter().map(|token| token.principal.as_str()).chain(users.iter().chain(others).copied());
     misspelling(name).or_else(|| similar(name, known))
 }
 

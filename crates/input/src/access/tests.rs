@@ -120,7 +120,7 @@ fn a_principal_that_matches_no_client_has_a_suggestion() {
         ("shop", "mean 'CN=shop,O=Example'?"),
         ("O=Example,CN=shop", "mean 'CN=shop,O=Example'?"),
     ] {
-        assert_warns(name, principals::unmatched(name, &tokens, &others), expected);
+        assert_warns(name, principals::unmatched(name, &tokens, &[], &others), expected);
     }
     for name in [
         "*",
@@ -138,7 +138,7 @@ fn a_principal_that_matches_no_client_has_a_suggestion() {
         "a@example.org",
         "YWJjZA==",
     ] {
-        assert_warns(name, principals::unmatched(name, &tokens, &others), "");
+        assert_warns(name, principals::unmatched(name, &tokens, &[], &others), "");
     }
     for (name, expected) in [("Shop", "mean 'shop'?"), ("User:a", "mean 'a'?"), ("shop", ""), ("new", "")] {
         assert_warns(name, principals::without_acls(name, &[rule("shop read topic:t")]), expected);
@@ -184,4 +184,11 @@ fn a_token_is_rejected_as_a_principal_without_being_printed() {
     for principal in ["billing", "eyJones", "CN=Orders Service", ""] {
         assert!(principals::reject_token(principal).is_ok(), "{principal}");
     }
+}
+
+#[test]
+fn a_principal_with_only_a_password_is_known() {
+    let users = ["billing"];
+    assert_warns("billing", principals::unmatched("billing", &[], &users, &["Billing"]), "");
+    assert_warns("biling", principals::unmatched("biling", &[], &users, &[]), "did you mean billing?");
 }

@@ -1,5 +1,7 @@
 //! Tokens, access rules and quotas on the wire. Their calls are in [`super::admin`], like the contract's.
 
+pub(super) mod passwords;
+
 use super::count;
 use crate::auth::hash;
 use flotilla_broker::admin::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};

@@ -1,4 +1,4 @@
-//! `flotilla.v1.Admin`: topics, access rules, tokens and quotas.
+//! `flotilla.v1.Admin`: topics, access rules, tokens, passwords and quotas.
 
 use crate::grpc::call::Changes;
 use crate::grpc::size;
@@ -278,6 +278,41 @@ impl Admin for Api {
             Ok::<_, admin::Error>(v1::RevokeTokenResponse { token, unreached_node_ids })
         };
         self.calls.unary("RevokeToken", &context, Changes::State, work).await
+    }
+
+    async fn set_password(
+        &self,
+        request: Request<v1::SetPasswordRequest>,
+    ) -> Result<Response<v1::SetPasswordResponse>, Status> {
+        let (context, new) = self.calls.accept("SetPassword", request, access::passwords::new_password)?;
+        let work = access::passwords::set(&self.broker, &context, new);
+        self.calls.unary("SetPassword", &context, Changes::State, work).await
+    }
+
+    async fn delete_password(
+        &self,
+        request: Request<v1::DeletePasswordRequest>,
+    ) -> Result<Response<v1::DeletePasswordResponse>, Status> {
+        let (context, (mechanisms, principal)) = self.calls.accept("DeletePassword", request, |wire| {
+            Ok((access::passwords::mechanisms(wire.mechanism)?, wire.principal))
+        })?;
+        let work = access::passwords::delete(&self.broker, &context, principal, mechanisms);
+        self.calls.unary("DeletePassword", &context, Changes::State, work).await
+    }
+
+    async fn list_passwords(
+        &self,
+        request: Request<v1::ListPasswordsRequest>,
+    ) -> Result<Response<v1::ListPasswordsResponse>, Status> {
+        let (context, list) = self.calls.accept("ListPasswords", request, |wire| {
+            access::list(&wire.filter, wire.page_size, wire.page_token)
+        })?;
+        let work = async {
+            let page = self.broker.list_passwords(&context, list).await?;
+            let (passwords, next_page_token) = access::page_to_wire(page, access::passwords::to_wire);
+            Ok::<_, admin::Error>(v1::ListPasswordsResponse { passwords, next_page_token })
+        };
+        self.calls.unary("ListPasswords", &context, Changes::Nothing, work).await
     }
 }
 

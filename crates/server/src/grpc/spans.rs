@@ -45,9 +45,8 @@ fn service(call: &str) -> &'static str {
         | "Stats" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
         | "CheckTopicUsage" | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess"
-        | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas" => {
-            "flotilla.v1.Admin"
-        }
+        | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas"
+        | "SetPassword" | "DeletePassword" | "ListPasswords" => "flotilla.v1.Admin",
         "RegisterSchema" | "GetSchema" | "ListSchemas" | "CheckCompatibility" | "GetSubject"
         | "ListSubjects" | "UpdateSubject" | "DeleteSchema" => "flotilla.v1.Schemas",
         _ => "flotilla.v1.Cluster",

@@ -4,6 +4,7 @@ mod audit;
 mod calls;
 mod echo;
 mod kafka;
+mod passwords;
 mod reserved;
 mod rest;
 

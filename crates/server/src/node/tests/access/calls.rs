@@ -76,6 +76,11 @@ fn admin() -> Vec<Row> {
         operation: "read".to_owned(),
     };
     let quota = v1::Quota { principal: "other".to_owned(), requests_per_second: 1, ..Default::default() };
+    let password = v1::SetPasswordRequest {
+        principal: "other".to_owned(),
+        password: "secret".to_owned(),
+        ..Default::default()
+    };
     let trim = v1::trim_topic_request::Trim { topic: t(), ..Default::default() };
     let token_id = "0123456789abcdef".to_owned();
     vec![
@@ -106,6 +111,12 @@ fn admin() -> Vec<Row> {
             Code::Ok,
         ),
         row(
+            "Admin/DeletePassword",
+            v1::DeletePasswordRequest { principal: no(), ..Default::default() },
+            ADMIN,
+            Code::NotFound,
+        ),
+        row(
             "Admin/DeleteTopic",
             v1::DeleteTopicRequest { topic: no() },
             &[("delete", "topic:no")],
@@ -119,6 +130,7 @@ fn admin() -> Vec<Row> {
         ),
         row("Admin/GetTopic", v1::GetTopicRequest { topic: t() }, &[("describe", "topic:t")], Code::Ok),
         row("Admin/ListAcls", v1::ListAclsRequest::default(), ADMIN, Code::Ok),
+        row("Admin/ListPasswords", v1::ListPasswordsRequest::default(), ADMIN, Code::Ok),
         row("Admin/ListQuotas", v1::ListQuotasRequest::default(), ADMIN, Code::Ok),
         row("Admin/ListTokens", v1::ListTokensRequest::default(), ADMIN, Code::Ok),
         row("Admin/ListTopics", v1::ListTopicsRequest::default(), &[], Code::Ok),
@@ -134,6 +146,7 @@ fn admin() -> Vec<Row> {
             ADMIN,
             Code::NotFound,
         ),
+        row("Admin/SetPassword", password, ADMIN, Code::Ok),
         row("Admin/SetQuota", v1::SetQuotaRequest { quota: Some(quota) }, ADMIN, Code::Ok),
         row(
             "Admin/TrimTopic",
