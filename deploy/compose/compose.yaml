@@ -4,7 +4,8 @@
 #     docker compose -f deploy/compose/compose.yaml up -d                  # later
 #     export FLOTILLA_ENDPOINTS=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
 #
-# Kafka bootstrap servers: 127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703
+# Kafka bootstrap servers: 127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703 on this host, and
+# node-1:9092,node-2:9092,node-3:9092 in containers on the network flotilla_default.
 # Console (read-only): http://127.0.0.1:7801/console/
 # Grafana: http://127.0.0.1:3000, Jaeger: http://127.0.0.1:16686, Prometheus: http://127.0.0.1:9090.
 # Ports are published on loopback only. `down -v` also deletes the records; the next start then needs INIT=1 again.
@@ -39,19 +40,34 @@ services:
   node-1:
     <<: *node
     hostname: node-1
-    environment: { INIT: "${INIT:-}", FLOTILLA_NODE_ID: "1", FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7401", FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7701" }
+    environment:
+      INIT: "${INIT:-}"
+      FLOTILLA_NODE_ID: "1"
+      FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7401"
+      FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7701,containers=0.0.0.0:9092"
+      FLOTILLA_KAFKA__ADVERTISE: "containers=node-1:9092"
     ports: ["127.0.0.1:7401:7401", "127.0.0.1:7601:7601", "127.0.0.1:7701:7701", "127.0.0.1:7801:7801"]
     volumes: ["./node.toml:/etc/flotilla/node.toml:ro", "node-1:/var/lib/flotilla"]
   node-2:
     <<: *node
     hostname: node-2
-    environment: { INIT: "${INIT:-}", FLOTILLA_NODE_ID: "2", FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7402", FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7702" }
+    environment:
+      INIT: "${INIT:-}"
+      FLOTILLA_NODE_ID: "2"
+      FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7402"
+      FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7702,containers=0.0.0.0:9092"
+      FLOTILLA_KAFKA__ADVERTISE: "containers=node-2:9092"
     ports: ["127.0.0.1:7402:7402", "127.0.0.1:7602:7601", "127.0.0.1:7702:7702", "127.0.0.1:7802:7801"]
     volumes: ["./node.toml:/etc/flotilla/node.toml:ro", "node-2:/var/lib/flotilla"]
   node-3:
     <<: *node
     hostname: node-3
-    environment: { INIT: "${INIT:-}", FLOTILLA_NODE_ID: "3", FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7403", FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7703" }
+    environment:
+      INIT: "${INIT:-}"
+      FLOTILLA_NODE_ID: "3"
+      FLOTILLA_LISTEN__CLIENT: "0.0.0.0:7403"
+      FLOTILLA_LISTEN__KAFKA: "0.0.0.0:7703,containers=0.0.0.0:9092"
+      FLOTILLA_KAFKA__ADVERTISE: "containers=node-3:9092"
     ports: ["127.0.0.1:7403:7403", "127.0.0.1:7603:7601", "127.0.0.1:7703:7703", "127.0.0.1:7803:7801"]
     volumes: ["./node.toml:/etc/flotilla/node.toml:ro", "node-3:/var/lib/flotilla"]
 

@@ -281,8 +281,8 @@ async fn bad_requests_are_answered_with_exact_codes() {
 async fn oversize_and_malformed_messages_cost_a_call_and_no_memory() {
     let (mut cluster, mut wire) = cluster().await;
     for _ in 0..20 {
-        let large = wire::batch_of(1, Compression::None, vec![0x0a; 16 << 20]);
-        let status = wire.produce(wire::request(TOPIC, 0, large)).await.expect_err("16 MiB is too much");
+        let large = wire::batch_of(1, Compression::None, vec![0x0a; 68 << 20]);
+        let status = wire.produce(wire::request(TOPIC, 0, large)).await.expect_err("68 MiB is too much");
         let expected = [Code::OutOfRange, Code::ResourceExhausted];
         assert!(expected.contains(&status.code()), "{status:?}");
     }

@@ -262,8 +262,14 @@ async fn move_partition(scenario: &Scenario) {
     }
     let nodes: Vec<String> = to.iter().map(ToString::to_string).collect();
     scenario.report(&format!("{topic}/{partition} to nodes {}", nodes.join(",")));
-    let request =
-        MovePartition { topic, partition, to, unpin: scenario.caller.below(2) == 0, validate_only: false };
+    let request = MovePartition {
+        any_factor: false,
+        topic,
+        partition,
+        to,
+        unpin: scenario.caller.below(2) == 0,
+        validate_only: false,
+    };
     let moved =
         operator::call(
             &scenario.caller,

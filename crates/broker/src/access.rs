@@ -6,9 +6,11 @@
 //! was revoked meanwhile is refused there once the node is back; what expires does so by the node's own clock.
 
 pub(crate) mod quotas;
+pub mod scram;
 
 use crate::routes::Routes;
 use flotilla_machine::controller::{Access, EVERYBODY};
+use flotilla_types::access::KafkaOperations;
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, Operation, Operations, Reason, Resource, ResourceClass, ResourcePattern, TokenId, dead_letter,
@@ -41,6 +43,9 @@ pub enum Denied {
     /// No token has this id and secret.
     #[error("token is unknown")]
     UnknownToken,
+    /// The principal has no such password. The error does not reveal whether it has any.
+    #[error("the user name or the password is invalid")]
+    WrongPassword,
     /// The token was valid.
     #[error("token {0} has expired")]
     Expired(TokenId),
@@ -87,7 +92,7 @@ impl Denied {
         match self {
             Self::NoToken => Some("missing"),
             Self::Malformed | Self::InvalidToken(_) => Some("malformed"),
-            Self::UnknownToken => Some("unknown"),
+            Self::UnknownToken | Self::WrongPassword => Some("unknown"),
             Self::Expired(_) => Some("expired"),
             Self::Revoked(_) => Some("revoked"),
             Self::Provided { cause, .. } => Some(*cause),
@@ -175,9 +180,29 @@ fn matching<'a>(
         let rules = access.rules().get(principal).into_iter().flatten();
         rules.map(move |(pattern, operations)| (principal, pattern, *operations))
     };
-    of(principal).chain(of(EVERYBODY)).filter(move |(_, pattern, operations)| {
+    let for_configs = kafka_rules(access, principal).filter(move |_| operation == Operation::Describe);
+    let for_configs =
+        for_configs.map(|(principal, pattern, operations)| (principal, pattern, operations.listed_as()));
+    of(principal).chain(of(EVERYBODY)).chain(for_configs).filter(move |(_, pattern, operations)| {
         let is_for_all = pattern.class() == ResourceClass::Cluster && operations.has(Operation::Admin);
         is_for_all || (pattern.covers(&resource) && operations.allow(operation))
+    })
+}
+
+/// Whether an ACL with Kafka's `ALTER_CONFIGS` applies.
+pub(crate) fn may_alter_configs(access: &Access, principal: &str, resource: &Resource<'_>) -> bool {
+    kafka_rules(access, principal).any(|(_, pattern, operations)| {
+        pattern.covers(resource) && operations.intersects(KafkaOperations::ALTER_CONFIGS)
+    })
+}
+
+fn kafka_rules<'a>(
+    access: &'a Access,
+    principal: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a ResourcePattern, KafkaOperations)> {
+    [principal, EVERYBODY].into_iter().flat_map(move |principal| {
+        let rules = access.kafka_rules().get(principal).into_iter().flatten();
+        rules.map(move |(pattern, operations)| (principal, pattern, *operations))
     })
 }
 

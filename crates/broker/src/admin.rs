@@ -5,6 +5,7 @@ pub(crate) mod assigned;
 pub(crate) mod clocks;
 pub(crate) mod compaction;
 pub(crate) mod controller;
+pub(crate) mod defaults;
 pub(crate) mod edit;
 pub(crate) mod log_time;
 mod mask;
@@ -16,7 +17,7 @@ mod wire;
 pub use crate::core::AccessPage;
 pub use crate::core::control::Error;
 pub use crate::core::control::shard_state::Compacted;
-pub use access::{ListAccess, NewToken, Rule, TokenInfo};
+pub use access::{KafkaRule, ListAccess, NewToken, PasswordInfo, Rule, TokenInfo};
 pub use log_time::LogTimeReset;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
 
@@ -45,6 +46,7 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<CreateTopicRequest>(),
     Handler::of::<UpdateTopicRequest>(),
     Handler::of::<edit::UpdateTopicIf>(),
+    Handler::of::<defaults::SetTopicDefaults>(),
     Handler::of::<assigned::CreateTopicOn>(),
     Handler::of::<assigned::UpdateTopicOn>(),
     Handler::of::<DeleteTopic>(),
@@ -302,7 +304,7 @@ fn described(route: &TopicRoute) -> Topic {
         id: route.id,
         partition_count: route.partitions.len() as u32,
         replication_factor: route.partitions.first().map_or(0, |partition| partition.replicas.len() as u32),
-        config: route.config.clone(),
+        config: route.kafka.effective(&route.config),
         labels: route.labels.clone(),
         created_at: route.created_at,
         partitions: Vec::new(),

@@ -10,8 +10,8 @@ mod relay;
 mod subscription;
 
 pub use api::{
-    AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, TopicEdit,
-    TopicUsage,
+    AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, LocalReplicas,
+    PasswordLogin, Quorum, QuorumReplica, TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;

@@ -105,6 +105,8 @@ pub struct Config {
     pub default_partitions: u32,
     /// Replicas of a new topic where the request says nothing, or all nodes if they are fewer. Default 3.
     pub default_replication: u32,
+    /// Whether a new topic with replication factor 2, which tolerates no stopped node, gets 3. Default false.
+    pub round_up_replication: bool,
     /// The cluster's feature level rises once all nodes have been connected and have supported a higher one for this
     /// long. Default 1h: the time in which an upgrade can be rolled back.
     #[serde(with = "flotilla_types::duration")]
@@ -169,6 +171,15 @@ pub struct GroupsConfig {
     /// restart. A heartbeat is held for at most a third of it.
     #[serde(with = "flotilla_types::duration")]
     pub session_timeout: Duration,
+    /// The lowest session timeout that a member of a classic Kafka group may request. Default 6s, as in Kafka.
+    #[serde(with = "flotilla_types::duration")]
+    pub session_timeout_min: Duration,
+    /// The highest one. Default 30m, as in Kafka.
+    #[serde(with = "flotilla_types::duration")]
+    pub session_timeout_max: Duration,
+    /// How long the first rebalance of an empty classic Kafka group waits for more members. Default 3s, as in Kafka.
+    #[serde(with = "flotilla_types::duration")]
+    pub initial_rebalance_delay: Duration,
     /// A member whose client has closed its connection, or died, has left unless it is heard of again within this
     /// time. Default 3s: a lost connection is made again sooner. 0 turns it off: then only the session counts.
     #[serde(with = "flotilla_types::duration")]
@@ -262,6 +273,7 @@ impl Default for Config {
             drain_timeout: Duration::from_secs(5),
             default_partitions: 1,
             default_replication: 3,
+            round_up_replication: false,
             finalize_delay: Duration::from_secs(3600),
             max_clock_skew: Duration::from_secs(5),
             join_listed_only: false,
@@ -285,6 +297,9 @@ impl Default for GroupsConfig {
             replication_factor: 3,
             offsets_bytes: ByteSize(256 << 20),
             session_timeout: Duration::from_secs(45),
+            session_timeout_min: Duration::from_secs(6),
+            session_timeout_max: Duration::from_secs(30 * 60),
+            initial_rebalance_delay: Duration::from_secs(3),
             reconnect_timeout: Duration::from_secs(3),
             heartbeat_interval: Duration::from_secs(5),
             rebalance_timeout_max: Duration::from_secs(600),
@@ -344,7 +359,7 @@ impl Config {
         ];
         for (key, value, most) in sizes {
             if !(batch..=most).contains(&value) {
-                let expected = "at least 8MiB (the maximum batch size) and within the supported range";
+                let expected = "at least 8MiB and within the supported range";
                 return Err(InvalidConfig { key, value: value.to_string(), expected });
             }
         }
@@ -381,6 +396,8 @@ impl Config {
             ("compaction.max_delay", self.compaction.max_delay),
             ("disk.interval", self.disk.interval),
             ("groups.session_timeout", self.groups.session_timeout),
+            ("groups.session_timeout_min", self.groups.session_timeout_min),
+            ("groups.session_timeout_max", self.groups.session_timeout_max),
             ("groups.heartbeat_interval", self.groups.heartbeat_interval),
             ("groups.rebalance_timeout_max", self.groups.rebalance_timeout_max),
             ("groups.offsets_expiry", self.groups.offsets_expiry),
@@ -435,6 +452,11 @@ impl Config {
             let value = flotilla_types::duration::format(self.groups.session_timeout);
             let expected = "at least three times groups.heartbeat_interval";
             return Err(InvalidConfig { key: "groups.session_timeout", value, expected });
+        }
+        if self.groups.session_timeout_max < self.groups.session_timeout_min {
+            let value = flotilla_types::duration::format(self.groups.session_timeout_max);
+            let expected = "at least groups.session_timeout_min";
+            return Err(InvalidConfig { key: "groups.session_timeout_max", value, expected });
         }
         let disk = &self.disk;
         let shares = [

@@ -35,6 +35,13 @@ pub enum ShownToken {
         /// By this node's clock.
         ends_at: TimestampMs,
     },
+    /// A password of the principal. It ends when its credential is replaced or deleted.
+    Password {
+        /// The mechanism of the credential.
+        mechanism: flotilla_types::scram::Mechanism,
+        /// Identifies the credential.
+        fingerprint: u64,
+    },
 }
 
 /// A call whose spans are made when it is over.

@@ -53,8 +53,8 @@ pub use crate::telemetry::metrics::Metrics;
 pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
-    AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, Parts,
-    TopicEdit, TopicUsage,
+    AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup,
+    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, TopicEdit, TopicUsage,
 };
 pub use config::Config;
 pub use context::{

@@ -7,6 +7,7 @@
 pub(crate) mod backlog_limit;
 mod check;
 mod error;
+mod in_sync;
 mod join;
 mod kafka;
 mod pending;
@@ -14,6 +15,7 @@ mod request;
 mod schema;
 mod session;
 mod single;
+mod timestamps;
 mod trace;
 
 pub use crate::core::admission::Permit;
@@ -31,6 +33,7 @@ use crate::core::Core;
 use crate::core::admission::Overloaded;
 use crate::core::disk::DiskState;
 use crate::core::pool::WhenFull;
+use crate::routes::TopicRoute;
 use crate::schemas::cache::SchemaCache;
 use crate::telemetry::metrics;
 use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
@@ -38,8 +41,7 @@ use backlog_limit::BacklogLimiter;
 use check::{Checked, Rules};
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;
-use flotilla_types::record::kafka::is_compressed;
-use flotilla_types::topic::ResolvedSettings;
+use flotilla_types::record::kafka::{Error as KafkaError, codec, is_compressed};
 use flotilla_types::trace::Carried;
 use flotilla_types::{Compression, FeatureLevel, Monotonic, Operation, Resource, limits};
 use join::Prepared;
@@ -161,9 +163,8 @@ impl Writer {
             self.admission.enter(shard.id(), bytes, left, now).await?
         };
         let dedup_window = topic.resolved.dedup_window.or(request.default_dedup_window);
-        let rules =
-            Rules { hash_ids: dedup_window.is_some(), require_keys: topic.resolved.cleanup.is_compacted() };
-        let (request, checked) = if topic.resolved.schema_subject {
+        let rules = Rules { hash_ids: dedup_window.is_some(), ..self.rules(topic) };
+        let (mut request, checked) = if topic.resolved.schema_subject {
             Box::pin(self.check_with_schema(request, rules)).await?
         } else {
             self.check(request, rules, None).await?
@@ -173,8 +174,12 @@ impl Writer {
         if left.is_zero() {
             return Err(Error::TooLate);
         }
+        let append_time = self.clock.wall();
+        let untimely = timestamps::check_bounds(&topic.kafka, &checked, append_time).err();
         let Checked {
             header,
+            rewritten,
+            min_timestamp: _,
             message_ids,
             creation,
             malformed,
@@ -183,14 +188,18 @@ impl Writer {
             invalid,
             keyless,
         } = checked;
+        if let Some(body) = rewritten {
+            request.body = body;
+            check::before(&request, topic.resolved.max_batch_bytes)?;
+        }
         (0..malformed).for_each(|_| self.tracer.malformed());
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
         let exemplar = trace.context().map(|context| self.exemplar(context.trace));
         self.metrics.produce_stage("admit", permit.waited, exemplar);
         self.metrics.produce_stage("check", checked_at.since(begun), exemplar);
-        let append = Append {
-            append_time: self.clock.wall(),
+        let mut append = Append {
+            append_time,
             expected_offset: request.expected_offset,
             batch: header,
             body_bytes: request.body.len() as u32,
@@ -200,6 +209,9 @@ impl Writer {
             max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
             any_sequence,
         };
+        if topic.kafka.has_append_time {
+            timestamps::apply_append_time(&mut append, &mut request.body)?;
+        }
         // A retry of a batch that was stored under earlier rules gets its original result.
         let is_retry =
             || shard.read(|state| state.partition().is_some_and(|state| state.is_duplicate(&append)));
@@ -212,6 +224,16 @@ impl Writer {
             self.metrics.schema_invalid_records.inc_by(invalid.records.len() as u64);
             return Err(Error::Schema(invalid));
         }
+        if let Some(error) = untimely.filter(|_| !is_retry()) {
+            return Err(error);
+        }
+        let required = in_sync::Required::new(
+            &routes,
+            &shard,
+            topic.kafka.min_in_sync,
+            located.leadership.voters.len(),
+            left,
+        )?;
         self.backlogs.admit(topic, request.partition, &shard, &append)?;
         let led = LedPartition { shard: shard.id(), term, topic: topic.id, partition: request.partition };
         let prepared = Prepared {
@@ -223,19 +245,37 @@ impl Writer {
             journey,
             join: None,
         };
-        match request.transactional_id.zip(header.producer) {
-            None => Ok(Pending::waiting(prepared.propose(self, left))),
+        let pending = match request.transactional_id.zip(header.producer) {
+            None => Pending::waiting(prepared.propose(self, left)),
             Some((id, stamp)) => {
                 let holder = Holder { id, producer: stamp.id, epoch: stamp.epoch };
-                self.propose_in_transaction(prepared, holder, led, left)
+                self.propose_in_transaction(prepared, holder, led, left)?
             }
+        };
+        Ok(pending.with_configs(topic.kafka.has_append_time.then_some(append_time), required))
+    }
+
+    fn rules(&self, topic: &TopicRoute) -> Rules {
+        Rules {
+            hash_ids: false,
+            require_keys: topic.resolved.cleanup.is_compacted(),
+            max_record_bytes: self.max_record_bytes(topic),
+            allow_large: self.has_level(FeatureLevel::V0_2),
+            codec: topic.kafka.codec,
+            clear_timestamps: topic.kafka.has_append_time,
         }
     }
 
+    /// The limit on the content of a native record.
+    pub fn max_record_bytes(&self, topic: &TopicRoute) -> usize {
+        let raised = if self.has_level(FeatureLevel::V0_2) { topic.resolved.max_batch_bytes } else { 0 };
+        raised.max(limits::RECORD_MAX_BYTES)
+    }
+
     /// Checks the keys and the values of a batch as its leader will, on any node.
-    pub async fn validate(&self, request: Request, topic: &ResolvedSettings) -> Result<(), Error> {
-        let rules = Rules { hash_ids: false, require_keys: topic.cleanup.is_compacted() };
-        let (request, checked) = self.check_with_schema(request, rules).await?;
+    pub async fn validate(&self, request: Request, topic: &TopicRoute) -> Result<(), Error> {
+        let (request, checked) = self.check_with_schema(request, self.rules(topic)).await?;
+        timestamps::check_bounds(&topic.kafka, &checked, self.clock.wall())?;
         if !checked.keyless.is_empty() {
             return Err(Error::MissingKeys { topic: request.topic, records: checked.keyless });
         }
@@ -264,16 +304,25 @@ impl Writer {
         &self,
         request: Request,
         rules: Rules,
-        validator: Option<Validator>,
+        mut validator: Option<Validator>,
     ) -> Result<(Request, Checked), Error> {
-        let compressed = request.header.compression != Compression::None
-            || (request.header.is_kafka() && is_compressed(&request.body));
-        let expensive = compressed && request.body.len() >= self.config.check_inline_bytes.get();
-        if !expensive && !validator.as_ref().is_some_and(Validator::compiles_schemas) {
-            let checked = check::check(&request, rules, validator)?;
-            return Ok((request, checked));
+        let (is_kafka, bytes) = (request.header.is_kafka(), request.body.len());
+        let may_be_large = is_kafka && is_compressed(&request.body);
+        let needs_codec = request.header.compression != Compression::None
+            || may_be_large
+            || (is_kafka && rules.codec.is_some_and(|wanted| codec(&request.body) != Ok(wanted)));
+        let is_expensive = bytes > limits::KAFKA_RECORD_MAX_BYTES
+            || (needs_codec && bytes >= self.config.check_inline_bytes.get())
+            || validator.as_ref().is_some_and(|validator| may_be_large || validator.compiles_schemas());
+        if !is_expensive {
+            match check::check(&request, Rules { allow_large: false, ..rules }, validator.take()) {
+                // A small batch that expands beyond the usual ratio. It has no validator.
+                Err(Error::Kafka(KafkaError::Expansion { .. } | KafkaError::RecordTooLarge { .. }))
+                    if may_be_large && rules.allow_large => {}
+                checked => return Ok((request, checked?)),
+            }
         }
-        let when_full = if request.header.is_kafka() { WhenFull::Wait } else { WhenFull::Reject };
+        let when_full = if is_kafka { WhenFull::Wait } else { WhenFull::Reject };
         let work = move || check::check(&request, rules, validator).map(|checked| (request, checked));
         self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",

@@ -2,10 +2,14 @@
 
 mod build;
 mod error;
+mod kafka_configs;
+pub mod kafka_settings;
 mod table;
 
 pub(crate) use build::Source;
 pub use error::RouteError;
+pub(crate) use kafka_configs::DEFAULT_PREFIX;
+pub use kafka_configs::KafkaConfigs;
 pub(crate) use table::log_name;
 pub use table::{Changes, Healing, Node, PartitionRoute, Routes, TopicRoute};
 

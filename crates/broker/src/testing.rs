@@ -125,6 +125,7 @@ pub fn config() -> Config {
         admission_wait: Duration::from_millis(20),
         balancer,
         rebuild_damaged: false,
+        groups: crate::config::GroupsConfig { initial_rebalance_delay: Duration::ZERO, ..Default::default() },
         ..Config::default()
     }
 }

@@ -1,17 +1,19 @@
-//! Shared rules of the topic and config APIs: duplicates, timeouts and error codes.
+//! Shared rules of the admin APIs: authorization, duplicates, timeouts and error codes.
 
 use crate::call::Call;
 use crate::errors::{self, Code, Error};
 use crate::ids;
 use crate::service::Service;
 use flotilla_broker::Context;
+use flotilla_broker::routes::Routes;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::REPLICATION_MAX;
-use flotilla_types::{Failure, Monotonic, NodeId, Reason, TopicName};
+use flotilla_types::{Failure, Monotonic, NodeId, Operation, Reason, Resource, TopicName};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Applies to requests without a positive timeout.
@@ -119,16 +121,51 @@ pub(crate) fn error(error: &impl Describe, invalid: Code) -> Error {
     failure(error.describe(), invalid)
 }
 
+/// Converts an error of a request about the cluster.
+pub(crate) fn cluster_error(cause: &impl Describe, invalid: Code) -> Error {
+    error(cause, invalid).replace(Code::TopicAuthorizationFailed, Code::ClusterAuthorizationFailed)
+}
+
+/// Authorizes a request about the cluster.
+pub(crate) fn authorize_cluster(call: &Call<'_>, operation: Operation) -> Result<(), Error> {
+    let permitted = call.service.broker.authorize(&call.context, operation, Resource::CLUSTER);
+    permitted.map_err(|denied| cluster_error(&denied, Code::InvalidRequest))
+}
+
+/// ACLs, passwords and quotas apply only to authenticated clients.
+pub(crate) fn require_authentication(call: &Call<'_>) -> Result<(), Error> {
+    if call.authentication.is_enabled() {
+        return Ok(());
+    }
+    Err(Error::new(Code::SecurityDisabled, "authentication is off on this node; set auth.mode"))
+}
+
+/// Authorizes a request about ACLs, passwords or quotas.
+pub(crate) fn authorize_access(call: &Call<'_>) -> Result<(), Error> {
+    require_authentication(call)?;
+    authorize_cluster(call, Operation::Admin)
+}
+
+/// The current passwords and quotas. Without authentication there are none, so that tools can still list everything else.
+pub(crate) async fn access(call: &Call<'_>) -> Result<Arc<Routes>, Error> {
+    if !call.authentication.is_enabled() {
+        return Ok(Arc::default());
+    }
+    authorize_access(call)?;
+    call.service.broker.current_routes().await.map_err(|error| cluster_error(&error, Code::InvalidRequest))
+}
+
 fn failure(failure: Failure, invalid: Code) -> Error {
     use Reason as R;
-    let is_assignment =
-        failure.metadata.iter().any(|(key, value)| *key == "field" && value.starts_with("assignment"));
+    let field =
+        failure.metadata.iter().find(|(key, _)| *key == "field").map_or("", |(_, name)| name.as_str());
     let code = match failure.reason {
         _ if failure.outcome_unknown => Code::RequestTimedOut,
         R::PermissionDenied | R::Unauthenticated => Code::TopicAuthorizationFailed,
         R::NotFound | R::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
         R::AlreadyExists => Code::TopicAlreadyExists,
-        R::InvalidArgument if is_assignment => Code::InvalidReplicaAssignment,
+        R::InvalidArgument if field.starts_with("assignment") => Code::InvalidReplicaAssignment,
+        R::InvalidArgument if field == "name" => Code::InvalidTopicException,
         R::InvalidArgument => invalid,
         R::NotEnoughReplicas => Code::InvalidReplicationFactor,
         R::QuotaExceeded => Code::PolicyViolation,

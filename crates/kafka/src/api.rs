@@ -2,20 +2,31 @@
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
+mod alter_client_quotas;
 mod alter_configs;
+mod alter_partition_reassignments;
+mod alter_user_scram_credentials;
 mod api_versions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod create_acls;
 mod create_partitions;
 mod create_topics;
+mod delete_acls;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
+mod describe_log_dirs;
 mod describe_producers;
+mod describe_quorum;
 mod describe_transactions;
+mod describe_user_scram_credentials;
+mod elect_leaders;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
@@ -26,6 +37,7 @@ mod join_group;
 mod leave_group;
 mod list_groups;
 mod list_offsets;
+mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
 mod offset_commit;
@@ -110,6 +122,46 @@ pub(crate) static APIS: &[Api] = &[
     api!(CreatePartitions, 0..=3, Serial, CreatePartitionsRequest, create_partitions),
     api!(IncrementalAlterConfigs, 0..=1, Serial, IncrementalAlterConfigsRequest, incremental_alter_configs),
     api!(DescribeCluster, 0..=1, Serial, DescribeClusterRequest, describe_cluster),
+    api!(AlterClientQuotas, 0..=1, Serial, AlterClientQuotasRequest, alter_client_quotas)
+        .since(FeatureLevel::V0_2),
+    api!(
+        AlterPartitionReassignments,
+        0..=1,
+        Serial,
+        AlterPartitionReassignmentsRequest,
+        alter_partition_reassignments
+    ),
+    api!(
+        AlterUserScramCredentials,
+        0..=0,
+        Serial,
+        AlterUserScramCredentialsRequest,
+        alter_user_scram_credentials
+    )
+    .since(FeatureLevel::V0_2),
+    api!(CreateAcls, 1..=3, Serial, CreateAclsRequest, create_acls).since(FeatureLevel::V0_2),
+    api!(DeleteAcls, 1..=3, Serial, DeleteAclsRequest, delete_acls).since(FeatureLevel::V0_2),
+    api!(DescribeAcls, 1..=3, Serial, DescribeAclsRequest, describe_acls).since(FeatureLevel::V0_2),
+    api!(DescribeClientQuotas, 0..=1, Serial, DescribeClientQuotasRequest, describe_client_quotas)
+        .since(FeatureLevel::V0_2),
+    api!(DescribeLogDirs, 1..=4, Serial, DescribeLogDirsRequest, describe_log_dirs),
+    api!(DescribeQuorum, 0..=2, Serial, DescribeQuorumRequest, describe_quorum),
+    api!(
+        DescribeUserScramCredentials,
+        0..=0,
+        Serial,
+        DescribeUserScramCredentialsRequest,
+        describe_user_scram_credentials
+    )
+    .since(FeatureLevel::V0_2),
+    api!(ElectLeaders, 0..=2, Serial, ElectLeadersRequest, elect_leaders),
+    api!(
+        ListPartitionReassignments,
+        0..=0,
+        Serial,
+        ListPartitionReassignmentsRequest,
+        list_partition_reassignments
+    ),
 ];
 
 /// A supported API.

@@ -4,10 +4,14 @@ use crate::api::Api;
 use crate::authenticator::Authenticator;
 use crate::connection_error::ConnectionError;
 use crate::errors::{Code, Error};
-use crate::sasl::Mechanism;
+use crate::sasl::{INVALID_TOKEN, Mechanism};
+use crate::scram::{self, Exchange};
+use bytes::Bytes;
 use flotilla_broker::access::{Bearer, Denied};
 use flotilla_broker::{Broker, Context};
-use flotilla_types::{Failure, Principal, Reason};
+use flotilla_types::scram::Mechanism as Hash;
+use flotilla_types::token::looks_like_jwt;
+use flotilla_types::{Failure, Principal, Reason, Token};
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -39,6 +43,8 @@ enum Step {
     Selected(Mechanism),
     /// The client must acknowledge that its OAUTHBEARER token was rejected.
     Challenged(Denied),
+    /// The client must send its SCRAM proof.
+    Proving(Hash, Box<Exchange>),
     /// The only step in which all APIs are served.
     Ready,
     /// The connection closes after the response.
@@ -47,9 +53,10 @@ enum Step {
 
 /// The result of a SASL message.
 pub(crate) enum Outcome {
-    /// Has the remaining lifetime of the token, if it is limited.
-    Accepted(Option<Duration>),
-    Challenged,
+    /// Has the server's last message, and the remaining lifetime of the token if it is limited.
+    Accepted(Bytes, Option<Duration>),
+    /// The client must respond to this message.
+    Challenged(Bytes),
     Rejected(Error),
     /// The node cannot validate the token at the moment.
     Unavailable(Denied),
@@ -64,6 +71,10 @@ impl<'a> Authentication<'a> {
 
     pub fn context(&self) -> Context {
         self.state.lock().context.clone()
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.authenticator.is_enabled()
     }
 
     /// The time limit of the login, if the client needs one and has not completed it.
@@ -118,7 +129,7 @@ impl<'a> Authentication<'a> {
                 self.establish(identified.map_err(|_| required())?, None);
             }
             Step::Challenged(denied) => return Err(ConnectionError::LoginFailed(denied.to_string())),
-            Step::Selected(_) | Step::Failed(_) => return Err(required()),
+            Step::Selected(_) | Step::Proving(..) | Step::Failed(_) => return Err(required()),
         }
         Ok(self.context())
     }
@@ -127,7 +138,9 @@ impl<'a> Authentication<'a> {
     pub fn select(&self, name: &str, is_raw: bool) -> Result<(), Error> {
         let Some(mechanism) = Mechanism::ALL.into_iter().find(|known| known.name() == name) else {
             let name: String = name.chars().take(MECHANISM_MAX_CHARS).collect();
-            let reason = format!("mechanism {name:?} is not supported; use PLAIN or OAUTHBEARER");
+            let reason = format!(
+                "mechanism {name:?} is not supported; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER"
+            );
             return Err(self.fail(Code::UnsupportedSaslMechanism, reason));
         };
         let previous = self.state.lock().mechanism;
@@ -152,6 +165,8 @@ impl<'a> Authentication<'a> {
     /// Processes the client's next SASL message.
     pub async fn exchange(&self, message: &[u8]) -> Outcome {
         match self.step() {
+            Step::Selected(Mechanism::Scram(hash)) => self.start_scram(hash, message).await,
+            Step::Proving(hash, exchange) => self.finish_scram(hash, &exchange, message),
             Step::Selected(mechanism) => self.log_in(mechanism, message).await,
             Step::Challenged(denied) => self.reject(denied.to_string()),
             _ => Outcome::Rejected(
@@ -163,21 +178,76 @@ impl<'a> Authentication<'a> {
     async fn log_in(&self, mechanism: Mechanism, message: &[u8]) -> Outcome {
         let login = mechanism.parse(message);
         let bearer = login.as_ref().map_or(Bearer::Malformed, |login| Bearer::Token(login.token));
-        let context = match self.authenticator.authenticate(bearer, "SaslAuthenticate").await {
+        let result = match login.as_ref().and_then(|login| login.password).filter(|_| self.is_enabled()) {
+            Some((user, password)) if self.is_password(password).await => {
+                self.authenticator.accept_password(self.broker.verify_password(user, password).await)
+            }
+            _ => self.authenticator.authenticate(bearer, "SaslAuthenticate").await,
+        };
+        let context = match result {
             Ok(context) => context,
             Err(denied) if denied.cause().is_none() => return Outcome::Unavailable(denied),
             Err(denied) if mechanism == Mechanism::OAuthBearer && login.is_some() => {
                 self.state.lock().step = Step::Challenged(denied);
-                return Outcome::Challenged;
+                return Outcome::Challenged(Bytes::from_static(INVALID_TOKEN));
             }
             Err(denied) => return self.reject(denied.to_string()),
         };
-        let (principal, previous) = (&context.principal, self.context().principal);
+        let principal = &context.principal;
         let requested = login.and_then(|login| login.authorization_id);
         if *principal != Principal::Anonymous && requested.is_some_and(|id| id != principal.to_string()) {
             return self
                 .reject(format!("the authorization id must be empty or the token's principal, {principal}"));
         }
+        self.accept(context, mechanism, Bytes::new())
+    }
+
+    /// Whether a secret of PLAIN is verified as a password instead of as a token.
+    async fn is_password(&self, secret: &str) -> bool {
+        if Token::parse(secret.trim()).is_some() || looks_like_jwt(secret.trim()) {
+            return false;
+        }
+        self.broker.await_access().await;
+        self.broker.has_passwords()
+    }
+
+    async fn start_scram(&self, hash: Hash, message: &[u8]) -> Outcome {
+        if !self.is_enabled() {
+            return self.reject("authentication is off on this node, so it has no passwords; set auth.mode, or connect without SASL".to_owned());
+        }
+        let mut exchange = match Exchange::start(message, &flotilla_broker::access::scram::random()) {
+            Ok(exchange) => exchange,
+            Err(why) => return self.reject_malformed(why),
+        };
+        self.broker.await_access().await;
+        let (salt, iterations) = self.broker.scram_parameters(&exchange.user, hash);
+        let challenge = exchange.challenge(&salt, iterations);
+        self.state.lock().step = Step::Proving(hash, Box::new(exchange));
+        Outcome::Challenged(challenge.into())
+    }
+
+    fn finish_scram(&self, hash: Hash, exchange: &Exchange, message: &[u8]) -> Outcome {
+        let (transcript, proof) = match exchange.finish(message) {
+            Ok(signed) => signed,
+            Err(why) => return self.reject_malformed(why),
+        };
+        let verified = self.broker.verify_scram(&exchange.user, hash, transcript.as_bytes(), &proof);
+        let verifier = verified.as_ref().map(|(_, signature)| scram::verifier(signature)).unwrap_or_default();
+        match self.authenticator.accept_password(verified.map(|(login, _)| login)) {
+            Ok(context) => self.accept(context, Mechanism::Scram(hash), verifier.into()),
+            Err(denied) if denied.cause().is_none() => Outcome::Unavailable(denied),
+            Err(denied) => self.reject(denied.to_string()),
+        }
+    }
+
+    fn reject_malformed(&self, why: &str) -> Outcome {
+        // It counts as a refused caller.
+        self.authenticator.accept_password(Err(Denied::Malformed)).ok();
+        self.reject(why.to_owned())
+    }
+
+    fn accept(&self, context: Context, mechanism: Mechanism, message: Bytes) -> Outcome {
+        let (principal, previous) = (&context.principal, self.context().principal);
         let is_renewal = self.state.lock().mechanism.is_some();
         if is_renewal && *principal != previous {
             return self.reject(format!(
@@ -186,7 +256,7 @@ impl<'a> Authentication<'a> {
         }
         let lifetime = self.broker.token_lifetime(&context);
         self.establish(context, Some(mechanism));
-        Outcome::Accepted(lifetime)
+        Outcome::Accepted(message, lifetime)
     }
 
     fn step(&self) -> Step {

@@ -1,7 +1,7 @@
 //! The interface through which the server validates a client's credentials.
 
-use flotilla_broker::Context;
 use flotilla_broker::access::{Bearer, Denied};
+use flotilla_broker::{Context, PasswordLogin};
 use futures::future::BoxFuture;
 use std::time::Duration;
 
@@ -16,6 +16,16 @@ pub trait Authenticator: Send + Sync {
     /// Returns the context of the following requests. `api` names the request in the log.
     fn authenticate<'a>(&'a self, bearer: Bearer<'a>, api: &'a str)
     -> BoxFuture<'a, Result<Context, Denied>>;
+
+    /// Whether clients have identities. Otherwise, all are anonymous.
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
+    /// Like [`Authenticator::authenticate`], for the result of the broker's check of a password.
+    fn accept_password(&self, login: Result<PasswordLogin, Denied>) -> Result<Context, Denied> {
+        login.map(|(principal, token)| Context { principal, token: Some(token), ..self.initial_context() })
+    }
 }
 
 /// A fixed identity, for in-process clients. Tokens are ignored.

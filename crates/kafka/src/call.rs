@@ -42,6 +42,8 @@ pub(crate) struct Call<'a> {
     pub session: &'a KafkaSession,
     pub context: Context,
     pub version: i16,
+    /// The name of the listener that received the request, whose addresses the response has.
+    pub listener: &'a Arc<str>,
     pub client_id: &'a Arc<str>,
     pub frame_bytes: usize,
     /// The frame's share of the budget. It is held until the response is ready, unless the handler takes it.

@@ -1,8 +1,8 @@
 //! Kafka's topic and broker configs, and the resources that the config APIs address.
 
 pub(crate) mod broker;
+mod defaults;
 mod entry;
-mod native;
 mod rule;
 mod table;
 pub(crate) mod topic;
@@ -13,7 +13,7 @@ use crate::admin::{self, Changes, Status};
 use crate::call::Call;
 use crate::errors::{Code, Error};
 use flotilla_broker::routes::TopicRoute;
-use flotilla_types::{Operation, Resource};
+use flotilla_types::FeatureLevel;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashSet;
 use topic::Change;
@@ -41,15 +41,15 @@ impl<'a> Alteration<'a> {
         let parsed = self.parse()?;
         match self.resource_type {
             TOPIC => {}
-            BROKER => {
-                authorize_cluster(call, Operation::Alter)?;
-                let message = "broker configs are read-only; change the node's configuration file instead";
-                return Err(Error::new(Code::InvalidRequest, message));
-            }
+            BROKER => return defaults::alter(call, changes, self, &parsed).await,
             other => return Err(unsupported_resource(other)),
         }
         let name = admin::topic_name(self.name)?;
-        let edit = |current: &TopicRoute| topic::edit(&current.config, &current.labels, &parsed);
+        let routes = call.service.broker.routes();
+        let edit = |current: &TopicRoute| {
+            topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)
+        };
+        check_level(call, &parsed)?;
         let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
         edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
         if !self.validate_only {
@@ -59,7 +59,8 @@ impl<'a> Alteration<'a> {
     }
 
     fn parse(&self) -> Result<Vec<(&'a str, Change<'a>)>, Error> {
-        let mut parsed = if self.is_incremental { Vec::new() } else { topic::reset_all() };
+        let mut parsed =
+            if self.is_incremental || self.resource_type != TOPIC { Vec::new() } else { topic::reset_all() };
         let mut seen = HashSet::new();
         for &(name, operation, value) in &self.configs {
             let invalid =
@@ -98,11 +99,16 @@ pub(crate) async fn alter<'a>(
     statuses
 }
 
-pub(crate) fn authorize_cluster(call: &Call<'_>, operation: Operation) -> Result<(), Error> {
-    call.service.broker.authorize(&call.context, operation, Resource::CLUSTER).map_err(|denied| {
-        admin::error(&denied, Code::InvalidRequest)
-            .replace(Code::TopicAuthorizationFailed, Code::ClusterAuthorizationFailed)
-    })
+/// Older nodes would not replace timestamps.
+pub(crate) fn check_level(call: &Call<'_>, changes: &[(&str, Change<'_>)]) -> Result<(), Error> {
+    let sets_append_time = changes
+        .iter()
+        .any(|(_, change)| matches!(change, Change::Set(value) if value.trim() == "LogAppendTime"));
+    if sets_append_time && !call.service.broker.has_level(FeatureLevel::V0_2) {
+        let message = "LogAppendTime requires feature level 15; upgrade all nodes, then run `flotilla cluster upgrade finalize`";
+        return Err(Error::new(Code::InvalidConfig, message));
+    }
+    Ok(())
 }
 
 pub(crate) fn unsupported_resource(resource_type: i8) -> Error {

@@ -55,6 +55,7 @@ struct Connection<'a> {
     service: &'a Service,
     authentication: Authentication<'a>,
     session: KafkaSession,
+    listener: Arc<str>,
     slots: &'a Semaphore,
     is_closing: watch::Sender<bool>,
 }
@@ -65,14 +66,16 @@ impl<T: AsyncRead + AsyncWrite + Send> Stream for T {}
 
 impl Service {
     /// Serves a connection until the client closes it or stays idle. When `shutdown` completes, it stops
-    /// reading, responds to the requests that it has read, and closes the stream. The caller logs the error.
+    /// reading, responds to the requests that it has read, and closes the stream. The caller logs the error. The default
+    /// `listener` has the empty name.
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send,
+        listener: &str,
         authenticator: impl Authenticator,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ConnectionError> {
-        self.serve_stream(Box::pin(stream), &authenticator, pin!(shutdown)).await
+        self.serve_stream(Box::pin(stream), listener, &authenticator, pin!(shutdown)).await
     }
 
     /// The body of [`Self::serve`], which is compiled once for all kinds of streams.
@@ -80,6 +83,7 @@ impl Service {
     async fn serve_stream<'a>(
         &'a self,
         stream: Pin<Box<dyn Stream + 'a>>,
+        listener: &str,
         authenticator: &dyn Authenticator,
         shutdown: Pin<&mut (dyn Future<Output = ()> + Send)>,
     ) -> Result<(), ConnectionError> {
@@ -88,6 +92,7 @@ impl Service {
             service: self,
             authentication: Authentication::new(&self.broker, authenticator),
             session: KafkaSession::default(),
+            listener: listener.into(),
             slots: &slots,
             is_closing: watch::Sender::new(false),
         };
@@ -120,6 +125,9 @@ impl Service {
         tokio::time::timeout(LINGER, close).await.ok();
         result.inspect_err(|error| {
             self.metrics.connection_errors.get_or_create(&ReasonLabel { reason: error.reason() }).inc();
+            if let ConnectionError::Unsupported { api, version, client_id, .. } = error {
+                self.count_unsupported(api, *version, client_id);
+            }
         })
     }
 }
@@ -208,6 +216,7 @@ impl<'a> Connection<'a> {
             session: &self.session,
             context: Context { trace: trace.clone(), ..context },
             version: header.version,
+            listener: &self.listener,
             client_id: &header.client_id,
             frame_bytes,
             reservation: &mut reservation,

@@ -30,12 +30,16 @@ pub enum ConnectionError {
     #[error("malformed request: {0}")]
     Malformed(String),
     /// The API or its version is not supported.
-    #[error("version {version} of API key {key} is not supported; use a version that ApiVersions reports")]
+    #[error("client {client_id:?} sent version {version} of {api}, which is not supported; {remedy}")]
     Unsupported {
-        /// The API key.
-        key: i16,
+        /// The name of the API, or its key if it has none.
+        api: String,
         /// The requested version.
         version: i16,
+        /// The client id of the request.
+        client_id: String,
+        /// How to change the client.
+        remedy: String,
     },
     /// The client was too slow to send a request or to receive a response.
     #[error("client did not {0} within {1:?}")]

@@ -16,6 +16,10 @@ pub(crate) fn topic(name: &str) -> Result<TopicName, Error> {
     TopicName::new(name).map_err(|_| Error::new(Code::UnknownTopicOrPartition, "invalid topic name"))
 }
 
+pub(crate) fn topic_name(name: &TopicName) -> kafka_protocol::messages::TopicName {
+    StrBytes::from_string(name.to_string()).into()
+}
+
 pub(crate) fn partition(index: i32) -> Result<PartitionId, Error> {
     let unknown = |_| Error::new(Code::UnknownTopicOrPartition, format!("partition {index} is negative"));
     u32::try_from(index).map(PartitionId).map_err(unknown)
@@ -95,10 +99,17 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub fn find(routes: &Routes, node: NodeId) -> Option<Self> {
+    /// `None` if the node does not have this listener. The default listener has the empty name.
+    pub fn find(routes: &Routes, node: NodeId, listener: &str) -> Option<Self> {
         let rack = &routes.nodes.get(&node)?.rack;
         let rack = (!rack.is_empty()).then(|| StrBytes::from_string(rack.clone()));
-        Some(Self { rack, ..Self::parse(node, routes.kafka_addresses.get(&node)?)? })
+        Some(Self { rack, ..Self::select(node, routes.kafka_addresses.get(&node)?, listener)? })
+    }
+
+    /// Selects a listener from the addresses that a node has registered.
+    pub fn select(node: NodeId, addresses: &str, listener: &str) -> Option<Self> {
+        let mut entries = addresses.split(',').map(|entry| entry.split_once('=').unwrap_or(("", entry)));
+        Self::parse(node, entries.find(|(name, _)| *name == listener)?.1)
     }
 
     /// Kafka sends IPv6 addresses without brackets.
@@ -109,9 +120,9 @@ impl Endpoint {
     }
 
     /// The leader that an error redirects to, and its epoch (KIP-951).
-    pub fn redirect(routes: &Routes, error: &Error) -> Option<(Self, i32)> {
+    pub fn redirect(routes: &Routes, error: &Error, listener: &str) -> Option<(Self, i32)> {
         let is_redirect = matches!(error.code, Code::NotLeaderOrFollower | Code::FencedLeaderEpoch);
         let leader = error.failure.leader.as_ref().filter(|_| is_redirect)?;
-        Some((Self::find(routes, leader.node)?, epoch(leader.term)))
+        Some((Self::find(routes, leader.node, listener)?, epoch(leader.term)))
     }
 }

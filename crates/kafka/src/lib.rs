@@ -15,6 +15,7 @@
 // The future of a handler nests those of the broker and of Raft.
 #![recursion_limit = "256"]
 
+mod acls;
 mod admin;
 mod api;
 mod authentication;
@@ -33,6 +34,7 @@ mod metrics;
 mod output;
 mod request;
 mod sasl;
+mod scram;
 mod service;
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,9 @@ flotilla_types::metrics! {
     connection_errors: Family<ReasonLabel, Counter> =
         register("connection_errors", "Kafka connections closed because of an error, by reason"),
         with_series(ReasonLabel { reason: "io" });
+    unsupported_requests: Family<UnsupportedLabels, Counter> =
+        register("unsupported_requests", "Kafka requests of an unsupported API or version, such as those of too old clients"),
+        with_series(UnsupportedLabels::other());
 }
 
 /// The API and the result of a request.
@@ -44,6 +47,21 @@ pub struct ApiLabel {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct ReasonLabel {
     pub(crate) reason: &'static str,
+}
+
+/// An unsupported request and its client.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct UnsupportedLabels {
+    pub(crate) api: String,
+    pub(crate) version: String,
+    pub(crate) client_id: String,
+}
+
+impl UnsupportedLabels {
+    /// The series for requests beyond the limit on series.
+    pub(crate) fn other() -> Self {
+        Self { api: "other".to_owned(), version: String::new(), client_id: String::new() }
+    }
 }
 
 /// Exports one series from the start, so that dashboards show zero instead of no data.

@@ -62,11 +62,10 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn DynHandler>), 
             let header = Header { api, version: 0, client_id: Arc::default(), correlation_id };
             return Ok((header, Box::new(UnsupportedApiVersions(version))));
         }
-        _ => return Err(ConnectionError::Unsupported { key, version }),
+        api => return Err(unsupported(api, key, version, &frame)),
     };
     let (client_id, body) = Guard::new(&frame, version, api.is_flexible(version)).check(api.layout)?;
-    let client_id = String::from_utf8_lossy(&client_id[..client_id.len().min(CLIENT_ID_MAX_BYTES)])
-        .replace(char::is_control, "\u{fffd}");
+    let client_id = printable(client_id);
     let mut body = frame.slice_ref(body);
     let handler = (api.decode)(&mut body, version)?;
     if !body.is_empty() {
@@ -76,4 +75,25 @@ pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn DynHandler>), 
         )));
     }
     Ok((Header { api, version, client_id: client_id.into(), correlation_id }, handler))
+}
+
+/// `rest` starts with the client id, which all versions of the header encode alike.
+fn unsupported(known: Option<&Api>, key: i16, version: i16, rest: &[u8]) -> ConnectionError {
+    let client_id = Guard::new(rest, 0, false).check(&[]).map_or(&[][..], |(client_id, _)| client_id);
+    let remedy = match known.map(|api| &api.versions) {
+        Some(versions) if version < *versions.start() => {
+            format!(
+                "upgrade the client, or configure it for a newer Kafka, so that it uses version {} or later",
+                versions.start()
+            )
+        }
+        _ => "use an API and a version that ApiVersions reports".to_owned(),
+    };
+    let api = ApiKey::try_from(key).map_or_else(|()| format!("API key {key}"), |key| format!("{key:?}"));
+    ConnectionError::Unsupported { api, version, client_id: printable(client_id), remedy }
+}
+
+fn printable(client_id: &[u8]) -> String {
+    String::from_utf8_lossy(&client_id[..client_id.len().min(CLIENT_ID_MAX_BYTES)])
+        .replace(char::is_control, "\u{fffd}")
 }

@@ -1,5 +1,7 @@
 //! The messages of the SASL mechanisms PLAIN (RFC 4616) and OAUTHBEARER (RFC 7628).
 
+use flotilla_types::scram;
+
 /// The OAUTHBEARER response to a rejected token. The client acknowledges it before it receives the error.
 pub(crate) const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
 
@@ -7,22 +9,31 @@ pub(crate) const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
 pub(crate) enum Mechanism {
     Plain,
     OAuthBearer,
+    Scram(scram::Mechanism),
 }
 
 /// A client's first message. It has no `Debug`, so that the token cannot be logged by accident.
 pub(crate) struct Login<'a> {
     pub token: &'a str,
+    /// The user name and the exact password of PLAIN.
+    pub password: Option<(&'a str, &'a str)>,
     /// The principal that the client requests to act as.
     pub authorization_id: Option<String>,
 }
 
 impl Mechanism {
-    pub const ALL: [Self; 2] = [Self::Plain, Self::OAuthBearer];
+    pub const ALL: [Self; 4] = [
+        Self::Plain,
+        Self::OAuthBearer,
+        Self::Scram(scram::Mechanism::Sha256),
+        Self::Scram(scram::Mechanism::Sha512),
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Scram(mechanism) => mechanism.name(),
         }
     }
 
@@ -32,16 +43,21 @@ impl Mechanism {
         match self {
             Self::Plain => parse_plain(message),
             Self::OAuthBearer => parse_oauth_bearer(message),
+            Self::Scram(_) => None,
         }
     }
 }
 
-/// The user name is ignored, also if the client repeats it as the authorization id.
+/// With a token, the user name is ignored, also if the client repeats it as the authorization id.
 fn parse_plain(message: &str) -> Option<Login<'_>> {
     let (id, rest) = message.split_once('\0')?;
     let (user, password) = rest.split_once('\0')?;
     let authorization_id = (!id.is_empty() && id != user).then(|| id.to_owned());
-    (!password.contains('\0')).then_some(Login { token: password.trim(), authorization_id })
+    (!password.contains('\0')).then_some(Login {
+        token: password.trim(),
+        password: Some((user, password)),
+        authorization_id,
+    })
 }
 
 /// Extensions (KIP-342) are ignored.
@@ -49,12 +65,19 @@ fn parse_oauth_bearer(message: &str) -> Option<Login<'_>> {
     let (id, pairs) = message.strip_prefix("n,")?.strip_suffix("\x01\x01")?.split_once(",\x01")?;
     let authorization_id = match id {
         "" => None,
-        _ => Some(id.strip_prefix("a=")?.replace("=2C", ",").replace("=3D", "=")),
+        _ => Some(unescape(id.strip_prefix("a=")?)?),
     };
     let mut values = pairs.split('\x01').filter_map(|pair| pair.strip_prefix("auth="));
     let (scheme, token) = values.next()?.split_once(' ')?;
     let is_valid = scheme.eq_ignore_ascii_case("bearer") && values.next().is_none();
-    is_valid.then_some(Login { token: token.trim(), authorization_id })
+    is_valid.then_some(Login { token: token.trim(), password: None, authorization_id })
+}
+
+/// Decodes a name of RFC 5801. `None` if it is empty or has another escape.
+pub(crate) fn unescape(name: &str) -> Option<String> {
+    let is_valid = !name.is_empty()
+        && name.split('=').skip(1).all(|rest| rest.starts_with("2C") || rest.starts_with("3D"));
+    is_valid.then(|| name.replace("=2C", ",").replace("=3D", "="))
 }
 
 #[cfg(test)]

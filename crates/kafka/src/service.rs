@@ -2,11 +2,17 @@
 
 use crate::budget::Budget;
 use crate::ids::TopicIndex;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, UnsupportedLabels};
 use flotilla_broker::Broker;
 use flotilla_types::{Clock, Tracer};
+use parking_lot::Mutex;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Clients choose these labels, so the number of series and the length of a client id are limited.
+const UNSUPPORTED_SERIES_MAX: usize = 100;
+const LABEL_MAX_CHARS: usize = 64;
 
 /// Settings of the Kafka protocol.
 #[derive(Clone, Debug)]
@@ -17,6 +23,8 @@ pub struct Options {
     pub idle_timeout: Duration,
     /// The memory for requests and unsent fetch responses, half for each.
     pub buffer_bytes: usize,
+    /// The path that is reported as the log directory.
+    pub data_dir: String,
 }
 
 /// Serves the Kafka connections of one node.
@@ -29,6 +37,7 @@ pub struct Service {
     pub(crate) budget: Budget,
     pub(crate) fetch_budget: Budget,
     pub(crate) topics: TopicIndex,
+    unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
 }
 
 impl Service {
@@ -42,6 +51,32 @@ impl Service {
     ) -> Self {
         let budget = Budget::new(options.buffer_bytes / 2, metrics.request_buffer.clone());
         let fetch_budget = Budget::new(options.buffer_bytes / 2, metrics.response_buffer.clone());
-        Self { broker, options, clock, tracer, metrics, budget, fetch_budget, topics: TopicIndex::default() }
+        Self {
+            broker,
+            options,
+            clock,
+            tracer,
+            metrics,
+            budget,
+            fetch_budget,
+            topics: TopicIndex::default(),
+            unsupported_series: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn count_unsupported(&self, api: &str, version: i16, client_id: &str) {
+        // The encoder of metrics does not escape label values.
+        let safe = |letter: char| {
+            if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' }
+        };
+        let client_id = client_id.chars().take(LABEL_MAX_CHARS).map(safe).collect();
+        let mut labels = UnsupportedLabels { api: api.to_owned(), version: version.to_string(), client_id };
+        let mut series = self.unsupported_series.lock();
+        if series.len() < UNSUPPORTED_SERIES_MAX {
+            series.insert(labels.clone());
+        } else if !series.contains(&labels) {
+            labels = UnsupportedLabels::other();
+        }
+        self.metrics.unsupported_requests.get_or_create(&labels).inc();
     }
 }

@@ -1,17 +1,22 @@
 //! In-process nodes, and a client that connects to them through duplex streams.
 
 mod access;
+mod acls;
 mod admin;
 mod batches;
 mod budget;
+mod cluster;
 mod compaction;
 mod configs;
 mod connection;
 mod consumers;
+mod effects;
 mod groups;
 mod metadata;
+mod quotas;
 mod records;
 mod sasl;
+mod scram;
 mod topics;
 mod transactions;
 mod versions;
@@ -52,6 +57,7 @@ async fn service(broker: &Arc<Broker>) -> Service {
         auto_create_topics: false,
         idle_timeout: Duration::from_secs(120),
         buffer_bytes: crate::BUFFER_BYTES,
+        data_dir: "/data".to_owned(),
     };
     Service::new(Arc::clone(broker), options, Arc::new(TestClock::new()), Tracer::off(), Metrics::default())
 }
@@ -68,6 +74,13 @@ async fn start() -> (Node, Client) {
     start_with(testing::config()).await
 }
 
+/// Like `start`, with an administrator's connection, once the cluster has the highest feature level.
+async fn start_latest() -> (Node, Client) {
+    let (node, client) = start().await;
+    node.await_level(flotilla_types::FeatureLevel::LATEST).await;
+    (node, Client::connect(Arc::clone(&client.service), testing::administrator()))
+}
+
 struct Client {
     service: Arc<Service>,
     stream: DuplexStream,
@@ -78,6 +91,14 @@ struct Client {
 
 impl Client {
     fn connect(service: impl Into<Arc<Service>>, authenticator: impl Authenticator + 'static) -> Self {
+        Self::connect_to(service, "", authenticator)
+    }
+
+    fn connect_to(
+        service: impl Into<Arc<Service>>,
+        listener: &'static str,
+        authenticator: impl Authenticator + 'static,
+    ) -> Self {
         let (stream, accepted) = tokio::io::duplex(STREAM_BYTES);
         let mut client = Self {
             service: service.into(),
@@ -87,7 +108,9 @@ impl Client {
             correlation_id: 0,
         };
         let (service, shutdown) = (Arc::clone(&client.service), Arc::clone(&client.shutdown));
-        client.served.spawn(async move { service.serve(accepted, authenticator, shutdown.notified()).await });
+        client.served.spawn(async move {
+            service.serve(accepted, listener, authenticator, shutdown.notified()).await
+        });
         client
     }
 

@@ -61,6 +61,9 @@ pub(crate) fn batch_error(cause: &produce::Error) -> Error {
     let error = Scope::Produce.error(cause);
     let is_from_coordinator = matches!(cause, produce::Error::Transaction(_));
     match error.failure.reason {
+        _ if matches!(cause, produce::Error::Timestamp { .. }) => {
+            error.replace(Code::InvalidRecord, Code::InvalidTimestamp)
+        }
         Reason::PermissionDenied if is_about_transactional_id(&error.failure) => {
             error.replace(Code::TopicAuthorizationFailed, Code::TransactionalIdAuthorizationFailed)
         }

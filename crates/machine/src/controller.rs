@@ -22,7 +22,7 @@ mod stores;
 pub(crate) mod topic_config;
 mod topics;
 
-pub use access::{Access, EVERYBODY, QUOTAS_MAX, RULES_MAX, TOKENS_MAX, Token};
+pub use access::{Access, EVERYBODY, PASSWORDS_MAX, QUOTAS_MAX, RULES_MAX, TOKENS_MAX, Token};
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;
@@ -350,6 +350,18 @@ impl Controller {
                 Ok(access.revoke(principal, resource, *operations, changes))
             }
             Command::SetQuota { principal, quota } => access.set_quota(principal, *quota, changes),
+            Command::AlterQuota { principal, produce_bytes, fetch_bytes } => {
+                let mut quota = access.quotas().get(principal).copied().unwrap_or_default();
+                quota.produce_bytes = produce_bytes.unwrap_or(quota.produce_bytes);
+                quota.fetch_bytes = fetch_bytes.unwrap_or(quota.fetch_bytes);
+                access.set_quota(principal, quota, changes)
+            }
+            Command::SetPassword { principal, mechanism, credential } => {
+                access.set_password(principal, *mechanism, credential.as_ref(), changes)
+            }
+            Command::ChangeKafkaRule { principal, resource, granted, revoked } => {
+                access.change_kafka_rule(principal, resource, (*granted, *revoked), changes)
+            }
             Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, changes),
             Command::ConfigureSubject { subject, settings } => {
                 Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, changes)
@@ -413,7 +425,11 @@ impl Controller {
             RowKind::KafkaAddress => self.kafka_addresses.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
-            RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),
+            RowKind::Token
+            | RowKind::AccessRule
+            | RowKind::Quota
+            | RowKind::Password
+            | RowKind::KafkaRule => self.access.load(row),
             RowKind::Registry | RowKind::Subject | RowKind::SubjectVersion | RowKind::Schema => {
                 Arc::make_mut(&mut self.schemas).load(row)
             }

@@ -40,7 +40,9 @@
 //! | 47 subject | name | settings, revision, highest version | by that subject's changes; never deleted |
 //! | 48 subject version | subject, 0, version | schema id, labels, time, whether it is soft-deleted | when registered or soft-deleted |
 //! | 49 schema | schema id | format, text, references, fingerprint | with its first version, until its last is removed |
-//! | 50 Kafka address | node id | advertised `host:port` | by `SetKafkaAddress`, until the listener is disabled or the node is removed |
+//! | 50 Kafka address | node id | advertised `host:port`, then `,name=host:port` for each named listener | by `SetKafkaAddress`, until the listener is disabled or the node is removed |
+//! | 51 password | mechanism, principal | salt, iterations, stored key, server key | by `SetPassword` |
+//! | 52 Kafka rule | principal, 0, resource | operations that only Kafka has | by `ChangeKafkaRule` |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -117,6 +119,8 @@ pub enum RowKind {
     SubjectVersion = 48,
     Schema = 49,
     KafkaAddress = 50,
+    Password = 51,
+    KafkaRule = 52,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -149,7 +153,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 66] = [
+    const ALL: [Self; 68] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -187,6 +191,8 @@ impl RowKind {
         Self::SubjectVersion,
         Self::Schema,
         Self::KafkaAddress,
+        Self::Password,
+        Self::KafkaRule,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

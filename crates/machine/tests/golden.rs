@@ -375,6 +375,29 @@ fn access_commands() -> Vec<(&'static str, Command)> {
         ("grant", C::Grant { principal: principal(), resource, operations }),
         ("revoke", revoke),
         ("set-quota", C::SetQuota { principal: principal(), quota }),
+        ("alter-quota", C::AlterQuota { principal: principal(), produce_bytes: Some(1), fetch_bytes: None }),
+        (
+            "set-password",
+            C::SetPassword {
+                principal: principal(),
+                mechanism: flotilla_types::scram::Mechanism::Sha512,
+                credential: Some(flotilla_types::scram::Credential {
+                    salt: vec![1],
+                    iterations: 4096,
+                    stored_key: vec![2],
+                    server_key: vec![3],
+                }),
+            },
+        ),
+        (
+            "change-kafka-rule",
+            C::ChangeKafkaRule {
+                principal: principal(),
+                resource: "topic:a*".parse().unwrap(),
+                granted: flotilla_types::access::KafkaOperations::ALTER_CONFIGS,
+                revoked: flotilla_types::access::KafkaOperations::IDEMPOTENT_WRITE,
+            },
+        ),
     ];
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
 }

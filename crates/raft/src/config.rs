@@ -4,8 +4,8 @@ use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The largest [`Config::message_max_bytes`]. Nodes take packets of at most 64 MiB, and lose the connection
-/// over larger ones.
+/// The largest [`Config::message_max_bytes`]. Nodes take packets of at most 128 MiB, and lose the connection
+/// over larger ones. One entry of the largest size may be added to a message.
 const MESSAGE_MOST_BYTES: usize = 32 << 20;
 
 /// Settings of every shard of a node. All nodes of a cluster should have the same timeouts.

@@ -72,10 +72,20 @@ impl Authenticator {
                 Err(refused) => result = Err(refused),
             }
         }
-        self.record(credentials.client, call, &result);
+        self.conclude(credentials.client, call, result)
+    }
+
+    /// Records the outcome of an authentication, which for a password the broker has decided.
+    pub fn conclude(
+        &self,
+        client: &Client,
+        call: &str,
+        result: Result<Caller, Refused>,
+    ) -> Result<Caller, Denied> {
+        self.record(client, call, &result);
         let caller = result.map_err(|refused| refused.denied)?;
         if caller.principal != Principal::Anonymous {
-            credentials.client.mark_authenticated();
+            client.mark_authenticated();
         }
         Ok(caller)
     }

@@ -18,6 +18,7 @@ mod web;
 
 pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
+pub(crate) use kafka::listeners as kafka_listeners;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 pub use telemetry::{MetricsExport, Telemetry, Traces};
 
@@ -173,8 +174,8 @@ pub struct Limits {
     pub streams_per_connection: u32,
     /// Bytes of a call's headers. Default 16KiB.
     pub header_list_bytes: ByteSize,
-    /// Largest batch taken, and so the largest `max_batch_bytes` that a topic can be given through this node. Default 8MiB,
-    /// the most that there is.
+    /// Largest batch taken, and so the largest `max_batch_bytes` that a topic can be given through this node. Default 64MiB,
+    /// the maximum.
     pub message_bytes: ByteSize,
     /// Batches of one produce stream that wait for their answer; the stream is read no further before
     /// one is answered. Default 1024.
@@ -392,7 +393,7 @@ impl Default for Limits {
             keepalive_timeout: Duration::from_secs(10),
             streams_per_connection: 256,
             header_list_bytes: ByteSize(16 << 10),
-            message_bytes: ByteSize(flotilla_types::limits::BATCH_MAX_BYTES as u64),
+            message_bytes: ByteSize(flotilla_types::limits::LARGE_RECORD_MAX_BYTES as u64),
             produce_in_flight_stream: 1024,
             deadline: Duration::from_secs(30),
             stream_window_bytes: ByteSize(1 << 20),
@@ -439,7 +440,9 @@ impl Default for Log {
 impl Limits {
     /// Largest message that is decoded. A batch that any topic might take is, so that its answer can say why it is refused.
     pub fn decode_bytes(&self) -> usize {
-        self.message_bytes.get().max(flotilla_types::limits::BATCH_MAX_BYTES) + MESSAGE_SLACK_BYTES
+        flotilla_types::limits::largest_body(
+            self.message_bytes.get().max(flotilla_types::limits::BATCH_MAX_BYTES),
+        ) + MESSAGE_SLACK_BYTES
     }
 }
 
@@ -451,6 +454,9 @@ impl Config {
         self.cluster_id = DEV_CLUSTER;
         self.data_dir = data_dir;
         self.broker.default_replication = 1;
+        if !self.places.contains_key("broker.groups.initial_rebalance_delay") {
+            self.broker.groups.initial_rebalance_delay = Duration::ZERO;
+        }
         self.initial_nodes.clear();
         self.join.clear();
         self

@@ -118,7 +118,7 @@ pub async fn serve(
         "this port serves /healthz, /readyz and /metrics; the schema registry is on listen.web\n",
     );
     let router = pages.router().fallback(move || std::future::ready(not_found.clone()));
-    listener::serve(socket, Http1 { router, identity }, settings, phases, unregistered, clock).await;
+    listener::serve(vec![socket], Http1 { router, identity }, settings, phases, unregistered, clock).await;
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {

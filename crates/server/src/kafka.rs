@@ -2,10 +2,10 @@
 
 use crate::auth::{Authenticator, Bearer, Caller, Credentials};
 use crate::listener::{Client, Connection, Protocol};
-use flotilla_broker::{Broker, Context, Denied};
+use flotilla_broker::{Broker, Context, Denied, PasswordLogin};
 use flotilla_kafka::{ConnectionError, Service};
 use flotilla_tls::{Stream, TlsError};
-use flotilla_types::Principal;
+use flotilla_types::{FeatureLevel, Principal};
 use futures::future::BoxFuture;
 use std::io;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Kafka {
     pub broker: Arc<Broker>,
     pub service: Service,
+    /// The name of each socket's listener. The default listener has the empty name.
+    pub listeners: Vec<String>,
     /// `None` if authentication is off.
     pub authenticator: Option<Authenticator>,
     /// The time in which a client that needs a token must complete SASL.
@@ -47,8 +49,16 @@ impl Protocol for Kafka {
 
     async fn serve(&self, stream: Stream, connection: Connection) {
         let remote = connection.client.address;
+        let listener = &self.listeners[connection.socket];
+        if !listener.is_empty() && !self.broker.has_level(FeatureLevel::V0_2) {
+            tracing::warn!(
+                "refused a Kafka client: listener {listener} requires feature level {}",
+                FeatureLevel::V0_2
+            );
+            return;
+        }
         let authenticator = ClientAuthenticator { kafka: self, client: &connection.client };
-        match Box::pin(self.service.serve(stream, authenticator, connection.closing())).await {
+        match Box::pin(self.service.serve(stream, listener, authenticator, connection.closing())).await {
             Ok(()) => {}
             // Sessions of idle clients expire routinely.
             Err(error @ (ConnectionError::Io(_) | ConnectionError::Unauthenticated)) => {
@@ -90,6 +100,19 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             .revalidate(without_token)
             .is_err()
             .then_some(self.kafka.login_timeout)
+    }
+
+    fn is_enabled(&self) -> bool {
+        self.kafka.authenticator.is_some()
+    }
+
+    fn accept_password(&self, login: Result<PasswordLogin, Denied>) -> Result<Context, Denied> {
+        let Some(authenticator) = &self.kafka.authenticator else { return Ok(self.initial_context()) };
+        let result =
+            login.map(|(principal, token)| Caller { principal, token: Some(token) }).map_err(Into::into);
+        let Caller { principal, token } =
+            authenticator.conclude(self.client, "kafka/SaslAuthenticate", result)?;
+        Ok(Context { principal, token, ..self.initial_context() })
     }
 
     fn authenticate<'a>(

@@ -19,9 +19,11 @@ use crate::shutdown::{Phase, Phases};
 use connection::Handler;
 use flotilla_types::Clock;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use unauthenticated::AddressLimit;
@@ -32,7 +34,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Serves connections until the node reaches [`Phase::Closing`], then drains them for up to
 /// [`Settings::drain_timeout`]. Owns every task that it starts.
 pub async fn serve(
-    listener: TcpListener,
+    sockets: Vec<TcpListener>,
     protocol: impl Protocol,
     settings: Settings,
     phases: Phases,
@@ -49,13 +51,15 @@ pub async fn serve(
     let (mut tasks, mut oldest_first) = (JoinSet::new(), VecDeque::new());
     let stop = handler.phases.reached(Phase::Closing);
     tokio::pin!(stop);
+    let mut next_socket = 0;
     loop {
-        let accepted = tokio::select! {
+        let (socket, accepted) = tokio::select! {
             () = &mut stop => break,
             Some(_) = tasks.join_next(), if !tasks.is_empty() => continue,
             // An evicted connection holds its file descriptor until its task has ended.
-            accepted = listener.accept(), if !evicts || tasks.len() <= limit => accepted,
+            accepted = accept(&sockets, next_socket), if !evicts || tasks.len() <= limit => accepted,
         };
+        next_socket = socket + 1;
         let (stream, remote) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -71,14 +75,27 @@ pub async fn serve(
             continue;
         };
         handler.metrics.connections_accepted.get_or_create(&label).inc();
-        let task = tasks.spawn(Arc::clone(&handler).handle(stream, remote, permit, unauthenticated));
+        let task = tasks.spawn(Arc::clone(&handler).handle(stream, remote, socket, permit, unauthenticated));
         if evicts {
             evict_oldest(&mut oldest_first, limit);
             oldest_first.push_back(task);
         }
     }
-    drop(listener);
+    drop(sockets);
     drain(tasks, &handler.settings).await;
+}
+
+/// Polls the sockets in rotation from `first`. Returns the index of the one that is ready.
+async fn accept(sockets: &[TcpListener], first: usize) -> (usize, std::io::Result<(TcpStream, SocketAddr)>) {
+    std::future::poll_fn(|context| {
+        for index in (first..first + sockets.len()).map(|index| index % sockets.len()) {
+            if let Poll::Ready(accepted) = sockets[index].poll_accept(context) {
+                return Poll::Ready((index, accepted));
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Closes the oldest connection if `limit` connections are open.

@@ -13,6 +13,8 @@ use std::time::Duration;
 const WRITES_MAX: usize = 1 << 17;
 /// Writes are refused when this many times the reservable bytes are waiting.
 const BYTES_SLACK: usize = 4;
+/// Larger writes do not count for that limit, which a single one could reach. Their senders bound their number.
+const LARGE_WRITE_BYTES: usize = 9 << 20;
 
 pub(crate) struct Job {
     pub write: Write,
@@ -67,7 +69,17 @@ impl Queue {
         let mut state = self.state.lock();
         // Writes of applied commands are never refused for want of room. They have reserved it, and if one
         // were missing, the next would leave a state that no other replica has.
-        let full = !deferrable && (state.jobs.len() >= WRITES_MAX || state.bytes >= self.bytes_max);
+        let counted = || {
+            state
+                .jobs
+                .iter()
+                .map(|job| job.write.weight())
+                .filter(|bytes| *bytes <= LARGE_WRITE_BYTES)
+                .sum::<usize>()
+        };
+        let full = !deferrable
+            && (state.jobs.len() >= WRITES_MAX
+                || (state.bytes >= self.bytes_max && counted() >= self.bytes_max));
         let refused = state.stopped.clone().or_else(|| {
             full.then_some(WriteError::QueueFull { queued: state.jobs.len(), queued_bytes: state.bytes })
         });

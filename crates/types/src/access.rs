@@ -1,5 +1,9 @@
 //! ACLs: which operations are allowed on which resources.
 
+mod kafka;
+
+pub use kafka::KafkaOperations;
+
 use crate::SubjectName;
 use crate::level::FeatureLevel;
 use crate::limits::NAME_MAX_LEN;

@@ -71,8 +71,17 @@ pub fn decompress(
     body: &[u8],
     scratch: &mut Vec<u8>,
 ) -> Result<(), DecompressError> {
+    decompress_within(compression, body, expansion_limit(body.len()), scratch)
+}
+
+/// Like [`decompress`], with another limit.
+pub fn decompress_within(
+    compression: Compression,
+    body: &[u8],
+    limit: usize,
+    scratch: &mut Vec<u8>,
+) -> Result<(), DecompressError> {
     scratch.clear();
-    let limit = expansion_limit(body.len());
     let corrupt = |e: std::io::Error| DecompressError::Corrupt { compression, why: e.to_string() };
     let read = match compression {
         Compression::None => {

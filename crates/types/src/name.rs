@@ -4,6 +4,10 @@ use crate::level::FeatureLevel;
 use crate::{limits, text};
 use std::fmt;
 
+/// The names of Kafka's internal topics, for which tools expect Kafka's own records. No topic can be created with them.
+pub const KAFKA_INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
+
 /// A topic's name: `[A-Za-z0-9._-]{1,249}`, and neither `.` nor `..`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "String", into = "String")]

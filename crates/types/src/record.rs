@@ -37,12 +37,16 @@ pub enum WalkError {
         found: u32,
     },
     /// One record is too large.
-    #[error("record {index} has {bytes} bytes, limit {max}", max = limits::RECORD_MAX_BYTES)]
+    #[error(
+        "record {index} has {bytes} bytes, limit {limit}; raise the topic's max_batch_bytes, to at most 64 MiB"
+    )]
     RecordTooLarge {
         /// The record's index in the batch.
         index: u32,
         /// The total size of its key, value, headers and message id.
         bytes: usize,
+        /// The limit that applied.
+        limit: usize,
     },
     /// One record has too many headers.
     #[error("record {index} has more than {max} headers", max = limits::RECORD_MAX_HEADERS)]
@@ -95,6 +99,16 @@ impl<'a, F: FnMut(u32, &'a [u8])> Visit<'a> for F {
 
 /// Walks an uncompressed body, checks count and sizes, and reports its content to `visit`.
 pub fn walk<'a>(body: &'a [u8], expected_count: u32, visit: &mut impl Visit<'a>) -> Result<(), WalkError> {
+    walk_within(body, expected_count, limits::LARGE_RECORD_MAX_BYTES, visit)
+}
+
+/// Like [`walk`], with a topic's limit on the size of a record.
+pub fn walk_within<'a>(
+    body: &'a [u8],
+    expected_count: u32,
+    max_record_bytes: usize,
+    visit: &mut impl Visit<'a>,
+) -> Result<(), WalkError> {
     let mut cursor = Cursor { bytes: body, at: 0 };
     let mut found = 0u32;
     while let Some((field, value)) = cursor.field()? {
@@ -107,7 +121,7 @@ pub fn walk<'a>(body: &'a [u8], expected_count: u32, visit: &mut impl Visit<'a>)
         if found >= limits::BATCH_MAX_RECORDS {
             return Err(WalkError::TooManyRecords);
         }
-        check_record(record, found, visit)?;
+        check_record(record, found, max_record_bytes, visit)?;
         found += 1;
     }
     if found != expected_count {
@@ -116,11 +130,16 @@ pub fn walk<'a>(body: &'a [u8], expected_count: u32, visit: &mut impl Visit<'a>)
     Ok(())
 }
 
-fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) -> Result<(), WalkError> {
-    if record.len() > limits::RECORD_MAX_BYTES {
+fn check_record<'a>(
+    record: &'a [u8],
+    index: u32,
+    limit: usize,
+    visit: &mut impl Visit<'a>,
+) -> Result<(), WalkError> {
+    if record.len() > limit {
         let bytes = content_len(record)?;
-        if bytes > limits::RECORD_MAX_BYTES {
-            return Err(WalkError::RecordTooLarge { index, bytes });
+        if bytes > limit {
+            return Err(WalkError::RecordTooLarge { index, bytes, limit });
         }
     }
     let (mut headers, mut timestamp_delta, mut has_key) = (0usize, 0, false);

@@ -1,6 +1,10 @@
 //! Tokens, access rules and quotas: any node takes a change, the controller's leader makes it, and the answer comes
 //! once the other nodes know.
 
+mod kafka;
+
+pub use kafka::{KafkaRule, PasswordInfo};
+
 use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
@@ -9,6 +13,8 @@ use crate::core::{AccessPage, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::schemas::Readers;
 use flotilla_machine::controller::{Access, Command, TOKENS_MAX, Token};
+use flotilla_types::access::KafkaOperations;
+use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::{
     FeatureLevel, LogIndex, NodeId, Operation, Operations, Quota, Resource, ResourceClass, ResourcePattern,
     SubjectName, TimestampMs, TokenHash, TokenId,
@@ -75,12 +81,40 @@ pub struct ListAccess {
 /// A change on its way to the controller's leader, whose clock counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Change {
-    CreateToken { new: NewToken, principal: String },
-    RotateToken { new: NewToken, old: TokenId, overlap: Duration },
-    RevokeToken { id: TokenId },
+    CreateToken {
+        new: NewToken,
+        principal: String,
+    },
+    RotateToken {
+        new: NewToken,
+        old: TokenId,
+        overlap: Duration,
+    },
+    RevokeToken {
+        id: TokenId,
+    },
     Grant(Rule),
     Revoke(Rule),
-    SetQuota { principal: String, quota: Quota },
+    SetQuota {
+        principal: String,
+        quota: Quota,
+    },
+    AlterQuota {
+        principal: String,
+        produce_bytes: Option<u64>,
+        fetch_bytes: Option<u64>,
+    },
+    SetPassword {
+        principal: String,
+        mechanism: Mechanism,
+        credential: Option<Credential>,
+    },
+    KafkaRule {
+        principal: String,
+        resource: ResourcePattern,
+        granted: KafkaOperations,
+        revoked: KafkaOperations,
+    },
 }
 
 /// How things are after a change.
@@ -188,6 +222,15 @@ impl Admin {
     }
 
     pub async fn revoke(&self, _context: &Context, rule: Rule) -> Result<Vec<NodeId>, Error> {
+        if self.has_level(FeatureLevel::V0_2) {
+            self.freshen().await?;
+        }
+        // The ACL's list of operations includes those that only Kafka has.
+        let kafka_operations = KafkaOperations::revoked_with(rule.operations);
+        if self.routes().access.kafka_rule(&rule.principal, &rule.resource).intersects(kafka_operations) {
+            let rule = Rule { operations: Operations::default(), ..rule.clone() };
+            self.change_kafka_rule(KafkaRule { rule, kafka_operations }, false).await?;
+        }
         let (_, unreached) = self.change_access(Change::Revoke(rule)).await?;
         Ok(unreached)
     }
@@ -207,14 +250,8 @@ impl Admin {
     pub async fn list_rules(&self, _context: &Context, list: ListAccess) -> Result<AccessPage<Rule>, Error> {
         self.freshen().await?;
         let routes = self.routes();
-        let mut rules = Vec::new();
-        for (principal, granted) in routes.access.rules().iter().filter(|(name, _)| list.wants(name)) {
-            rules.extend(granted.iter().map(|(resource, operations)| Rule {
-                principal: principal.clone(),
-                resource: resource.clone(),
-                operations: *operations,
-            }));
-        }
+        let listed = KafkaRule::all(&routes.access).into_iter().filter_map(KafkaRule::listed);
+        let mut rules: Vec<Rule> = listed.filter(|rule| list.wants(&rule.principal)).collect();
         rules.sort_by_cached_key(Rule::id);
         Ok(list.page(rules.into_iter(), Rule::id))
     }
@@ -267,6 +304,9 @@ impl Admin {
         {
             self.require_level(rule.resource.level()).map_err(Error::remote)?;
         }
+        if matches!(change, Change::AlterQuota { .. } | Change::SetPassword { .. }) {
+            self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
+        }
         let changed = self.counted(self.call(change).await)?;
         let unreached = self.spread(changed.version).await;
         if !unreached.is_empty() {
@@ -318,6 +358,15 @@ impl Admin {
                 Command::Revoke { principal, resource, operations }
             }
             Change::SetQuota { principal, quota } => Command::SetQuota { principal, quota },
+            Change::AlterQuota { principal, produce_bytes, fetch_bytes } => {
+                Command::AlterQuota { principal, produce_bytes, fetch_bytes }
+            }
+            Change::SetPassword { principal, mechanism, credential } => {
+                Command::SetPassword { principal, mechanism, credential }
+            }
+            Change::KafkaRule { principal, resource, granted, revoked } => {
+                Command::ChangeKafkaRule { principal, resource, granted, revoked }
+            }
         };
         self.command(command).await?;
         read_state(&controller, |intent| {

@@ -158,6 +158,11 @@ impl Admin {
             0 => self.config.default_replication.min(candidates.len() as u32).max(1),
             asked => asked,
         };
+        let rounds_up = self.config.round_up_replication && assignment.is_none() && candidates.len() >= 3;
+        let replication = if replication == 2 && rounds_up { 3 } else { replication };
+        if replication == 2 && !validate_only {
+            tracing::warn!(topic = %wanted.name, "{}", flotilla_types::topic::warnings::TWO_REPLICAS);
+        }
         let placement = match assignment {
             Some(nodes) => validate::assignment(nodes, &candidates, partition_count, replication)?,
             None => place(&candidates, partition_count, replication)?,

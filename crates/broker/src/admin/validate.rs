@@ -9,6 +9,10 @@ use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
 use flotilla_types::{FeatureLevel, NodeId, limits, name};
 
 pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
+    if name::KAFKA_INTERNAL_TOPICS.contains(&create.name.as_str()) {
+        let expected = "expected another name, because this one is reserved for an internal topic of Kafka";
+        return Err(Error::invalid("name", create.name.as_str(), expected));
+    }
     partition_count(create.partition_count)?;
     if create.replication_factor > limits::REPLICATION_MAX {
         let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
@@ -45,6 +49,9 @@ fn settings(core: &Core, config: &TopicSettings) -> Result<(), Error> {
         }
     }
     config.check()?;
+    if config.max_batch_bytes.is_some_and(|bytes| bytes as usize > limits::BATCH_MAX_BYTES) {
+        core.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
+    }
     level(core, &entries)
 }
 

@@ -102,6 +102,8 @@ mod compaction;
 mod gateway;
 mod groups;
 mod kafka;
+mod kafka_access;
+mod kafka_cluster;
 mod kafka_consumers;
 mod kafka_groups;
 mod kafka_topics;
@@ -120,6 +122,8 @@ mod warnings;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
 pub use kafka::{CoordinatorKey, KafkaMetadata};
+pub use kafka_access::PasswordLogin;
+pub use kafka_cluster::{LocalReplicas, Quorum, QuorumReplica};
 pub use kafka_topics::TopicEdit;
 pub use records::Fetched;
 pub use warnings::TopicUsage;

@@ -81,7 +81,7 @@ impl Broker {
         let trace = begun.map(|begun| begun.place.context);
         let timestamp = core.clock.wall();
         let body = record
-            .to_body(trace, timestamp)
+            .to_body(trace, timestamp, flotilla_types::limits::RECORD_MAX_BYTES)
             .map_err(|error| Error::remote(produce::Error::Body(error).describe()))?;
         core.require_quota(&context.principal, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
         core.charge(&context.principal, Used::Produced, body.len() as u64);

@@ -60,10 +60,10 @@ impl Compactor {
         let policy = Policy {
             tombstone_retention: settings.tombstone_retention,
             min_lag: settings.min_compaction_lag,
-            segments: Segments::of(&topic.labels),
+            segments: Segments::of(&topic.kafka.labels),
         };
         let shard = self.core.led(placed.shard)?;
-        let label = number(&topic.labels, MAX_LAG_LABEL);
+        let label = number(&topic.kafka.labels, MAX_LAG_LABEL);
         let latest = policy.min_lag.saturating_add(self.core.config.compaction.max_delay);
         let max_lag = label.map_or(latest, Duration::from_millis).clamp(policy.min_lag, latest);
         (settings.cleanup.is_compacted() && !shard.is_stopped()).then_some(Led { shard, policy, max_lag })

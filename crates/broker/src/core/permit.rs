@@ -3,7 +3,7 @@
 
 use super::Core;
 use crate::access::quotas::Used;
-use crate::access::{Denied, allowed_by};
+use crate::access::{Denied, allowed_by, may_alter_configs, scram};
 use crate::context::{Context, ShownToken};
 use crate::routes::Routes;
 use crate::telemetry::metrics::BoundLabel;
@@ -59,6 +59,16 @@ impl Core {
         }
     }
 
+    /// Like [`Core::permit`] for `alter`, but Kafka's `ALTER_CONFIGS` is enough.
+    pub(crate) fn permit_configs(&self, context: &Context, resource: Resource<'_>) -> Result<(), Denied> {
+        match &context.principal {
+            Principal::Named(name) if may_alter_configs(&self.routes.load().access, name, &resource) => {
+                Ok(())
+            }
+            _ => self.permit(context, [(Operation::Alter, resource)]),
+        }
+    }
+
     /// Refuses to list anything while access rules that let the caller see it may be missing here.
     pub fn permit_list(&self, context: &Context) -> Result<(), Denied> {
         let may_lack = matches!(context.principal, Principal::Named(_));
@@ -70,7 +80,7 @@ impl Core {
 
     /// Why a caller is refused for what is not known here. Since the start it may only be missing here: then the caller
     /// is to come again, while this node asks the controller.
-    fn refusal(&self, denied: Denied) -> Denied {
+    pub(crate) fn refusal(&self, denied: Denied) -> Denied {
         if self.has_caught_up.load(Ordering::Relaxed) {
             return denied;
         }
@@ -169,11 +179,15 @@ impl Core {
 
     /// The time until the caller's token or certificate ends: zero if it has, and `None` if no end is set.
     pub fn token_lifetime(&self, context: &Context) -> Option<Duration> {
-        self.lifetime_in(&self.routes.load(), context.token?)
+        self.lifetime_in(&self.routes.load(), context)
     }
 
-    fn lifetime_in(&self, routes: &Routes, token: ShownToken) -> Option<Duration> {
-        let ends_at = match token {
+    fn lifetime_in(&self, routes: &Routes, context: &Context) -> Option<Duration> {
+        let ends_at = match context.token? {
+            ShownToken::Password { mechanism, fingerprint } => {
+                let current = routes.access.password(&context.principal.to_string(), mechanism);
+                return (current.map(scram::fingerprint) != Some(fingerprint)).then_some(Duration::ZERO);
+            }
             ShownToken::Provided { ends_at } => ends_at,
             ShownToken::Own(id) => match routes.access.tokens().get(&id) {
                 Some(token) => token.ends_at()?,
@@ -190,10 +204,12 @@ impl Core {
 
     /// Ends when the caller's token does: for streams, which outlast the moment at which they were permitted.
     pub async fn token_ended(&self, context: &Context) {
-        let Some(shown) = context.token else { return std::future::pending().await };
+        if context.token.is_none() {
+            return std::future::pending().await;
+        }
         let mut routes = self.watch_routes();
         loop {
-            let left = self.lifetime_in(&routes.borrow_and_update(), shown);
+            let left = self.lifetime_in(&routes.borrow_and_update(), context);
             let left = left.map_or(LOOK_AGAIN, |left| left.min(LOOK_AGAIN));
             if left.is_zero() {
                 return;

@@ -86,13 +86,14 @@ impl Gateway {
     /// Checks all batches before the first is stored. A single batch is left to its leader.
     async fn validate(&self, plan: &Plan<'_>) -> Result<(), Error> {
         let settings = &plan.topic.resolved;
-        let has_rules = settings.schema_subject || settings.cleanup.is_compacted();
+        let has_bounds = plan.topic.kafka.max_before_ms.or(plan.topic.kafka.max_after_ms).is_some();
+        let has_rules = settings.schema_subject || settings.cleanup.is_compacted() || has_bounds;
         if !has_rules || plan.batches.values().map(Vec::len).sum::<usize>() == 1 {
             return Ok(());
         }
         for (partition, batches) in &plan.batches {
             for indexes in batches {
-                let checked = self.writer.validate(plan.request(*partition, indexes), settings).await;
+                let checked = self.writer.validate(plan.request(*partition, indexes), plan.topic).await;
                 checked.map_err(|error| Error::remote(describe(error.into(), indexes)))?;
             }
         }

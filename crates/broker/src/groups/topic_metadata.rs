@@ -210,6 +210,7 @@ mod tests {
             id: TopicId(number as u64),
             config: config.clone(),
             resolved: config.resolved(),
+            kafka: Default::default(),
             labels: BTreeMap::new(),
             created_at: 0,
             partitions: Vec::new(),

@@ -39,6 +39,7 @@ limits! {
     TOKENS = "tokens", "revoke unused tokens";
     ACLS = "acls", "replace ACLs with prefixes";
     QUOTAS = "quotas", "replace quotas with the default quota";
+    PASSWORDS = "passwords", "delete unused passwords";
     NODE_IDS = "node_ids", "replace a node's disk instead of the node, which keeps its id";
     SCHEMA_BYTES = "schema_bytes", "delete unused schema versions permanently";
     GROUPS = "groups", "delete unused groups, or lower broker.groups.offsets_expiry";
@@ -156,7 +157,17 @@ fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
             access.tokens().values().filter(|token| !token.has_ended(now)).count(),
             controller::TOKENS_MAX,
         ),
-        (ACLS, access.rules().values().map(BTreeMap::len).sum(), controller::RULES_MAX),
+        (
+            ACLS,
+            access
+                .rules()
+                .values()
+                .map(BTreeMap::len)
+                .sum::<usize>()
+                .max(access.kafka_rules().values().map(BTreeMap::len).sum()),
+            controller::RULES_MAX,
+        ),
+        (PASSWORDS, access.passwords().len(), controller::PASSWORDS_MAX),
         (QUOTAS, access.quotas().len(), controller::QUOTAS_MAX),
         (NODE_IDS, state.nodes().len(), controller::NODES_MAX),
         (SCHEMA_BYTES, state.schemas().bytes(), controller::schemas::REGISTRY_MAX_BYTES),

@@ -4,8 +4,12 @@ use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
 use crate::core::control::reports::NodeReport;
 use crate::core::control::shard_state::Role;
+use crate::routes::TopicRoute;
+use flotilla_types::plural::counted;
+use flotilla_types::topic::warnings::TWO_REPLICAS;
 use flotilla_types::{FeatureLevel, NodeId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const REDUNDANCY: Kind = Kind {
     name: "redundancy",
@@ -45,9 +49,12 @@ pub(super) fn check_redundancy(admin: &Admin, reports: &BTreeMap<NodeId, NodeRep
     if !lagging.is_empty() {
         return check(REDUNDANCY, Status::Degraded, listed(&lagging, "; "));
     }
-    check(
-        REDUNDANCY,
-        Status::Healthy,
-        format!("voters of the controller and of each coordinator: at least {voters}"),
-    )
+    let detail = format!("voters of the controller and of each coordinator: at least {voters}");
+    let has_pair =
+        |topic: &&Arc<TopicRoute>| topic.partitions.iter().any(|placed| placed.replicas.len() == 2);
+    let detail = match admin.routes().topics.values().filter(has_pair).count() {
+        0 => detail,
+        topics => format!("{detail}; warning for {}: {TWO_REPLICAS}", counted(topics as u64, "topic")),
+    };
+    check(REDUNDANCY, Status::Healthy, detail)
 }

@@ -44,7 +44,11 @@ impl MembershipManager {
     }
 
     fn kafka_address_change(&self) -> Option<SetKafkaAddress> {
-        let wanted = self.kafka_address.lock().clone()?;
+        let mut wanted = self.kafka_address.lock().clone()?;
+        // Older nodes expect a single address.
+        if let Some(list) = wanted.address.as_mut().filter(|_| !self.core.has_level(FeatureLevel::V0_2)) {
+            list.truncate(list.find(',').unwrap_or(list.len()));
+        }
         let is_current = self.core.routes().kafka_addresses.get(&wanted.node) == wanted.address.as_ref();
         (!is_current).then_some(wanted)
     }

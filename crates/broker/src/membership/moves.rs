@@ -24,6 +24,9 @@ pub struct MovePartition {
     pub unpin: bool,
     /// Check the request, but change nothing.
     pub validate_only: bool,
+    /// Whether `to` may change the partition's number of replicas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub any_factor: bool,
 }
 
 declare_request! {
@@ -106,7 +109,7 @@ impl MembershipManager {
     }
 
     async fn move_partition_here(&self, request: MovePartition) -> Result<Version, Error> {
-        let MovePartition { topic, partition, to, unpin, validate_only } = request;
+        let MovePartition { topic, partition, to, unpin, validate_only, any_factor } = request;
         let _decision = self.placement_decision.lock().await;
         let placed = read_state(&*self.core.confirmed_controller().await?, |controller| {
             let partitions = &controller.topics().get(&topic)?.partitions;
@@ -118,7 +121,7 @@ impl MembershipManager {
         let (shard, from) = (placed.shard, placed.nodes().collect::<Vec<_>>());
         let is_move = !(unpin && to.is_empty());
         if is_move {
-            self.check_destinations(shard, &from, &to).await?;
+            self.check_destinations(shard, &from, &to, any_factor).await?;
         }
         if is_move && !validate_only {
             self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
@@ -130,8 +133,14 @@ impl MembershipManager {
     }
 
     /// Refuses a manual move that could not complete with the nodes as they are now.
-    async fn check_destinations(&self, shard: ShardId, from: &[NodeId], to: &[NodeId]) -> Result<(), Error> {
-        let factor = from.len();
+    async fn check_destinations(
+        &self,
+        shard: ShardId,
+        from: &[NodeId],
+        to: &[NodeId],
+        any_factor: bool,
+    ) -> Result<(), Error> {
+        let factor = if any_factor { to.len() } else { from.len() };
         if to.len() != factor || to.iter().collect::<BTreeSet<_>>().len() != factor {
             let ids: Vec<u32> = to.iter().take(2 * factor).map(|node| node.get()).collect();
             let expected = format!(

@@ -17,13 +17,8 @@ pub struct AccessState {
 
 impl AccessState {
     pub(crate) fn new(access: &Access) -> Self {
-        let rules = access.rules().iter().flat_map(|(principal, granted)| {
-            granted.iter().map(move |(resource, operations)| Rule {
-                principal: principal.clone(),
-                resource: resource.clone(),
-                operations: *operations,
-            })
-        });
+        let rules =
+            crate::admin::KafkaRule::all(access).into_iter().filter_map(crate::admin::KafkaRule::listed);
         Self {
             rules: rules.collect(),
             tokens: access.tokens().iter().map(|(id, token)| TokenInfo::new(*id, token)).collect(),

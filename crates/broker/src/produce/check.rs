@@ -5,6 +5,7 @@
 
 use super::schema::{InvalidRecords, Validator};
 use super::{Error, Request};
+use bytes::Bytes;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
 use flotilla_types::{BatchHeader, Compression, Mutant, TimestampMs, compression, limits, planted, record};
@@ -18,6 +19,14 @@ const BATCH_ID_SEED: u64 = 1;
 pub(crate) struct Rules {
     pub hash_ids: bool,
     pub require_keys: bool,
+    /// The topic's limit on a native record, if it is above [`limits::RECORD_MAX_BYTES`].
+    pub max_record_bytes: usize,
+    /// Whether a Kafka batch may decompress to any size up to [`limits::BODY_MAX_BYTES`].
+    pub allow_large: bool,
+    /// The codec in which a Kafka batch is stored.
+    pub codec: Option<kafka::Codec>,
+    /// Whether the records of a native batch lose their own timestamps.
+    pub clear_timestamps: bool,
 }
 
 /// What the check found out.
@@ -35,6 +44,10 @@ pub(crate) struct Checked {
     pub correlation_id: Option<String>,
     /// See [`flotilla_machine::Append::max_timestamp`].
     pub max_timestamp: TimestampMs,
+    /// The lowest record timestamp, in the same terms.
+    pub min_timestamp: TimestampMs,
+    /// The body to store, if the rules have changed it. `header` describes it.
+    pub rewritten: Option<Bytes>,
     /// The records that failed the topic's schema check.
     pub invalid: Option<Box<InvalidRecords>>,
     /// The indexes of the records without a key, if the topic requires keys.
@@ -49,7 +62,8 @@ struct Found {
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
     malformed: u32,
-    max_timestamp_delta: Option<i64>,
+    /// The lowest and the highest.
+    timestamp_deltas: Option<(i64, i64)>,
 }
 
 impl record::Visit<'_> for Found {
@@ -67,7 +81,8 @@ impl record::Visit<'_> for Found {
     }
 
     fn timestamp_delta(&mut self, delta: i64) {
-        self.max_timestamp_delta = self.max_timestamp_delta.max(Some(delta));
+        let (min, max) = self.timestamp_deltas.unwrap_or((delta, delta));
+        self.timestamp_deltas = Some((min.min(delta), max.max(delta)));
     }
 
     fn traceparent(&mut self, _: u32, carried: Carried) {
@@ -118,28 +133,52 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         return check_kafka(header, &request.body, rules, validator);
     }
     let mut found = Found { rules, ..Found::default() };
-    let mut scratch = Vec::new();
+    let (mut scratch, max_record_bytes) = (Vec::new(), rules.max_record_bytes.max(limits::RECORD_MAX_BYTES));
     let plain: &[u8] = if header.compression == Compression::None {
         &request.body
     } else {
         compression::check_frame(header.compression, &request.body)?;
-        compression::decompress(header.compression, &request.body, &mut scratch)?;
+        let limit = limits::largest_body(max_record_bytes).max(limits::BATCH_MAX_DECOMPRESSED_BYTES);
+        let limit = limit.min(compression::expansion_limit(request.body.len()));
+        compression::decompress_within(header.compression, &request.body, limit, &mut scratch)?;
         &scratch
     };
-    record::walk(plain, header.record_count, &mut found)?;
+    record::walk_within(plain, header.record_count, max_record_bytes, &mut found)?;
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
-    let Found { mut message_ids, creation, malformed, max_timestamp_delta, keyless, .. } = found;
+    let Found { mut message_ids, creation, malformed, timestamp_deltas, keyless, .. } = found;
+    let (min_delta, max_delta) = timestamp_deltas.unwrap_or_default();
     add_batch_id(&mut message_ids, header.record_count, &request.body);
+    let mut rewritten = None;
+    if rules.clear_timestamps && (min_delta, max_delta) != (0, 0) {
+        rewritten = Some(without_timestamps(&mut header, plain)?);
+    }
     Ok(Checked {
         header,
         message_ids,
         creation,
         malformed,
         correlation_id: correlation_of_batch(plain),
-        max_timestamp: header.base_timestamp.saturating_add(max_timestamp_delta.unwrap_or(0)),
+        max_timestamp: header.base_timestamp.saturating_add(max_delta),
+        min_timestamp: header.base_timestamp.saturating_add(min_delta),
+        rewritten,
         invalid,
         keyless,
     })
+}
+
+/// A native body whose records all have the batch's base timestamp. Updates the header.
+fn without_timestamps(header: &mut BatchHeader, plain: &[u8]) -> Result<Bytes, Error> {
+    let mut body = Vec::with_capacity(plain.len());
+    for place in record::places(plain)? {
+        let fields = record::without(&plain[place], |field, _| field == record::field::TIMESTAMP_DELTA)?;
+        record::add_bytes(&mut body, record::RECORDS_FIELD, &fields);
+    }
+    if header.compression != Compression::None {
+        // LZ4 cannot exceed the ratio that readers accept.
+        (header.compression, body) = (Compression::Lz4, compression::compress(Compression::Lz4, &body));
+    }
+    *header = header.with_checksum(&body);
+    Ok(body.into())
 }
 
 /// The records are converted only for a schema check.
@@ -150,13 +189,17 @@ fn check_kafka(
     validator: Option<Validator>,
 ) -> Result<Checked, Error> {
     let mut found = Found { rules, ..Found::default() };
-    let summary = kafka::walk(body, &mut found)?;
+    let summary = kafka::walk_within(body, rules.allow_large, &mut found)?;
     let invalid = match validator {
         Some(validator) => validator.validate(&kafka::to_records(body)?, None)?,
         None => None,
     };
+    let codec = rules.codec.filter(|codec| kafka::codec(body) != Ok(*codec));
+    let rewritten = codec.map(|codec| kafka::with_codec(body, codec)).transpose()?;
     Ok(Checked {
-        header,
+        header: rewritten.as_ref().map_or(header, |body| header.with_checksum(body)),
+        rewritten: rewritten.map(Bytes::from),
+        min_timestamp: summary.min_timestamp.unwrap_or(kafka::NO_TIMESTAMP),
         message_ids: Vec::new(),
         creation: found.creation,
         malformed: found.malformed,

@@ -120,6 +120,30 @@ pub enum Error {
         /// One of these followers.
         node: flotilla_types::NodeId,
     },
+    /// A record's timestamp is outside the topic's bounds.
+    #[error(
+        "a record's timestamp {timestamp} is {distance} ms {side} the node's time, limit {limit}; correct the producer's clock, or raise message.timestamp.{side}.max.ms"
+    )]
+    Timestamp {
+        /// In Unix milliseconds.
+        timestamp: i64,
+        /// `before` or `after`.
+        side: &'static str,
+        /// In milliseconds.
+        distance: i64,
+        /// The topic's bound.
+        limit: i64,
+    },
+    /// The topic requires more replicas than are in sync.
+    #[error(
+        "{in_sync} replicas are in sync, but min.insync.replicas requires {required}; start the other nodes, or lower it"
+    )]
+    NotInSync {
+        /// Including the leader.
+        in_sync: usize,
+        /// The topic's requirement.
+        required: usize,
+    },
     /// The time was over before the batch was proposed.
     #[error("deadline exceeded before the batch was proposed")]
     TooLate,
@@ -195,7 +219,10 @@ impl Describe for Error {
             Self::TooLarge { bytes, limit } | Self::TooLargeForNode { bytes, limit } => {
                 Failure::new(Reason::BatchTooLarge, message).with("bytes", bytes).with("limit", limit)
             }
-            Self::Header(_) => Failure::new(Reason::InvalidArgument, message),
+            Self::Header(_) | Self::Timestamp { .. } => Failure::new(Reason::InvalidArgument, message),
+            Self::NotInSync { .. } => Failure::new(Reason::NotEnoughReplicas, message)
+                .action(flotilla_types::Action::Retry)
+                .retry_after(Duration::from_millis(200)),
             Self::Checksum { .. } | Self::Compression(DecompressError::Corrupt { .. }) => {
                 Failure::new(Reason::CorruptBatch, message)
             }

@@ -1,5 +1,6 @@
 //! An answer on its way. Dropping it stops the waiting, not the batch.
 
+use super::in_sync::Required;
 use super::session::TrackedBatch;
 use super::{Answer, Error, ProduceTrace, Writer};
 use crate::core::admission::{PartitionPermit, Permit};
@@ -7,8 +8,8 @@ use crate::transactions::lead::JoinTransaction;
 use flotilla_machine::Outcome;
 use flotilla_machine::partitions::Refusal;
 use flotilla_raft::{Proposal, ProposeError};
-use flotilla_types::Monotonic;
 use flotilla_types::trace::{Journey, Stage};
+use flotilla_types::{Monotonic, TimestampMs};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,6 +25,9 @@ pub struct Pending {
     trace: Option<Box<ProduceTrace>>,
     throttle_time: Duration,
     tracked: Option<TrackedBatch>,
+    /// The timestamp that the leader gave the records.
+    append_time: Option<TimestampMs>,
+    required: Option<Box<Required>>,
 }
 
 #[derive(Debug)]
@@ -32,6 +36,8 @@ enum State {
     /// It waits for its transaction's coordinator.
     Queued(oneshot::Receiver<Result<Box<InFlight>, Error>>),
     Waiting(Box<InFlight>),
+    /// Committed, but not yet on all required replicas.
+    Replicating(Answer, oneshot::Receiver<Result<(), Error>>),
 }
 
 /// A proposed batch: what it holds until its outcome is known.
@@ -56,7 +62,14 @@ impl std::fmt::Debug for InFlight {
 
 impl Pending {
     fn new(state: State) -> Self {
-        Self { state, trace: None, throttle_time: Duration::ZERO, tracked: None }
+        Self {
+            state,
+            trace: None,
+            throttle_time: Duration::ZERO,
+            tracked: None,
+            append_time: None,
+            required: None,
+        }
     }
 
     pub(super) fn refused(error: Error) -> Self {
@@ -73,6 +86,15 @@ impl Pending {
 
     pub(super) fn with_trace(self, trace: Box<ProduceTrace>) -> Self {
         Self { trace: Some(trace), ..self }
+    }
+
+    pub(super) fn with_configs(self, append_time: Option<TimestampMs>, required: Option<Required>) -> Self {
+        Self { append_time, required: required.map(Box::new), ..self }
+    }
+
+    /// The timestamp of the stored records, if the topic replaces timestamps with the append time.
+    pub fn log_append_time(&self, answer: &Answer) -> Option<TimestampMs> {
+        self.append_time.map(|own| if answer.duplicate { answer.append_time } else { own })
     }
 
     pub(super) fn with_tracked(self, tracked: Option<TrackedBatch>) -> Self {
@@ -226,25 +248,40 @@ impl Future for Pending {
     type Output = Result<Answer, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = &mut *self;
         loop {
-            match &mut self.state {
+            match &mut this.state {
                 State::Refused(error) => {
                     let error = error.take().expect("not polled after it was ready");
-                    return Poll::Ready(self.finish(Err(error)));
+                    return Poll::Ready(this.finish(Err(error)));
                 }
                 State::Waiting(in_flight) => {
                     let result = ready!(Pin::new(&mut **in_flight).poll(context));
                     let Some(querying) = in_flight.query_cause(&result) else {
                         in_flight.writer.note_answer(&result, in_flight.size);
-                        return Poll::Ready(self.finish(result));
+                        let (Ok(answer), Some(required)) = (&result, this.required.take()) else {
+                            return Poll::Ready(this.finish(result));
+                        };
+                        let (sender, receiver) = oneshot::channel();
+                        in_flight.writer.background.spawn(async move {
+                            sender.send(required.replicated().await).ok();
+                        });
+                        this.state = State::Replicating(answer.clone(), receiver);
+                        continue;
                     };
-                    self.state = querying;
+                    this.state = querying;
+                }
+                State::Replicating(answer, replicated) => {
+                    let stopping = |_| Err(Error::outcome_unknown("the node is stopping".to_owned()));
+                    let result = ready!(Pin::new(replicated).poll(context)).unwrap_or_else(stopping);
+                    let result = result.map(|()| answer.clone());
+                    return Poll::Ready(this.finish(result));
                 }
                 State::Queued(proposed) => {
                     let Poll::Ready(proposed) = Pin::new(proposed).poll(context) else {
                         return Poll::Pending;
                     };
-                    self.state = match proposed {
+                    this.state = match proposed {
                         Ok(Ok(in_flight)) => State::Waiting(in_flight),
                         Ok(Err(error)) => State::Refused(Some(error)),
                         // Its task is gone with the node's others: it may have been proposed.

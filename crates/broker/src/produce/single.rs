@@ -60,8 +60,9 @@ impl NewRecord {
         &self,
         trace: Option<TraceContext>,
         base_timestamp: TimestampMs,
+        max_bytes: usize,
     ) -> Result<Bytes, WalkError> {
-        let encode = |trace| self.encode(trace, base_timestamp);
+        let encode = |trace| self.encode(trace, base_timestamp, max_bytes);
         encode(trace.filter(|_| self.traceparent().is_none())).or_else(|_| encode(None))
     }
 
@@ -69,7 +70,12 @@ impl NewRecord {
         self.headers.iter().rfind(|(name, _)| name == TRACEPARENT).map(|(_, value)| value.as_slice())
     }
 
-    fn encode(&self, trace: Option<TraceContext>, base_timestamp: TimestampMs) -> Result<Bytes, WalkError> {
+    fn encode(
+        &self,
+        trace: Option<TraceContext>,
+        base_timestamp: TimestampMs,
+        max_bytes: usize,
+    ) -> Result<Bytes, WalkError> {
         let mut fields = Vec::with_capacity(self.value.as_ref().map_or(0, Vec::len) + 64);
         if let Some(timestamp) = self.timestamp {
             record::add_number(&mut fields, field::TIMESTAMP_DELTA, timestamp.wrapping_sub(base_timestamp));
@@ -96,7 +102,7 @@ impl NewRecord {
         }
         let mut body = Vec::with_capacity(fields.len() + 4);
         record::add_bytes(&mut body, record::RECORDS_FIELD, &fields);
-        record::walk(&body, 1, &mut |_: u32, _: &[u8]| {})?;
+        record::walk_within(&body, 1, max_bytes, &mut |_: u32, _: &[u8]| {})?;
         Ok(body.into())
     }
 }

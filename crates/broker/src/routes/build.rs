@@ -1,6 +1,6 @@
 //! Makes the table anew whenever intent or a leader changes, sharing what stayed the same.
 
-use super::{Healing, Node, PartitionRoute, Routes, TopicRoute};
+use super::{DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, Routes, TopicRoute};
 use flotilla_machine::controller::{Controller, Member, MemberState, NodeState, ReplicaSet, Topic};
 use flotilla_raft::KnownLeaders;
 use flotilla_types::{LogIndex, NodeId, ShardId, TopicName};
@@ -34,8 +34,12 @@ impl Routes {
             })
             .collect();
         let nodes = if nodes == *before.nodes { before.nodes.clone() } else { Arc::new(nodes) };
+        let settings = controller.settings().iter();
+        let topic_defaults: BTreeMap<_, _> = settings
+            .filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT_PREFIX)?.to_owned(), value.clone())))
+            .collect();
         let topics = controller.topics().iter().map(|(name, topic)| {
-            let new = route(name, topic, source.leaders);
+            let new = route(name, topic, source.leaders, &topic_defaults);
             let old = before.topics.get(name).filter(|old| ***old == new);
             (name.clone(), old.cloned().unwrap_or_else(|| Arc::new(new)))
         });
@@ -48,6 +52,7 @@ impl Routes {
             nodes,
             kafka_addresses: controller.kafka_addresses().clone(),
             topics: topics.collect(),
+            topic_defaults,
             coordinators: controller
                 .coordinators()
                 .iter()
@@ -96,7 +101,13 @@ fn healing(set: &ReplicaSet) -> Option<Healing> {
     })
 }
 
-fn route(name: &TopicName, topic: &Topic, leaders: &KnownLeaders) -> TopicRoute {
+fn route(
+    name: &TopicName,
+    topic: &Topic,
+    leaders: &KnownLeaders,
+    defaults: &BTreeMap<String, String>,
+) -> TopicRoute {
+    let kafka = KafkaConfigs::new(&topic.config, &topic.labels, defaults);
     let partitions = topic.partitions.iter().map(|placed| PartitionRoute {
         shard: placed.shard,
         leader: leaders.get(&placed.shard).copied(),
@@ -106,7 +117,8 @@ fn route(name: &TopicName, topic: &Topic, leaders: &KnownLeaders) -> TopicRoute 
         name: name.clone(),
         id: topic.id,
         config: topic.config.clone(),
-        resolved: topic.config.resolved(),
+        resolved: kafka.effective(&topic.config).resolved(),
+        kafka,
         labels: topic.labels.clone(),
         created_at: topic.created_at,
         partitions: partitions.collect(),

@@ -3,7 +3,7 @@
 //! A table never changes. A new one shares whatever did not change with the one before, so that comparing
 //! two of them costs a pointer per topic.
 
-use crate::routes::RouteError;
+use crate::routes::{KafkaConfigs, RouteError};
 use flotilla_machine::controller::Access;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
@@ -25,6 +25,8 @@ pub struct Routes {
     pub nodes: Arc<BTreeMap<NodeId, Node>>,
     /// The advertised `host:port` of each node that has a Kafka listener.
     pub kafka_addresses: BTreeMap<NodeId, String>,
+    /// The cluster-wide defaults of Kafka's topic configs, by label.
+    pub topic_defaults: BTreeMap<String, String>,
     /// Every topic.
     pub topics: BTreeMap<TopicName, Arc<TopicRoute>>,
     /// The coordinators, by number; empty until they are placed.
@@ -85,6 +87,8 @@ pub struct TopicRoute {
     pub config: TopicSettings,
     /// With defaults filled in.
     pub resolved: ResolvedSettings,
+    /// The Kafka configs that apply.
+    pub kafka: KafkaConfigs,
     /// Free to use.
     pub labels: BTreeMap<String, String>,
     /// When it was made.

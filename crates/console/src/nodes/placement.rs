@@ -112,8 +112,14 @@ pub(super) struct Move {
 impl Move {
     async fn send(&self, request: &Request, validate_only: bool) -> Result<(), Error> {
         let (topic, partition) = (self.target.topic.clone(), self.target.partition);
-        let change =
-            MovePartition { topic, partition, to: self.to.clone(), unpin: self.unpin, validate_only };
+        let change = MovePartition {
+            any_factor: false,
+            topic,
+            partition,
+            to: self.to.clone(),
+            unpin: self.unpin,
+            validate_only,
+        };
         Ok(request.broker.move_partition(&request.context, change).await?)
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
+use crate::configs::check_level;
 use crate::configs::topic::{self, Change};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
@@ -75,7 +76,7 @@ async fn create(
     validate_only: bool,
 ) -> Result<Topic, Error> {
     let assignment = parse_assignment(requested)?;
-    let mut create = parse(requested, validate_only)?;
+    let mut create = parse(call, requested, validate_only)?;
     if let Some(nodes) = &assignment {
         (create.partition_count, create.replication_factor) = (nodes.len() as u32, nodes[0].len() as u32);
     }
@@ -87,7 +88,7 @@ async fn create(
     Ok(topic)
 }
 
-fn parse(requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic, Error> {
+fn parse(call: &Call<'_>, requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic, Error> {
     let name = admin::topic_name(&requested.name)?;
     let mut configs = Vec::new();
     for config in &requested.configs {
@@ -95,7 +96,9 @@ fn parse(requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic,
         let null = || Error::new(Code::InvalidConfig, format!("config {name:?} has a null value"));
         configs.push((name, Change::Set(config.value.as_deref().ok_or_else(null)?)));
     }
-    let edit = topic::edit(&TopicSettings::default(), &BTreeMap::new(), &configs)
+    check_level(call, &configs)?;
+    let defaults = &call.service.broker.routes().topic_defaults;
+    let edit = topic::edit(&TopicSettings::default(), &BTreeMap::new(), &configs, defaults)
         .map_err(|why| Error::new(Code::InvalidConfig, why))?;
     let replication_factor =
         count("replication factor", requested.replication_factor.into(), REPLICATION_MAX)
@@ -146,11 +149,13 @@ fn describe(call: &Call<'_>, created: &Topic, validate_only: bool, result: &mut 
     }
     result.num_partitions = created.partition_count as i32;
     result.replication_factor = created.replication_factor as i16;
-    let configs = topic::describe(&created.config, &created.labels).into_iter().map(|entry| {
-        CreatableTopicConfigs::default()
-            .with_name(entry.name.into())
-            .with_value(Some(StrBytes::from_string(entry.value)))
-            .with_config_source(entry.source as i8)
-    });
+    let configs = topic::describe(&created.config, &created.labels, &broker.routes().topic_defaults)
+        .into_iter()
+        .map(|entry| {
+            CreatableTopicConfigs::default()
+                .with_name(entry.name.into())
+                .with_value(Some(StrBytes::from_string(entry.value)))
+                .with_config_source(entry.source as i8)
+        });
     result.configs = Some(configs.collect());
 }

@@ -36,10 +36,9 @@ async fn describe(
     }
     let request = MetadataRequest::default()
         .with_include_cluster_authorized_operations(request.include_cluster_authorized_operations);
-    let found = metadata(call, &request, Some(&[])).await.map_err(|denied| {
-        admin::error(&denied, Code::InvalidRequest)
-            .replace(Code::TopicAuthorizationFailed, Code::ClusterAuthorizationFailed)
-    })?;
+    let found = metadata(call, &request, Some(&[]))
+        .await
+        .map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))?;
     let brokers = found.brokers.into_iter().map(|node| {
         DescribeClusterBroker::default()
             .with_broker_id(node.node_id)

@@ -67,8 +67,9 @@ fn describe_topic(call: &Call<'_>, stale: Option<&Error>, name: &str) -> Result<
     let permitted =
         call.service.broker.authorize(&call.context, Operation::Describe, Resource::topic(name.as_str()));
     permitted.map_err(|denied| admin::error(&denied, Code::InvalidRequest))?;
-    match call.service.broker.routes().topics.get(&name) {
-        Some(topic) => Ok(configs::topic::describe(&topic.config, &topic.labels)),
+    let routes = call.service.broker.routes();
+    match routes.topics.get(&name) {
+        Some(topic) => Ok(configs::topic::describe(&topic.config, &topic.labels, &routes.topic_defaults)),
         None => Err(stale
             .cloned()
             .unwrap_or_else(|| admin::error(&RouteError::UnknownTopic(name), Code::InvalidRequest))),
@@ -76,11 +77,11 @@ fn describe_topic(call: &Call<'_>, stale: Option<&Error>, name: &str) -> Result<
 }
 
 fn describe_broker(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, Error> {
-    configs::authorize_cluster(call, Operation::Describe)?;
+    admin::authorize_cluster(call, Operation::Describe)?;
     let own = call.service.broker.node().to_string();
     match name {
         // The empty name selects the dynamic defaults of all brokers.
-        "" => Ok(Vec::new()),
+        "" => Ok(configs::broker::describe_defaults(call.service)),
         _ if name == own => Ok(configs::broker::describe(call.service)),
         _ => Err(Error::new(
             Code::InvalidRequest,
@@ -106,7 +107,9 @@ fn select(
         DescribeConfigsResourceResult::default()
             .with_name(entry.name.into())
             .with_value(Some(StrBytes::from_string(entry.value)))
-            .with_read_only(resource.resource_type == configs::BROKER)
+            .with_read_only(
+                resource.resource_type == configs::BROKER && !configs::broker::is_dynamic(entry.name),
+            )
             .with_config_source(entry.source as i8)
             .with_config_type(entry.value_type as i8)
             .with_synonyms(if request.include_synonyms { synonyms.collect() } else { Vec::new() })

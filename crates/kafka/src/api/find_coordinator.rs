@@ -60,10 +60,10 @@ fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<Endpoint, Error> {
     };
     let found = call.service.broker.find_coordinator(&call.context, key);
     let (node, address) = found.map_err(|failure| scope.failure(failure))?;
-    Endpoint::parse(node, &address).ok_or_else(|| {
+    Endpoint::select(node, &address, call.listener).ok_or_else(|| {
         Error::new(
             Code::CoordinatorNotAvailable,
-            format!("node {node} has the invalid Kafka address {address}"),
+            format!("node {node} has no listener {:?}; add it to listen.kafka on every node", call.listener),
         )
     })
 }

@@ -10,6 +10,7 @@ use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::routes::{PartitionRoute, TopicRoute};
 use flotilla_broker::{Denied, KafkaMetadata};
 use flotilla_types::error::Describe;
+use flotilla_types::name::KAFKA_INTERNAL_TOPICS;
 use flotilla_types::{NodeId, Operation, Reason, Resource, TopicName};
 use futures::future::join_all;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -91,7 +92,8 @@ pub(super) async fn metadata(
     }
     let (routes, own) = (&found.routes, service.broker.node());
     let online = routes.nodes.iter().filter(|(id, node)| node.online || **id == own);
-    let brokers: Brokers = online.filter_map(|(id, _)| Some((*id, Endpoint::find(routes, *id)?))).collect();
+    let brokers: Brokers =
+        online.filter_map(|(id, _)| Some((*id, Endpoint::find(routes, *id, call.listener)?))).collect();
     let mut response = MetadataResponse::default();
     for (index, topic) in found.topics.into_iter().enumerate() {
         match topic {
@@ -109,7 +111,7 @@ pub(super) async fn metadata(
     let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
     let is_recent = |id: &NodeId| found.silences.get(id).is_none_or(|silence| *silence < OUTAGE_GRACE);
     let listed = routes.nodes.keys().copied().filter(|id| brokers.contains_key(id) || is_recent(id));
-    let listed = listed.filter_map(|id| Endpoint::find(routes, id)).map(|node| {
+    let listed = listed.filter_map(|id| Endpoint::find(routes, id, call.listener)).map(|node| {
         MetadataResponseBroker::default()
             .with_node_id(node.id)
             .with_host(node.host)
@@ -146,7 +148,11 @@ async fn create_missing(
     let mut creations = Vec::new();
     for ((name, topic), result) in names.iter().zip(requested).zip(&mut found.topics) {
         let is_unknown = matches!(result, Err(failure) if failure.reason == Reason::UnknownTopicOrPartition);
-        if !is_unknown || !topic.topic_id.is_nil() || creations.len() == CREATE_MAX {
+        if !is_unknown
+            || KAFKA_INTERNAL_TOPICS.contains(&name.as_str())
+            || !topic.topic_id.is_nil()
+            || creations.len() == CREATE_MAX
+        {
             continue;
         }
         if let Err(denied) =
@@ -194,7 +200,7 @@ fn describe_topic(
     let partitions =
         (0..).zip(&topic.partitions).map(|(index, route)| describe_partition(index, route, brokers));
     let mut described = MetadataResponseTopic::default()
-        .with_name(Some(messages::TopicName(StrBytes::from_string(topic.name.to_string()))))
+        .with_name(Some(ids::topic_name(&topic.name)))
         .with_topic_id(ids::topic_uuid(call.service.broker.cluster(), topic.id))
         .with_partitions(partitions.collect());
     if request.include_topic_authorized_operations {
@@ -229,8 +235,10 @@ fn describe_partition(index: i32, route: &PartitionRoute, brokers: &Brokers) -> 
 
 /// The bit field of the operations that the caller is allowed (KIP-430).
 pub(super) fn authorized(call: &Call<'_>, resource: &Resource<'_>, operations: &[(u8, Operation)]) -> i32 {
-    let allowed = operations
-        .iter()
-        .filter(|(_, operation)| call.service.broker.may(&call.context, *operation, resource));
+    let broker = &call.service.broker;
+    let allowed = operations.iter().filter(|(code, operation)| {
+        broker.may(&call.context, *operation, resource)
+            || (*code == 11 && broker.permit_configs(&call.context, *resource).is_ok())
+    });
     allowed.fold(0, |bits, (code, _)| bits | (1 << *code))
 }

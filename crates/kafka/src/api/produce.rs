@@ -56,6 +56,7 @@ impl Handler for ProduceRequest {
         let mut builder = ResponseBuilder {
             broker: Arc::clone(&service.broker),
             version: call.version,
+            listener: Arc::clone(call.listener),
             proposals: VecDeque::new(),
             response: ProduceResponse::default(),
             error: None,
@@ -118,6 +119,7 @@ async fn propose(
 struct ResponseBuilder {
     broker: Arc<Broker>,
     version: i16,
+    listener: Arc<str>,
     proposals: VecDeque<Proposal>,
     response: ProduceResponse,
     error: Option<Error>,
@@ -133,7 +135,8 @@ impl ResponseBuilder {
                 Ok(pending) => {
                     let outcome = (&mut *pending).await;
                     let trace = pending.take_trace();
-                    self.outcome(outcome, trace.as_deref())
+                    let time = outcome.as_ref().ok().and_then(|answer| pending.log_append_time(answer));
+                    self.outcome(outcome, trace.as_deref()).with_log_append_time_ms(time.unwrap_or(-1))
                 }
                 Err(error) => {
                     let error = error.clone();
@@ -188,7 +191,7 @@ impl ResponseBuilder {
             .with_base_offset(-1)
             .with_error_message(Some(errors::message(&error.failure)));
         if self.version >= 10
-            && let Some((leader, epoch)) = Endpoint::redirect(&self.broker.routes(), &error)
+            && let Some((leader, epoch)) = Endpoint::redirect(&self.broker.routes(), &error, &self.listener)
         {
             partition.current_leader.leader_id = leader.id;
             partition.current_leader.leader_epoch = epoch;

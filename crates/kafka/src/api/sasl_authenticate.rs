@@ -7,8 +7,6 @@ use crate::errors::{self, Scope};
 use crate::guard::Kind::Blob;
 use crate::guard::{Field, field};
 use crate::output::Output;
-use crate::sasl::INVALID_TOKEN;
-use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 pub(super) const LAYOUT: &[Field] = &[field("auth_bytes", Blob)];
@@ -22,12 +20,13 @@ impl Handler for SaslAuthenticateRequest {
         let outcome = call.authentication.exchange(&self.auth_bytes).await;
         let mut response = SaslAuthenticateResponse::default().with_error_message(None);
         match outcome {
-            Outcome::Accepted(lifetime) => {
+            Outcome::Accepted(message, lifetime) => {
+                response.auth_bytes = message;
                 // 0 means that the session does not expire.
                 response.session_lifetime_ms =
                     lifetime.map_or(0, |left| left.as_millis().clamp(1, LIFETIME_MAX_MS) as i64);
             }
-            Outcome::Challenged => response.auth_bytes = Bytes::from_static(INVALID_TOKEN),
+            Outcome::Challenged(message) => response.auth_bytes = message,
             // A raw exchange cannot report an error.
             Outcome::Rejected(error) if is_raw => {
                 return call

@@ -1,4 +1,4 @@
-//! The read-only broker configs: the defaults of the topic configs, and the node settings that Kafka also has.
+//! The broker configs: the defaults of the topic configs, and the node settings that Kafka also has.
 
 use super::entry::{Entry, Source};
 use super::rule::Type;
@@ -16,6 +16,22 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
         ("broker.id", Type::Int, broker.node().to_string()),
         ("connections.max.idle.ms", Type::Long, options.idle_timeout.as_millis().to_string()),
         ("default.replication.factor", Type::Int, replication.to_string()),
+        (
+            "group.initial.rebalance.delay.ms",
+            Type::Int,
+            settings.groups.initial_rebalance_delay.as_millis().to_string(),
+        ),
+        (
+            "group.max.session.timeout.ms",
+            Type::Int,
+            settings.groups.session_timeout_max.as_millis().to_string(),
+        ),
+        (
+            "group.min.session.timeout.ms",
+            Type::Int,
+            settings.groups.session_timeout_min.as_millis().to_string(),
+        ),
+        ("log.dirs", Type::String, options.data_dir.clone()),
         ("node.id", Type::Int, broker.node().to_string()),
         ("num.partitions", Type::Int, settings.default_partitions.to_string()),
         ("offsets.retention.minutes", Type::Int, (settings.groups.offsets_expiry.as_secs() / 60).to_string()),
@@ -26,13 +42,30 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
         ("log.retention.hours", Type::Int, (DEFAULT_RETENTION.as_secs() / 3600).to_string()),
         ("socket.request.max.bytes", Type::Int, FRAME_MAX_BYTES.to_string()),
     ];
+    let dynamic = describe_defaults(service);
     let defaults = CONFIGS
         .iter()
+        .filter(|config| !config.is_removed && dynamic.iter().all(|entry| Some(entry.name) != config.broker))
         .filter_map(|config| Some((config.broker?, config.rule.value_type(), config.default.to_owned())));
     let mut entries: Vec<Entry> = defaults.chain(fixed).map(|row| entry(row, Source::Default)).collect();
     entries.extend(configured.map(|row| entry(row, Source::StaticBroker)));
+    entries.extend(dynamic);
     entries.sort_by_key(|entry| entry.name);
     entries
+}
+
+/// The cluster-wide defaults that are set.
+pub(crate) fn describe_defaults(service: &Service) -> Vec<Entry> {
+    let routes = service.broker.routes();
+    let set = CONFIGS.iter().filter_map(|config| {
+        Some((config.broker?, config.rule.value_type(), routes.topic_defaults.get(&config.label())?.clone()))
+    });
+    set.map(|row| entry(row, Source::DynamicDefault)).collect()
+}
+
+/// Whether clients can change a broker config.
+pub(crate) fn is_dynamic(name: &str) -> bool {
+    CONFIGS.iter().any(|config| config.broker == Some(name))
 }
 
 fn entry((name, value_type, value): (&'static str, Type, String), source: Source) -> Entry {

@@ -6,6 +6,7 @@ use super::rule::Type;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
     Topic = 1,
+    DynamicDefault = 3,
     StaticBroker = 4,
     Default = 5,
 }

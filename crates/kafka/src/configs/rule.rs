@@ -14,6 +14,8 @@ pub(crate) enum Rule {
     ListOf(&'static [&'static str]),
     /// `*`, or a list of `partition:broker`.
     Replicas,
+    /// A version of Kafka, such as `2.8-IV1`.
+    Version,
 }
 
 /// The `config_type` field of DescribeConfigs.
@@ -31,7 +33,7 @@ impl Rule {
     pub fn value_type(self) -> Type {
         match self {
             Self::Boolean => Type::Boolean,
-            Self::OneOf(_) => Type::String,
+            Self::OneOf(_) | Self::Version => Type::String,
             Self::Int(..) | Self::GzipLevel => Type::Int,
             Self::Long(_) => Type::Long,
             Self::Ratio => Type::Double,
@@ -64,6 +66,12 @@ impl Rule {
                 (!list().is_empty() && items(text).all(|item| choices.contains(&item))).then(list)
             }
             Self::Replicas => (text == "*" || items(text).all(is_replica)).then(list),
+            Self::Version => {
+                let is_version = (3..=16).contains(&text.len())
+                    && text.starts_with(|letter: char| letter.is_ascii_digit())
+                    && text.chars().all(|letter| "0123456789.-IV".contains(letter));
+                is_version.then(|| text.to_owned())
+            }
         }
     }
 
@@ -79,6 +87,7 @@ impl Rule {
             Self::Ratio => "a number from 0 to 1".to_owned(),
             Self::ListOf(choices) => format!("one or more of {}", choices.join(", ")),
             Self::Replicas => "* or a list of PARTITION:BROKER".to_owned(),
+            Self::Version => "a version such as 2.8 or 3.0-IV1".to_owned(),
         }
     }
 }

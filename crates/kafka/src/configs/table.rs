@@ -1,9 +1,8 @@
-//! The topic configs of Kafka 4.
+//! The topic configs of Kafka 4, and those that it has removed.
 
-use super::native::Native;
-use super::rule::Rule::{self, Boolean, GzipLevel, Int, ListOf, Long, OneOf, Ratio, Replicas};
+use super::rule::Rule::{self, Boolean, GzipLevel, Int, ListOf, Long, OneOf, Ratio, Replicas, Version};
 use super::rule::items;
-use flotilla_types::limits::BATCH_MAX_BYTES;
+use flotilla_broker::routes::kafka_settings::Native;
 
 const LONG_MAX: &str = "9223372036854775807";
 /// The configs that the broker reads from their labels.
@@ -30,15 +29,19 @@ pub(super) static CONFIGS: &[Config] = &[
     config("local.retention.bytes", Long(-2), "-2").broker("log.local.retention.bytes"),
     config("local.retention.ms", Long(-2), "-2").broker("log.local.retention.ms"),
     config("max.compaction.lag.ms", Long(1), LONG_MAX).broker("log.cleaner.max.compaction.lag.ms"),
-    config("max.message.bytes", Int(1024, BATCH_MAX_BYTES as i32), "1048576")
+    config("max.message.bytes", Int(0, i32::MAX), "1048576")
         .broker("message.max.bytes")
         .native(Native::MaxBatchBytes),
+    config("message.downconversion.enable", Boolean, "true").removed(),
+    config("message.format.version", Version, "3.0-IV1").removed(),
     config("message.timestamp.after.max.ms", Long(0), LONG_MAX).broker("log.message.timestamp.after.max.ms"),
     config("message.timestamp.before.max.ms", Long(0), LONG_MAX)
         .broker("log.message.timestamp.before.max.ms"),
+    config("message.timestamp.difference.max.ms", Long(0), LONG_MAX)
+        .broker("log.message.timestamp.difference.max.ms")
+        .removed(),
     config("message.timestamp.type", OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime")
-        .broker("log.message.timestamp.type")
-        .unsupported("LogAppendTime"),
+        .broker("log.message.timestamp.type"),
     config("min.cleanable.dirty.ratio", Ratio, "0.5").broker("log.cleaner.min.cleanable.ratio"),
     config("min.compaction.lag.ms", Long(0), "0")
         .broker("log.cleaner.min.compaction.lag.ms")
@@ -52,7 +55,7 @@ pub(super) static CONFIGS: &[Config] = &[
         .broker("log.retention.bytes")
         .native(Native::RetentionBytes),
     config("retention.ms", Long(-1), "604800000").broker("log.retention.ms").native(Native::Retention),
-    config("segment.bytes", Int(1 << 20, i32::MAX), "1073741824").broker("log.segment.bytes"),
+    config("segment.bytes", Int(14, i32::MAX), "1073741824").broker("log.segment.bytes"),
     config("segment.index.bytes", Int(4, i32::MAX), "10485760").broker("log.index.size.max.bytes"),
     config("segment.jitter.ms", Long(0), "0").broker("log.roll.jitter.ms"),
     config("segment.ms", Long(1), "604800000").broker("log.roll.ms"),
@@ -71,10 +74,12 @@ pub(super) struct Config {
     pub native: Option<Native>,
     /// A value that is valid in Kafka, but rejected because applications rely on its effect.
     unsupported: Option<&'static str>,
+    /// Whether only Kafka 3 has it.
+    pub is_removed: bool,
 }
 
 const fn config(name: &'static str, rule: Rule, default: &'static str) -> Config {
-    Config { name, rule, default, broker: None, native: None, unsupported: None }
+    Config { name, rule, default, broker: None, native: None, unsupported: None, is_removed: false }
 }
 
 impl Config {
@@ -88,6 +93,10 @@ impl Config {
 
     const fn unsupported(self, value: &'static str) -> Self {
         Self { unsupported: Some(value), ..self }
+    }
+
+    const fn removed(self) -> Self {
+        Self { is_removed: true, ..self }
     }
 
     pub fn find(name: &str) -> Result<&'static Self, String> {
@@ -116,6 +125,16 @@ impl Config {
             (None, Some(_)) => "Only the default is supported",
             (None, None) if COMPACTION_TIMING.contains(&self.name) => {
                 "Determines which recent records are not compacted"
+            }
+            (None, None) if self.name == "compression.type" => "The codec in which Kafka batches are stored",
+            (None, None) if self.name == "min.insync.replicas" => {
+                "The replicas that must have a batch, if more than a majority"
+            }
+            (None, None) if self.name == "message.timestamp.type" => {
+                "Whether the append time replaces timestamps"
+            }
+            (None, None) if self.name.starts_with("message.timestamp.") => {
+                "Limits the distance of a timestamp from the leader's clock"
             }
             (None, None) => "Stored for compatibility; has no effect",
         }

@@ -4,13 +4,13 @@
 //! in the label `kafka.NAME`. gRPC clients can change both, so a label counts only if it is valid and matches the setting.
 
 use super::entry::{Entry, Source};
-use super::native;
 use super::rule::{Type, items};
 use super::table::{CONFIGS, Config};
 use flotilla_broker::TopicEdit;
 use flotilla_broker::compaction::SEGMENTS_LABEL;
-use flotilla_types::FeatureLevel;
+use flotilla_broker::routes::kafka_settings as native;
 use flotilla_types::topic::TopicSettings;
+use flotilla_types::{FeatureLevel, dead_letter};
 use std::collections::{BTreeMap, HashSet};
 
 type Labels = BTreeMap<String, String>;
@@ -24,20 +24,26 @@ pub(crate) enum Change<'a> {
     Subtract(&'a str),
 }
 
-/// Lists all configs, including those that have their default.
-pub(crate) fn describe(settings: &TopicSettings, labels: &Labels) -> Vec<Entry> {
-    let entries = CONFIGS.iter().map(|config| {
-        let value = explicit_value(config, settings, labels);
-        let own = value.clone().map(|value| (config.name, value, Source::Topic));
-        let inherited = config.broker.map(|name| (name, config.default.to_owned(), Source::Default));
-        Entry {
+/// Lists all configs, including those that have their default. Those that Kafka has removed are listed only if they are set.
+pub(crate) fn describe(settings: &TopicSettings, labels: &Labels, defaults: &Labels) -> Vec<Entry> {
+    let entries = CONFIGS.iter().filter_map(|config| {
+        let own = explicit_value(config, settings, labels).map(|value| (config.name, value, Source::Topic));
+        let dynamic = defaults.get(&config.label()).filter(|_| !labels.contains_key(dead_letter::LABEL));
+        let dynamic =
+            config.broker.zip(dynamic).map(|(name, value)| (name, value.clone(), Source::DynamicDefault));
+        let fixed = config.broker.map(|name| (name, config.default.to_owned(), Source::Default));
+        let synonyms: Vec<_> = own.into_iter().chain(dynamic).chain(fixed).collect();
+        let (value, source) =
+            synonyms.first().map_or((config.default, Source::Default), |(_, value, source)| (value, *source));
+        let value = value.to_owned();
+        (!config.is_removed || source != Source::Default).then(|| Entry {
             name: config.name,
-            source: if value.is_some() { Source::Topic } else { Source::Default },
-            value: value.unwrap_or_else(|| config.default.to_owned()),
+            source,
+            value,
             value_type: config.rule.value_type(),
-            synonyms: own.into_iter().chain(inherited).collect(),
+            synonyms,
             documentation: Some(config.documentation()),
-        }
+        })
     });
     entries.collect()
 }
@@ -52,6 +58,7 @@ pub(crate) fn edit(
     settings: &TopicSettings,
     labels: &Labels,
     changes: &[(&str, Change<'_>)],
+    defaults: &Labels,
 ) -> Result<TopicEdit, String> {
     let (was_compacted, mut settings) = (settings.is_compacted(), settings.clone());
     let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
@@ -80,7 +87,7 @@ pub(crate) fn edit(
             None => edit.labels.remove(&config.label()),
         };
     }
-    check_compaction_lag(&settings, &edit.labels)?;
+    check_compaction_lag(&settings, &edit.labels, defaults)?;
     if !settings.is_compacted() {
         edit.labels.remove(SEGMENTS_LABEL);
     } else if !was_compacted || labels.keys().any(|name| name.starts_with("kafka.")) {
@@ -103,7 +110,7 @@ fn explicit_value(config: &Config, settings: &TopicSettings, labels: &Labels) ->
     label.filter(|text| native.value(text) == value).or_else(|| value.map(native::format))
 }
 
-fn changed_value(
+pub(super) fn changed_value(
     config: &Config,
     current: Option<&str>,
     change: Change<'_>,
@@ -130,8 +137,14 @@ fn changed_value(
     config.parse(&list.join(",")).map(Some)
 }
 
-fn check_compaction_lag(settings: &TopicSettings, labels: &Labels) -> Result<(), String> {
-    let lag = |name: &str| explicit_value(Config::find(name).ok()?, settings, labels)?.parse::<i64>().ok();
+fn check_compaction_lag(settings: &TopicSettings, labels: &Labels, defaults: &Labels) -> Result<(), String> {
+    let lag = |name: &str| {
+        let config = Config::find(name).ok()?;
+        explicit_value(config, settings, labels)
+            .or_else(|| label_value(config, defaults))?
+            .parse::<i64>()
+            .ok()
+    };
     match (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms")) {
         (Some(min), Some(max)) if min > max => {
             Err(format!("min.compaction.lag.ms is {min}, expected at most max.compaction.lag.ms, {max}"))

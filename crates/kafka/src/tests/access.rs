@@ -172,7 +172,9 @@ async fn no_response_names_a_resource_that_the_caller_may_not_describe() {
 async fn every_response_reports_its_throttle_time_and_then_the_connection_is_muted() {
     let (node, first) = populate().await;
     let (broker, clock) = (&node.broker, &first.service.clock);
-    for (index, row) in rows().iter().enumerate() {
+    // DescribeQuorum has no field for it.
+    for (index, row) in rows().iter().enumerate().filter(|(_, row)| row.key != ApiKey::DescribeQuorum as i16)
+    {
         let principal = format!("throttled-{index}");
         let mut client = connect_as(&first, &principal, &row.needs).await;
         let quota = Quota { requests: 1, ..Quota::default() };

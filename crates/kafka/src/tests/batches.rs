@@ -36,7 +36,7 @@ async fn truncated_compressed_data_and_bombs_are_rejected() {
         let truncated = framed(&with_valid_crc(&body[..body.len() - 10]));
         assert_eq!(client.produce(&produce_request(0, truncated.to_vec())).await, (87, -1));
     }
-    let bomb = framed(&compressed(&batch(&"a".repeat(5 << 20))[16..], Codec::Zstd));
+    let bomb = framed(&compressed(&batch(&"a".repeat(66 << 20))[16..], Codec::Zstd));
     assert_eq!(client.produce(&produce_request(0, bomb.to_vec())).await, (10, -1));
     assert_eq!(client.produce(&produce_request(0, batch("a"))).await, (0, 0));
 }

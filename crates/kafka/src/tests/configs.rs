@@ -24,7 +24,7 @@ async fn overrides(client: &mut Client, topic: Text) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn all_apis_validate_values_alike() {
-    let (_node, mut client) = start().await;
+    let (_node, mut client) = super::start_latest().await;
     let table: &[(Text, &[Text], &[Text])] = &[
         (
             "retention.ms",
@@ -32,7 +32,11 @@ async fn all_apis_validate_values_alike() {
             &["-2", "1h", "", "9223372036854775808"],
         ),
         ("retention.bytes", &["-5", "-1", "0", "4096", "9223372036854775807"], &["1.5"]),
-        ("max.message.bytes", &["1024", "2000000"], &["-1", "1023", "8388609"]),
+        (
+            "max.message.bytes",
+            &["0", "1023", "1024", "2000000", "67108864", "2147483647"],
+            &["-1", "2147483648"],
+        ),
         (
             "cleanup.policy",
             &["delete", "compact", "delete,compact", "compact,delete"],
@@ -40,13 +44,16 @@ async fn all_apis_validate_values_alike() {
         ),
         ("delete.retention.ms", &["0", "100", "9223372036854775807"], &["-1"]),
         ("min.compaction.lag.ms", &["0", "100", "9223372036854775807"], &["-1"]),
-        ("message.timestamp.type", &["CreateTime"], &["LogAppendTime", "now"]),
+        ("message.timestamp.type", &["CreateTime", "LogAppendTime"], &["now"]),
+        ("message.format.version", &["2.8", "0.10.0-IV1"], &["", "new"]),
+        ("message.downconversion.enable", &["false"], &["0"]),
+        ("message.timestamp.difference.max.ms", &["0"], &["-1"]),
         ("remote.storage.enable", &["false"], &["true", "TRUE"]),
         ("compression.type", &["zstd"], &["none"]),
         ("compression.gzip.level", &["-1", "9"], &["0", "10"]),
         ("min.cleanable.dirty.ratio", &["0.01", "1.0"], &["1.1", "NaN"]),
         ("min.insync.replicas", &["2"], &["0"]),
-        ("segment.bytes", &["1048576"], &["1048575", "2147483648"]),
+        ("segment.bytes", &["14", "1048576"], &["13", "2147483648"]),
         ("preallocate", &["true"], &["1"]),
         (LIST, &["", "*", "0:1,1:2"], &["0", "*,0:1", "a:b"]),
         ("unknown", &[], &["1"]),
@@ -101,14 +108,14 @@ async fn every_version_reports_defaults_synonyms_and_types() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn broker_configs_are_read_only() {
+async fn broker_configs_other_than_topic_defaults_are_read_only() {
     let (_node, mut client) = start().await;
     let configs = client.call(4, &describe(4, "1")).await.results.remove(0).configs;
     for (key, value) in
         [("log.cleanup.policy", "delete"), ("broker.id", "1"), ("default.replication.factor", "1")]
     {
         let config = configs.iter().find(|config| config.name.as_str() == key).unwrap();
-        assert_eq!((config.value.as_deref(), config.read_only), (Some(value), true));
+        assert_eq!((config.value.as_deref(), config.read_only), (Some(value), key != "log.cleanup.policy"));
     }
     for (resource_type, name, code) in
         [(4, "", 0), (4, "2", 42), (4, "x", 42), (8, "1", 42), (32, "billing", 42)]

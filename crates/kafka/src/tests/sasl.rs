@@ -83,7 +83,10 @@ pub(super) fn message(mechanism: &str, token: &str) -> String {
 pub(super) async fn handshake(client: &mut Client, version: i16, mechanism: &'static str) -> i16 {
     let response =
         client.call(version, &SaslHandshakeRequest::default().with_mechanism(mechanism.into())).await;
-    assert_eq!(response.mechanisms.iter().map(|name| name.as_str()).collect::<Vec<_>>(), MECHANISMS);
+    assert_eq!(
+        response.mechanisms.iter().map(|name| name.as_str()).collect::<Vec<_>>(),
+        [MECHANISMS, ["SCRAM-SHA-256", "SCRAM-SHA-512"]].concat()
+    );
     response.error_code
 }
 
@@ -111,7 +114,7 @@ async fn produce(client: &mut Client) -> i16 {
     client.produce(&produce_request(0, batch(&"a".repeat(LOGIN_FRAME_MAX_BYTES)))).await.0
 }
 
-async fn assert_closed(client: Client, expected: &str) {
+pub(super) async fn assert_closed(client: Client, expected: &str) {
     let error = timeout(2 * SECOND, client.closed()).await.unwrap().unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
 }

@@ -1,5 +1,9 @@
 //! Tokens, access rules and quotas as they were set. What they allow at a moment is the broker's to decide.
 
+mod kafka;
+
+pub use kafka::PASSWORDS_MAX;
+
 use super::outcome::{Outcome, Refusal};
 use crate::encoding::fields;
 use crate::outcome::Broken;
@@ -56,6 +60,7 @@ pub struct Access {
     rules: BTreeMap<String, BTreeMap<ResourcePattern, Operations>>,
     /// By principal, [`EVERYBODY`] among them. None without a limit.
     quotas: BTreeMap<String, Quota>,
+    kafka: kafka::KafkaAccess,
 }
 
 pub(super) struct NewToken<'a> {
@@ -257,6 +262,7 @@ impl Access {
             }));
         }
         out.extend(self.quotas.iter().map(|(name, quota)| row::row(RowKind::Quota, name.as_bytes(), quota)));
+        self.kafka.rows(out);
     }
 
     pub(super) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -268,14 +274,15 @@ impl Access {
             self.quotas.insert(row.id_text()?, row.value()?);
             return Ok(());
         }
-        let id = row.id_text()?;
-        let (principal, resource) = id.split_once('\0').ok_or_else(|| row.bad_key())?;
-        let resource: ResourcePattern = resource.parse().map_err(|_| row.bad_key())?;
+        if row.kind != RowKind::AccessRule {
+            return self.kafka.load(row);
+        }
+        let (principal, resource) = parse_rule_id(&row)?;
         let operations: Operations = row.value()?;
         if operations.is_empty() {
             return Err(Broken::new("an ACL has no operations"));
         }
-        self.rules.entry(principal.to_owned()).or_default().insert(resource, operations);
+        self.rules.entry(principal).or_default().insert(resource, operations);
         Ok(())
     }
 }
@@ -283,6 +290,12 @@ impl Access {
 /// The principal, 0, the resource. No principal has a 0 in its name.
 fn rule_id(principal: &str, resource: &ResourcePattern) -> Vec<u8> {
     format!("{principal}\0{resource}").into_bytes()
+}
+
+fn parse_rule_id(row: &Row<'_>) -> Result<(String, ResourcePattern), Broken> {
+    let id = row.id_text()?;
+    let (principal, resource) = id.split_once('\0').ok_or_else(|| row.bad_key())?;
+    Ok((principal.to_owned(), resource.parse().map_err(|_| row.bad_key())?))
 }
 
 fn check_principal(name: &str) -> Result<(), Refusal> {

@@ -6,7 +6,9 @@ use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
 use super::schemas::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
+use flotilla_types::access::KafkaOperations;
 use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
+use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
@@ -152,6 +154,17 @@ pub enum Command {
     DeleteVersions { subject: SubjectName, versions: BTreeSet<SchemaVersion>, permanent: bool },
     /// Sets the advertised `host:port` of a node's Kafka listener, or removes it.
     SetKafkaAddress { node: NodeId, address: Option<String> },
+    /// Changes the listed limits of a quota, and keeps the others. 0 removes a limit.
+    AlterQuota { principal: String, produce_bytes: Option<u64>, fetch_bytes: Option<u64> },
+    /// Sets or removes a SCRAM credential.
+    SetPassword { principal: String, mechanism: Mechanism, credential: Option<Credential> },
+    /// Grants and revokes operations that only Kafka has.
+    ChangeKafkaRule {
+        principal: String,
+        resource: ResourcePattern,
+        granted: KafkaOperations,
+        revoked: KafkaOperations,
+    },
 }
 
 /// A node as an operator describes it.
@@ -202,6 +215,9 @@ mod kind {
     pub const CONFIGURE_SUBJECT: u8 = 61;
     pub const DELETE_VERSIONS: u8 = 62;
     pub const SET_KAFKA_ADDRESS: u8 = 63;
+    pub const ALTER_QUOTA: u8 = 128;
+    pub const SET_PASSWORD: u8 = 129;
+    pub const CHANGE_KAFKA_RULE: u8 = 130;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -268,6 +284,15 @@ impl Command {
                 put!(out, kind::REVOKE, principal, resource, operations);
             }
             Self::SetQuota { principal, quota } => put!(out, kind::SET_QUOTA, principal, quota),
+            Self::AlterQuota { principal, produce_bytes, fetch_bytes } => {
+                put!(out, kind::ALTER_QUOTA, principal, produce_bytes, fetch_bytes);
+            }
+            Self::SetPassword { principal, mechanism, credential } => {
+                put!(out, kind::SET_PASSWORD, principal, mechanism, credential);
+            }
+            Self::ChangeKafkaRule { principal, resource, granted, revoked } => {
+                put!(out, kind::CHANGE_KAFKA_RULE, principal, resource, granted, revoked);
+            }
             Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
             Self::ConfigureSubject { subject, settings } => {
                 put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
@@ -317,6 +342,9 @@ impl Command {
             kind::CONFIGURE_SUBJECT => take!(r, ConfigureSubject { subject, settings }),
             kind::DELETE_VERSIONS => take!(r, DeleteVersions { subject, versions, permanent }),
             kind::SET_KAFKA_ADDRESS => take!(r, SetKafkaAddress { node, address }),
+            kind::ALTER_QUOTA => take!(r, AlterQuota { principal, produce_bytes, fetch_bytes }),
+            kind::SET_PASSWORD => take!(r, SetPassword { principal, mechanism, credential }),
+            kind::CHANGE_KAFKA_RULE => take!(r, ChangeKafkaRule { principal, resource, granted, revoked }),
             _ => return Ok(None),
         }))
     }

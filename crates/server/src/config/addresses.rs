@@ -43,9 +43,10 @@ impl Config {
             );
             problems.push((false, message));
         }
-        let mut ports = vec![("client", &listen.client), ("peer", &listen.peer), ("http", &listen.http)];
-        ports.extend(self.configured_web().map(|address| ("web", address)));
-        ports.extend(self.configured_kafka().map(|address| ("kafka", address)));
+        let mut ports =
+            vec![("client", listen.client.as_str()), ("peer", &listen.peer), ("http", &listen.http)];
+        ports.extend(self.configured_web().map(|address| ("web", address.as_str())));
+        ports.extend(self.configured_kafka().map(|(_, address)| ("kafka", address)));
         for (port, address, set) in
             [("client", &own.client, &self.advertise.client), ("peer", &own.peer, &self.advertise.peer)]
         {

@@ -182,6 +182,7 @@ fn single(planned: v1::MoveProgress) -> Moves {
 
 pub(super) fn move_from_wire(wire: v1::MoveReplicasRequest) -> Result<MovePartition, Invalid> {
     Ok(MovePartition {
+        any_factor: false,
         topic: convert::topic_name(&wire.topic)?,
         partition: convert::partition_id(wire.partition)?,
         to: wire.node_ids.iter().map(|id| convert::node_id("node_ids", *id)).collect::<Result<_, _>>()?,

@@ -4,6 +4,7 @@
 //! gracefully, with GOAWAY.
 
 mod activity;
+mod large;
 mod preface;
 mod settings;
 #[cfg(test)]
@@ -50,17 +51,19 @@ pub async fn serve(
     let protocol = Http2 {
         routes: routes.prepare(),
         windows: Windows::new(&settings, granted),
+        large: settings.large_message_bytes.map(large::Budget::new),
         settings: settings.clone(),
         phases: phases.clone(),
         metrics: metrics.clone(),
         clock: Arc::clone(&clock),
     };
-    listener::serve(socket, protocol, settings.listener, phases, metrics, clock).await;
+    listener::serve(vec![socket], protocol, settings.listener, phases, metrics, clock).await;
 }
 
 struct Http2 {
     routes: Routes,
     windows: Arc<Windows>,
+    large: Option<large::Budget>,
     settings: Settings,
     phases: Phases,
     metrics: Metrics,
@@ -80,9 +83,11 @@ impl Protocol for Http2 {
         let activity = Arc::new(Activity::new(Arc::clone(&self.clock)));
         let (routes, client, requests) =
             (self.routes.clone(), Arc::clone(&connection.client), Arc::clone(&activity));
+        let large = self.large.clone();
         let service = hyper::service::service_fn(move |mut request: http::Request<hyper::body::Incoming>| {
             request.extensions_mut().insert(Arc::clone(&client));
             let in_flight = InFlight::new(&requests);
+            let request = request.map(|body| large::Limited::new(body, large.clone()));
             let response = tower::Service::call(&mut routes.clone(), request);
             async move {
                 let response = response.await?;

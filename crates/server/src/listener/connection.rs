@@ -30,6 +30,7 @@ impl<P: Protocol> Handler<P> {
         self: Arc<Self>,
         stream: TcpStream,
         remote: SocketAddr,
+        socket: usize,
         permit: OwnedSemaphorePermit,
         unauthenticated: Unauthenticated,
     ) {
@@ -49,6 +50,7 @@ impl<P: Protocol> Handler<P> {
                     .then(|| GaugeGuard::new(self.metrics.connections_plaintext.get_or_create_owned(&label)));
                 let connection = Connection {
                     client: Arc::new(Client { address: remote, certificate, unauthenticated }),
+                    socket,
                     listener: settings.name,
                     expires_at: expires_at.filter(|_| settings.ends_with_certificate),
                     phases: self.phases.clone(),

@@ -33,6 +33,8 @@ pub trait Protocol: Send + Sync + 'static {
 pub struct Connection {
     /// The remote end.
     pub client: Arc<Client>,
+    /// The index of the socket that accepted it.
+    pub socket: usize,
     pub(super) listener: &'static str,
     /// When the connection must close because its client certificate expires.
     pub(super) expires_at: Option<TimestampMs>,

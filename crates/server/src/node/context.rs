@@ -37,7 +37,7 @@ pub(super) struct Context {
     pub callers: Callers,
     /// The numbers of the client port and the peer port, once they are bound.
     pub grpc_ports: (u16, u16),
-    /// The advertised address of the Kafka port, once it is bound.
+    /// The advertised addresses of the Kafka listeners, in the form of `kafka.advertise`, once they are bound.
     pub kafka_address: Option<String>,
 }
 

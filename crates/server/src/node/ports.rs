@@ -24,6 +24,8 @@ pub struct Addresses {
     pub web: Option<SocketAddr>,
     /// The Kafka protocol, if the port is enabled.
     pub kafka: Option<SocketAddr>,
+    /// A named Kafka listener that is not on loopback.
+    pub remote_kafka: Option<SocketAddr>,
 }
 
 /// The bound sockets, which are not yet registered with a runtime.
@@ -32,7 +34,8 @@ pub(super) struct Ports {
     pub peer: TcpListener,
     pub http: TcpListener,
     pub web: Option<TcpListener>,
-    pub kafka: Option<TcpListener>,
+    /// With their names. The default listener is the first.
+    pub kafka: Vec<(String, TcpListener)>,
 }
 
 pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError> {
@@ -40,11 +43,24 @@ pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError
     let (peer, peer_at) = bind("listen.peer", &config.listen.peer)?;
     let (http, http_at) = bind("listen.http", &config.listen.http)?;
     let (web, web_at) = bind_optional("listen.web", &config.listen.web, config.web_is_automatic)?.unzip();
-    let (kafka, kafka_at) =
-        bind_optional("listen.kafka", &config.listen.kafka, config.kafka_is_automatic)?.unzip();
+    let (mut kafka, mut kafka_at) = (Vec::new(), Vec::new());
+    for (name, address) in crate::config::kafka_listeners(&config.listen.kafka) {
+        if let Some((socket, at)) = bind_optional("listen.kafka", address, config.kafka_is_automatic)? {
+            kafka.push((name.to_owned(), socket));
+            kafka_at.push(at);
+        }
+    }
+    let remote_kafka = kafka_at.iter().skip(1).copied().find(|at| !at.ip().is_loopback());
     Ok((
         Ports { client, peer, http, web, kafka },
-        Addresses { client: client_at, peer: peer_at, http: http_at, web: web_at, kafka: kafka_at },
+        Addresses {
+            client: client_at,
+            peer: peer_at,
+            http: http_at,
+            web: web_at,
+            kafka: kafka_at.first().copied(),
+            remote_kafka,
+        },
     ))
 }
 
@@ -104,7 +120,7 @@ pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
         AuthMode::Off => "authentication is off",
     };
     let scope = match [at.client, at.peer, at.http].map(is_loopback) {
-        [true, true, true] if at.web.into_iter().chain(at.kafka).all(is_loopback) => {
+        [true, true, true] if at.web.into_iter().chain(at.kafka).chain(at.remote_kafka).all(is_loopback) => {
             "; listening on loopback only"
         }
         [true, ..] => "; the client port is on loopback only",
@@ -136,7 +152,7 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
              \"required\"",
         );
     }
-    if !authenticates_clients(config) && !at.kafka.is_none_or(is_loopback) {
+    if !authenticates_clients(config) && !at.remote_kafka.or(at.kafka).is_none_or(is_loopback) {
         return Some(
             "authentication is not required and other hosts can reach the Kafka port; set auth.mode = \
              \"required\"",
@@ -166,7 +182,15 @@ mod tests {
             if let Some(require) = require {
                 config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
             }
-            let at = Addresses { client, peer, http: far, web: Some(near), kafka: Some(near) };
+            let at = Addresses {
+                client,
+                peer,
+                http: far,
+                web: Some(near),
+                kafka: Some(near),
+                remote_kafka: None,
+                remote_kafka: None,
+            };
             why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
         };
         let at = Addresses { client: near, peer: near, http: near, web: Some(far), kafka: None };

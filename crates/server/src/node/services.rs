@@ -117,6 +117,7 @@ pub(super) async fn serve_clients(
     settings.listener.tls = context.acceptor(Port::Client);
     settings.identity = Some(context.identity(Port::Client));
     settings.kafka_address.clone_from(&context.kafka_address);
+    settings.large_message_bytes = Some(config.broker.produce_in_flight_bytes.get());
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);
@@ -137,13 +138,18 @@ pub(super) async fn serve_clients(
 /// Serves the Kafka protocol, with the TLS settings and the authentication of the client port.
 pub(super) fn serve_kafka(
     context: &Context,
-    socket: std::net::TcpListener,
+    sockets: Vec<(String, std::net::TcpListener)>,
     broker: &Arc<Broker>,
     authenticator: Option<Authenticator>,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
     let Context { config, clock, phases, metrics, kafka_metrics, tracer, .. } = context;
-    let socket = TcpListener::from_std(socket).map_err(StartError::system)?;
+    let (listeners, sockets): (Vec<_>, Vec<_>) = sockets.into_iter().unzip();
+    let sockets = sockets
+        .into_iter()
+        .map(TcpListener::from_std)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(StartError::system)?;
     let settings = listener::Settings {
         name: "kafka",
         connections: config.limits.kafka_connections,
@@ -155,6 +161,7 @@ pub(super) fn serve_kafka(
         auto_create_topics: config.kafka.auto_create_topics,
         idle_timeout: config.limits.idle_timeout,
         buffer_bytes: config.limits.kafka_buffer_bytes.get(),
+        data_dir: std::path::absolute(&config.data_dir).unwrap_or_default().display().to_string(),
     };
     let service = flotilla_kafka::Service::new(
         Arc::clone(broker),
@@ -166,13 +173,14 @@ pub(super) fn serve_kafka(
     let protocol = Kafka {
         broker: Arc::clone(broker),
         service,
+        listeners,
         authenticator,
         login_timeout: config.limits.handshake_timeout,
     };
     let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
     tasks.spawn(async move {
-        if wait_until_serving(&socket, &protocol.broker, &phases).await {
-            listener::serve(socket, protocol, settings, phases, metrics, clock).await;
+        if wait_until_serving(&sockets[0], &protocol.broker, &phases).await {
+            listener::serve(sockets, protocol, settings, phases, metrics, clock).await;
         }
     });
     Ok(())
@@ -219,7 +227,8 @@ pub(super) fn serve_web(
     let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
     tasks.spawn(async move {
         if wait_until_serving(&socket, &service.broker, &phases).await {
-            listener::serve(socket, web::Http1(Arc::new(service)), settings, phases, metrics, clock).await;
+            listener::serve(vec![socket], web::Http1(Arc::new(service)), settings, phases, metrics, clock)
+                .await;
         }
     });
     Ok(())
@@ -292,6 +301,9 @@ pub(super) fn reload_certificates(context: &Context, own: NodeSpec, tasks: &mut 
     let Context { tls: Some(tls), clock, phases, metrics, .. } = context else { return };
     let (mut addresses, clock) = (vec![own.client, own.peer], Arc::clone(clock));
     // Only an explicit address is added, because --dev binds to loopback regardless of the certificate.
-    addresses.extend(context.kafka_address.clone().filter(|_| !context.config.kafka_is_automatic));
+    let kafka = context.kafka_address.iter().filter(|_| !context.config.kafka_is_automatic);
+    addresses.extend(
+        kafka.flat_map(|list| crate::config::kafka_listeners(list)).map(|(_, address)| address.to_owned()),
+    );
     tasks.spawn(certificates::keep(Arc::clone(tls), addresses, metrics.clone(), clock, phases.clone()));
 }

@@ -35,7 +35,9 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     // An address that is in use is reported before the store is read.
     let (sockets, addresses) = ports::bind_all(&context.config)?;
     context.grpc_ports = (addresses.client.port(), addresses.peer.port());
-    context.kafka_address = addresses.kafka.map(|at| context.config.advertised_kafka(at, addresses.client));
+    let bound =
+        sockets.kafka.iter().filter_map(|(name, socket)| Some((name.as_str(), socket.local_addr().ok()?)));
+    context.kafka_address = context.config.advertised_kafka(bound, addresses.client);
     let config = &context.config;
     // With `join`, an empty directory gets a store without --init.
     let expected =
@@ -97,8 +99,8 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     if let Some(socket) = sockets.web {
         services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
     }
-    if let Some(socket) = sockets.kafka {
-        services::serve_kafka(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
+    if !sockets.kafka.is_empty() {
+        services::serve_kafka(&context, sockets.kafka, &broker, authenticator.clone(), &mut tasks)?;
     }
     services::serve_clients(
         &context,

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
 /// Largest packet taken or sent: frames with several of the largest batches still fit.
-pub(super) const PACKET_MAX_BYTES: usize = 64 << 20;
+pub(super) const PACKET_MAX_BYTES: usize = 128 << 20;
 
 /// Pauses between the first tries after a lost connection. A process that ends may close its listener last, so
 /// that the first try is reset and not refused; its shards elect only after a refusal.

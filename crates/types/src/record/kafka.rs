@@ -9,6 +9,7 @@ mod convert;
 mod error;
 mod header;
 mod records;
+mod rewrite;
 pub mod testing;
 mod thin;
 
@@ -18,14 +19,17 @@ pub(crate) use convert::to_native;
 pub use convert::{decode, from_native, to_records};
 pub use error::Error;
 pub use header::NO_TIMESTAMP;
+pub use rewrite::{with_append_time, with_codec};
 pub(crate) use thin::thin;
 
 use super::Visit;
 use crate::batch::{Batch, BatchHeader};
+use crate::compression::expansion_limit;
+use crate::limits;
 use crate::time::TimestampMs;
 use crate::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_text};
 use bytes::Bytes;
-use header::{CRC_END, Header, MAGIC, PREFIX_LEN};
+use header::{CRC_END, HEADER_LEN, Header, MAGIC, PREFIX_LEN};
 use records::Records;
 
 /// What [`walk`] has found in a batch.
@@ -33,6 +37,8 @@ use records::Records;
 pub struct Summary {
     /// The highest record timestamp, or `None` if no record has one. The batch header's value is not trusted.
     pub max_timestamp: Option<TimestampMs>,
+    /// The lowest record timestamp.
+    pub min_timestamp: Option<TimestampMs>,
     /// The correlation id that all records share.
     pub correlation_id: Option<String>,
 }
@@ -72,15 +78,31 @@ pub fn is_compressed(body: &[u8]) -> bool {
 
 /// Validates a produced body in one pass over its records, and reports missing keys and `traceparent` headers to `visit`.
 pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, Error> {
+    walk_within(body, true, visit)
+}
+
+/// Like [`walk`]. Without `allow_large`, the limits of feature level 14 apply, which bound the work by the body's size.
+pub fn walk_within(
+    body: &[u8],
+    allow_large: bool,
+    visit: &mut impl for<'a> Visit<'a>,
+) -> Result<Summary, Error> {
     let header = Header::read(body)?;
     let computed = crc32c::crc32c(&body[CRC_END..]);
     if header.crc != computed {
         return Err(Error::Checksum { declared: header.crc, computed });
     }
     header.validate()?;
-    let plain = header.decompress(body)?;
+    let compressed = &body[HEADER_LEN..];
+    let proportional = expansion_limit(compressed.len()).min(limits::BATCH_MAX_DECOMPRESSED_BYTES);
+    let plain = header
+        .codec()?
+        .decompress(compressed, if allow_large { limits::BODY_MAX_BYTES } else { proportional })?;
     let mut records = Records::new(&header, &plain);
-    let (mut max_timestamp, mut shared_id) = (None, None);
+    if !allow_large {
+        records.max_bytes = limits::KAFKA_RECORD_MAX_BYTES;
+    }
+    let (mut max_timestamp, mut min_timestamp, mut shared_id) = (None, None, None);
     while let Some(record) = records.read()? {
         let index = record.index;
         if record.offset_delta != index {
@@ -90,6 +112,7 @@ pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, 
             visit.missing_key(index);
         }
         max_timestamp = max_timestamp.max(record.timestamp);
+        min_timestamp = min_timestamp.into_iter().chain(record.timestamp).min();
         let mut id = None;
         for &(key, value) in records.headers() {
             if key == TRACEPARENT.as_bytes() {
@@ -100,7 +123,7 @@ pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, 
         }
         shared_id = if index == 0 || shared_id == id { id } else { None };
     }
-    Ok(Summary { max_timestamp, correlation_id: shared_id.and_then(correlation_text) })
+    Ok(Summary { max_timestamp, min_timestamp, correlation_id: shared_id.and_then(correlation_text) })
 }
 
 #[cfg(test)]

@@ -5,6 +5,10 @@ use crate::plural::counted;
 use crate::{duration, shell};
 use std::time::Duration;
 
+/// For a topic with replication factor 2.
+pub const TWO_REPLICAS: &str = "with replication factor 2, a partition is offline while either of its nodes is stopped, \
+     even in a rolling restart; use factor 3, or set broker.round_up_replication = true for new topics";
+
 /// Settings that lose data or have no effect. `sets_only_cleanup`: an update changes the policy but not the retention.
 pub fn of_settings(settings: &TopicSettings, sets_only_cleanup: bool) -> Vec<String> {
     let (mut found, resolved) = (Vec::new(), settings.resolved());

@@ -38,8 +38,8 @@ pub enum CoordinatorKey<'a> {
 }
 
 impl Broker {
-    /// Registers the `host:port` of this node's Kafka listener in the background. Call it at every startup, with `None`
-    /// if the listener is disabled.
+    /// Registers the `host:port` of this node's Kafka listener in the background, followed by `,name=host:port` for each
+    /// named listener. Call it at every startup, with `None` if the listener is disabled.
     pub fn advertise_kafka(&self, address: Option<String>) {
         self.membership.advertise_kafka(address);
     }

@@ -1,7 +1,8 @@
 //! Topic administration for the Kafka protocol. The audit log uses the names of the equivalent gRPC calls.
 
+use crate::access::Denied;
 use crate::admin::{self, Topic, Trim, UpdateTopic};
-use crate::broker::needs::topic;
+use crate::broker::needs::{cluster, topic};
 use crate::broker::{Broker, audit};
 use crate::config::Config;
 use crate::context::Context;
@@ -105,12 +106,37 @@ impl Broker {
             self.admin.edit_topic(context, name, &update).await
         };
         let needs = [topic(Operation::Alter, name)];
-        let result = match self.core.permit(context, needs) {
+        let result = match self.permit_configs(context, needs[0].1) {
             Ok(()) => self.core.counted(checked_edit.await),
             Err(denied) => Err(denied.into()),
         };
         if let Some(entry) = audit::Entry::new(context, "update_topic", needs) {
             entry.dry_run(validate_only).log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Authorizes a change of Kafka configs.
+    pub fn permit_configs(&self, context: &Context, resource: Resource<'_>) -> Result<(), Denied> {
+        self.core.permit_configs(context, resource)
+    }
+
+    /// Sets or removes cluster-wide defaults of Kafka's topic configs, by label. The caller has validated the values.
+    #[crate::boxed]
+    pub async fn set_topic_defaults(
+        &self,
+        context: &Context,
+        labels: BTreeMap<String, Option<String>>,
+        validate_only: bool,
+    ) -> Result<(), admin::Error> {
+        let entry = audit::Entry::new(context, "set_topic_defaults", [cluster(Operation::Alter)]);
+        let entry = entry.map(|entry| entry.about(format_args!("{labels:?}")).dry_run(validate_only));
+        let result = match self.permit_configs(context, Resource::CLUSTER) {
+            Ok(()) => self.core.counted(self.admin.set_topic_defaults(context, labels, validate_only).await),
+            Err(denied) => Err(denied.into()),
+        };
+        if let Some(entry) = entry {
+            entry.log(context, result.as_ref().err());
         }
         result
     }

@@ -40,6 +40,9 @@ impl Broker {
         let sets_only_cleanup =
             update.is_some_and(|update| update.lists("config.cleanup") && update.config.retention.is_none());
         let mut found = text::of_settings(&topic.config, sets_only_cleanup);
+        if topic.replication_factor == 2 && update.is_none_or(|update| update.lists("replication_factor")) {
+            found.push(text::TWO_REPLICAS.to_owned());
+        }
         let changed = Facts {
             name: topic.name.clone(),
             resolved: topic.config.resolved(),

@@ -38,6 +38,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.traces();
     samples.browse();
     samples.gateway();
+    samples.kafka_admin();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -593,6 +594,23 @@ impl Samples {
             "stored_bytes": 30,
         });
         self.add("Browse", of::<crate::browse::Browse>(request), page);
+    }
+
+    fn kafka_admin(&mut self) {
+        let labels = of(json!({"kafka.retention.ms": "1000", "kafka.segment.ms": null}));
+        self.add("SetTopicDefaults", admin::defaults::SetTopicDefaults { labels }, json!({"version": 41}));
+        let credential = json!({"salt": [1], "iterations": 4096, "stored_key": [2], "server_key": [3]});
+        for (name, change) in [
+            ("AlterQuota", json!({"principal": "billing", "produce_bytes": 1, "fetch_bytes": null})),
+            ("SetPassword", json!({"principal": "billing", "mechanism": "Sha512", "credential": credential})),
+            (
+                "KafkaRule",
+                json!({"principal": "billing", "resource": "topic:a*", "granted": 1, "revoked": 4}),
+            ),
+        ] {
+            let changed = json!({"token": null, "operations": "", "version": 41});
+            self.add(&format!("Access.{name}"), of::<admin::access::Change>(json!({name: change})), changed);
+        }
     }
 
     fn gateway(&mut self) {

@@ -52,6 +52,7 @@ impl<'a> Plan<'a> {
         let mut plan =
             Self { topic, batches: BTreeMap::new(), repeats: Vec::new(), records, bodies, timestamp };
         let max_bytes = topic.resolved.max_batch_bytes.min(gateway.core.max_batch_bytes);
+        let max_record_bytes = gateway.writer.max_record_bytes(topic);
         let (mut keyless, mut ids, mut open_bytes) = (None, HashMap::new(), BTreeMap::new());
         for (index, record) in records.iter().enumerate() {
             let partition =
@@ -59,7 +60,7 @@ impl<'a> Plan<'a> {
                     Some(partition) => check_partition(topic, partition)?,
                     None => *keyless.get_or_insert_with(|| gateway.any_partition(topic)),
                 };
-            let bytes = plan.encode(index, trace, max_bytes)?;
+            let bytes = plan.encode(index, trace, max_bytes, max_record_bytes)?;
             match record.message_id.as_deref().map(|id| ids.entry((partition, id))) {
                 Some(Entry::Occupied(first)) => {
                     plan.repeats.push((index, *first.get()));
@@ -121,6 +122,7 @@ impl<'a> Plan<'a> {
         index: usize,
         trace: Option<TraceContext>,
         max_bytes: usize,
+        max_record_bytes: usize,
     ) -> Result<usize, Error> {
         let record = &self.records[index];
         let invalid = |reason, why: String| {
@@ -139,7 +141,7 @@ impl<'a> Plan<'a> {
                 format!("{name} is {time}, expected Unix milliseconds"),
             ));
         }
-        let body = record.to_body(trace, self.timestamp).map_err(|mut error| {
+        let body = record.to_body(trace, self.timestamp, max_record_bytes).map_err(|mut error| {
             if let WalkError::RecordTooLarge { index: named, .. }
             | WalkError::TooManyHeaders { index: named } = &mut error
             {

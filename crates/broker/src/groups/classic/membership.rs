@@ -13,11 +13,8 @@ use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::MEMBER_ID_MAX_LEN;
 use flotilla_types::{GroupId, InstanceId, MemberId, Reason, ShardId, text};
-use std::ops::RangeInclusive;
+use std::time::Duration;
 use tokio::sync::oneshot;
-
-/// Kafka's defaults for `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
-const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 6_000..=1_800_000;
 
 /// Unregisters a waiting request when it fails or is canceled.
 struct Waiting<'a> {
@@ -60,7 +57,9 @@ impl GroupCoordinator {
         join: Join,
         reservation: impl Send,
     ) -> Result<Joined, Error> {
-        if !SESSION_TIMEOUT_MS.contains(&join.session_timeout_ms) {
+        let (config, requested) =
+            (&self.config.groups, Duration::from_millis(join.session_timeout_ms.max(0) as u64));
+        if !(config.session_timeout_min..=config.session_timeout_max).contains(&requested) {
             return Err(Error::InvalidSessionTimeout);
         }
         let shard = self.coordinator(&join.group)?;
@@ -79,7 +78,7 @@ impl GroupCoordinator {
         let session_timeout_ms = join.session_timeout_ms as u32;
         let rebalance_timeout_ms =
             if join.rebalance_timeout_ms > 0 { join.rebalance_timeout_ms as u32 } else { session_timeout_ms };
-        let request = Request::Join(rules::Join {
+        let request = rules::Join {
             ticket,
             member: MemberId::new(&member).map_err(|_| UnknownMemberId)?,
             join_as,
@@ -94,11 +93,33 @@ impl GroupCoordinator {
             },
             can_skip_assignment: join.can_skip_assignment,
             members_max: self.config.groups.members_max,
-        });
-        let response = self.await_response(&shard, &join.group, ticket, request, reservation).await?;
+        };
+        self.delay_first_rebalance(&shard, &join.group, &request).await;
+        let response =
+            self.await_response(&shard, &join.group, ticket, Request::Join(request), reservation).await?;
         let Response::Joined(joined) = response else { return Err(Error::unexpected()) };
         self.renew_session(&shard, &join.group, &member);
         Ok(joined)
+    }
+
+    /// Before the first member of an empty group joins, reserves a member id that no client receives. The rebalance waits
+    /// for it until its session, which is the delay, expires.
+    async fn delay_first_rebalance(&self, shard: &Shard, group: &GroupId, first: &rules::Join) {
+        let delay_ms =
+            u32::try_from(self.config.groups.initial_rebalance_delay.as_millis()).unwrap_or(u32::MAX);
+        let session_timeout_ms = delay_ms.min(first.profile.rebalance_timeout_ms);
+        let is_vacant = || {
+            look(shard, |groups| groups.classic(group).is_none_or(rules::Classic::is_vacant)).unwrap_or(false)
+        };
+        if session_timeout_ms == 0 || first.join_as == JoinAs::Known || !is_vacant() {
+            return;
+        }
+        let ticket = self.ticket(shard);
+        let Ok(member) = MemberId::new(&member_id("initial-delay", ticket)) else { return };
+        let profile = Profile { instance: None, session_timeout_ms, ..first.profile.clone() };
+        let reserve = rules::Join { ticket, member, join_as: JoinAs::Unconfirmed, profile, ..first.clone() };
+        // The join that follows reports any error.
+        self.propose_classic(shard, group, Request::Join(reserve)).await.ok();
     }
 
     pub async fn sync_classic(

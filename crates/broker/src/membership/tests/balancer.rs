@@ -86,7 +86,8 @@ impl Fixture {
 
     async fn move_partition(&self, partition: u32, to: Vec<NodeId>) {
         let (topic, partition) = (self.topic.clone(), PartitionId(partition));
-        let request = MovePartition { topic, partition, to, unpin: false, validate_only: false };
+        let request =
+            MovePartition { any_factor: false, topic, partition, to, unpin: false, validate_only: false };
         self.broker().move_partition(&context(), request).await.unwrap();
     }
 }

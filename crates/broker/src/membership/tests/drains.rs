@@ -141,6 +141,7 @@ async fn a_manual_move_pins_a_partition_but_a_drain_still_moves_it() {
     let (broker, shard) = (fixture.broker(), fixture.shard);
     let is_pinned = || broker.core.read_controller(|state| state.is_pinned(shard)).unwrap();
     let request = |to: &[NodeId], validate_only| MovePartition {
+        any_factor: false,
         topic: fixture.topic.clone(),
         partition: PartitionId(0),
         to: to.to_vec(),

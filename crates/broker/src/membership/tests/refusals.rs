@@ -38,7 +38,14 @@ async fn send(fixture: &Fixture, request: Request) -> Result<(), Error> {
             broker
                 .move_partition(
                     &context(),
-                    MovePartition { topic, partition, to, unpin: false, validate_only: false },
+                    MovePartition {
+                        any_factor: false,
+                        topic,
+                        partition,
+                        to,
+                        unpin: false,
+                        validate_only: false,
+                    },
                 )
                 .await
         }

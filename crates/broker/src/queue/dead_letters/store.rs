@@ -20,7 +20,7 @@ use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
-use flotilla_types::{Offset, Reason, ShardId, TopicName, dead_letter, limits, record};
+use flotilla_types::{FeatureLevel, Offset, Reason, ShardId, TopicName, dead_letter, limits, record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +29,8 @@ use std::time::Duration;
 const BATCH_RECORDS: usize = 100;
 /// The size limit of an append. The first dead letter is included even if it is larger.
 const BATCH_BYTES: usize = 2 << 20;
-/// A larger record is not copied, because it would not fit into a batch together with the dead-letter headers.
-const COPY_MAX_BYTES: usize = limits::BATCH_MAX_BYTES - (16 << 10);
+/// A record is copied only if it fits into a batch together with this much for the dead-letter headers.
+const HEADERS_BYTES: usize = 16 << 10;
 /// The bounds of the exponential backoff between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -89,10 +89,13 @@ impl QueueManager {
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let mut cache = BatchCache::default();
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
+        let max_bytes =
+            if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
         for (offset, state) in &dead {
             let original = self.original(&queue.shard, &mut cache, *offset).await?;
             let source = queue.source(*offset);
-            let fits = original.as_ref().is_none_or(|original| original.record.len() <= COPY_MAX_BYTES);
+            let fits =
+                original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);
             let record = format::write(&source, state, original.as_ref(), policy.copy_value && fits);
             bytes += record.len();
             if bytes > BATCH_BYTES && !letters.is_empty() {

@@ -102,7 +102,8 @@ impl Encoder {
             .with_high_watermark(-1)
             .with_records(Some(Bytes::new()));
         if self.version >= 16
-            && let Some((leader, epoch)) = Endpoint::redirect(&call.service.broker.routes(), &error)
+            && let Some((leader, epoch)) =
+                Endpoint::redirect(&call.service.broker.routes(), &error, call.listener)
         {
             partition.current_leader.leader_id = leader.id;
             partition.current_leader.leader_epoch = epoch;

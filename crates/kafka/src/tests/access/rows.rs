@@ -2,8 +2,8 @@
 
 use super::Row;
 use crate::tests::{
-    Client, TOPIC, admin, batch, consumers, fetch_request, groups, metadata_request, name, produce_request,
-    transactions,
+    Client, TOPIC, acls, admin, batch, cluster, consumers, fetch_request, groups, metadata_request, name,
+    produce_request, quotas, scram, transactions,
 };
 use flotilla_broker::testing::Node;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -22,6 +22,7 @@ const GROUP: &str = "billing";
 /// Starts a node on which the groups [`GROUP`] and `secret` have offsets of the topics [`TOPIC`] and `secret`.
 pub(super) async fn populate() -> (Node, Client) {
     let (node, mut client) = groups::start().await;
+    node.await_level(flotilla_types::FeatureLevel::LATEST).await;
     node.topic("secret", 1, Default::default()).await;
     flotilla_testkit::eventually("the expected state", || {
         node.broker.routes().coordinators.iter().all(|shard| shard.leader.is_some())
@@ -37,7 +38,10 @@ pub(super) async fn populate() -> (Node, Client) {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [record_rows(), topic_rows(), group_rows(), transactions::access::rows()].into_iter().flatten().collect()
+    [record_rows(), topic_rows(), group_rows(), transactions::access::rows(), admin_rows()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn record_rows() -> Vec<Row> {
@@ -106,5 +110,28 @@ fn group_rows() -> Vec<Row> {
         Row::new(5, &ListGroupsRequest::default(), &[]).listing(),
         Row::new(0, &groups::delete_offsets(GROUP), &[delete, ("read", "topic:*", 29)]),
         Row::new(2, &groups::delete("missing"), &[delete]),
+    ]
+}
+
+fn admin_rows() -> Vec<Row> {
+    use kafka_protocol::messages::{
+        DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, ListPartitionReassignmentsRequest,
+    };
+    let [admin, alter, describe] =
+        ["admin", "alter", "describe"].map(|operation| [(operation, "cluster", 31)]);
+    let binding = (2, "other", 3, "User:other", "*", 3, 3);
+    vec![
+        Row::new(3, &acls::create(&[binding]), &admin),
+        Row::new(3, &acls::describe(binding), &admin),
+        Row::new(3, &acls::delete(binding), &admin),
+        Row::new(1, &quotas::alter(("user", Some("other")), &[("producer_byte_rate", Some(1.0))]), &admin),
+        Row::new(1, &quotas::describe(&[]), &admin),
+        Row::new(0, &scram::upsert("other", 1, "password"), &admin),
+        Row::new(0, &DescribeUserScramCredentialsRequest::default(), &admin),
+        Row::new(1, &cluster::reassign(Some(&[1])), &alter),
+        Row::new(0, &ListPartitionReassignmentsRequest::default(), &describe),
+        Row::new(2, &cluster::elect(0, None), &alter),
+        Row::new(4, &DescribeLogDirsRequest::default().with_topics(None), &describe).listing(),
+        Row::new(2, &cluster::quorum(), &describe),
     ]
 }

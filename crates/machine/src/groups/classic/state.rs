@@ -97,6 +97,11 @@ impl Classic {
         if identity.generation == self.head.generation { Ok(found) } else { Err(Error::IllegalGeneration) }
     }
 
+    /// Whether the group has neither members nor reserved ids.
+    pub fn is_vacant(&self) -> bool {
+        self.members.is_empty() && self.reserved.is_empty()
+    }
+
     /// The members that a rebalance is waiting for.
     pub fn blockers(&self) -> impl Iterator<Item = &MemberId> {
         let blockers = self.members.iter().filter(|(id, member)| match self.head.state {

@@ -1,8 +1,8 @@
-//! Compression of Kafka records. Decompression is bounded by [`expansion_limit`].
+//! Compression of Kafka records.
 
 use super::error::Error;
 use crate::batch::Compression;
-use crate::compression::{self, DecompressError, expansion_limit};
+use crate::compression::{self, DecompressError};
 use std::borrow::Cow;
 use std::io::Read;
 
@@ -47,45 +47,45 @@ impl Codec {
         }
     }
 
-    pub(super) fn decompress(self, input: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
+    pub(super) fn decompress(self, input: &[u8], limit: usize) -> Result<Cow<'_, [u8]>, Error> {
         let plain = match self {
             Self::None => return Ok(Cow::Borrowed(input)),
-            Self::Gzip => gzip(input),
-            Self::Snappy => snappy(input),
-            Self::Lz4 => frame(Compression::Lz4, input),
-            Self::Zstd => frame(Compression::Zstd, input),
+            Self::Gzip => gzip(input, limit),
+            Self::Snappy => snappy(input, limit),
+            Self::Lz4 => frame(Compression::Lz4, input, limit),
+            Self::Zstd => frame(Compression::Zstd, input, limit),
         };
         plain.map(Cow::Owned)
     }
 }
 
-fn frame(codec: Compression, input: &[u8]) -> Result<Vec<u8>, Error> {
+fn frame(codec: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     let mut plain = Vec::new();
     match compression::check_frame(codec, input)
-        .and_then(|()| compression::decompress(codec, input, &mut plain))
+        .and_then(|()| compression::decompress_within(codec, input, limit, &mut plain))
     {
         Ok(()) => Ok(plain),
-        Err(DecompressError::TooLarge { .. }) => Err(too_large(input)),
+        Err(DecompressError::TooLarge { .. }) => Err(too_large(input, limit)),
         Err(error) => Err(corrupt(error)),
     }
 }
 
-fn gzip(input: &[u8]) -> Result<Vec<u8>, Error> {
-    let (mut plain, limit) = (Vec::new(), expansion_limit(input.len()));
+fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
+    let mut plain = Vec::new();
     flate2::bufread::MultiGzDecoder::new(input)
         .take(limit as u64 + 1)
         .read_to_end(&mut plain)
         .map_err(corrupt)?;
-    if plain.len() > limit { Err(too_large(input)) } else { Ok(plain) }
+    if plain.len() > limit { Err(too_large(input, limit)) } else { Ok(plain) }
 }
 
-fn snappy(input: &[u8]) -> Result<Vec<u8>, Error> {
+fn snappy(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     let mut plain: Vec<u8> = Vec::new();
     let mut append = |block: &[u8]| -> Result<(), Error> {
         let start = plain.len();
         let end = start.saturating_add(snap::raw::decompress_len(block).map_err(corrupt)?);
-        if end > expansion_limit(input.len()) {
-            return Err(too_large(input));
+        if end > limit {
+            return Err(too_large(input, limit));
         }
         plain.resize(end, 0);
         snap::raw::Decoder::new().decompress(block, &mut plain[start..]).map_err(corrupt)?;
@@ -107,8 +107,8 @@ fn snappy(input: &[u8]) -> Result<Vec<u8>, Error> {
     Ok(plain)
 }
 
-fn too_large(input: &[u8]) -> Error {
-    Error::Expansion { compressed: input.len(), limit: expansion_limit(input.len()) }
+fn too_large(input: &[u8], limit: usize) -> Error {
+    Error::Expansion { compressed: input.len(), limit }
 }
 
 fn corrupt(error: impl std::fmt::Display) -> Error {

@@ -59,12 +59,14 @@ pub enum Error {
         delta: u32,
     },
     /// One record is too large.
-    #[error("record {index} has {bytes} bytes, limit {max}", max = limits::KAFKA_RECORD_MAX_BYTES)]
+    #[error("record {index} has {bytes} bytes, limit {limit}")]
     RecordTooLarge {
         /// The record's index in the batch.
         index: u32,
         /// Its uncompressed size.
         bytes: usize,
+        /// The limit that applied.
+        limit: usize,
     },
     /// One record has too many headers.
     #[error("record {index} has {count} headers, limit {max}", max = limits::RECORD_MAX_HEADERS)]

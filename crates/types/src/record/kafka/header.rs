@@ -112,6 +112,6 @@ impl Header {
 
     /// The uncompressed records of the body that this header was read from.
     pub fn decompress<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
-        self.codec()?.decompress(&body[HEADER_LEN..])
+        self.codec()?.decompress(&body[HEADER_LEN..], crate::limits::BODY_MAX_BYTES)
     }
 }

@@ -1,9 +1,12 @@
 //! Parses the uncompressed records of a Kafka batch, without copying them or trusting a length.
 
 use super::error::Error;
-use super::header::{Header, NO_TIMESTAMP};
+use super::header::{Header, LOG_APPEND_TIME, NO_TIMESTAMP};
 use crate::limits;
 use crate::time::TimestampMs;
+
+/// The largest record with its encoding. With dead-letter headers, it still fits in a body.
+const ENCODED_MAX_BYTES: usize = limits::LARGE_RECORD_MAX_BYTES + (64 << 10);
 
 /// The key and the nullable value of a record header.
 pub(super) type RecordHeader<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -21,6 +24,9 @@ pub(super) struct Records<'a> {
     input: Input<'a>,
     declared: u32,
     base_timestamp: TimestampMs,
+    /// The timestamp of all records, if the batch has the type `LogAppendTime`.
+    append_time: Option<TimestampMs>,
+    pub max_bytes: usize,
     headers: Vec<RecordHeader<'a>>,
 }
 
@@ -30,6 +36,8 @@ impl<'a> Records<'a> {
             input: Input { rest: plain, index: 0 },
             declared: header.record_count as u32,
             base_timestamp: header.base_timestamp,
+            append_time: (header.attributes & LOG_APPEND_TIME != 0).then_some(header.max_timestamp),
+            max_bytes: ENCODED_MAX_BYTES,
             headers: Vec::new(),
         }
     }
@@ -63,11 +71,11 @@ impl<'a> Records<'a> {
         if !fields.rest.is_empty() {
             return Err(Error::Malformed(index));
         }
-        if bytes > limits::KAFKA_RECORD_MAX_BYTES {
-            return Err(Error::RecordTooLarge { index, bytes });
+        if bytes > self.max_bytes {
+            return Err(Error::RecordTooLarge { index, bytes, limit: self.max_bytes });
         }
         self.input.index += 1;
-        let timestamp = (timestamp != NO_TIMESTAMP).then_some(timestamp);
+        let timestamp = self.append_time.or((timestamp != NO_TIMESTAMP).then_some(timestamp));
         Ok(Some(Record { index, offset_delta, timestamp, key, value }))
     }
 

@@ -114,7 +114,7 @@ impl Server {
         );
         let echo = Echo { authenticator, broker: Arc::clone(broker) };
         let clock = Arc::new(SystemClock::new());
-        task.spawn(listener::serve(socket, echo, settings, phases.clone(), metrics.clone(), clock));
+        task.spawn(listener::serve(vec![socket], echo, settings, phases.clone(), metrics.clone(), clock));
         Self { address, phases, metrics, task }
     }
 

@@ -83,7 +83,7 @@ async fn an_update_keeps_concurrent_changes() {
         updated.expect(200, text);
     }
     admin.edit(&old, &[("retention", "8d")]).await.expect(409, "retention changed to \"30d\"");
-    admin.edit(&old, &[("max_batch_bytes", "12")]).await.expect(400, "expected 1KiB to 8MiB");
+    admin.edit(&old, &[("max_batch_bytes", "12")]).await.expect(400, "expected 1KiB to 64MiB");
     admin.edit(&old, &[("labels", "a=1\na=2")]).await.expect(400, "a is specified more than once");
     fill(&mut admin, UPDATE, &[("labels", "")])
         .await

@@ -1,22 +1,31 @@
 //! The Kafka configs that are topic settings.
 
+use flotilla_types::limits::LARGE_RECORD_MAX_BYTES;
 use flotilla_types::topic::{Retention, SETTINGS, Setting, Value};
 use std::time::Duration;
 
 /// A longer retention, such as Java's `Long.MAX_VALUE`, is stored as unlimited, so that all gRPC clients can represent it.
 const RETENTION_MAX_MS: u64 = 1000 * 365 * 24 * 3600 * 1000;
 
-#[derive(Clone, Copy)]
-pub(super) enum Native {
+/// A Kafka config that is a topic setting.
+#[derive(Clone, Copy, Debug)]
+pub enum Native {
+    /// `retention.ms`.
     Retention,
+    /// `retention.bytes`.
     RetentionBytes,
+    /// `max.message.bytes`.
     MaxBatchBytes,
+    /// `cleanup.policy`.
     Cleanup,
+    /// `delete.retention.ms`.
     TombstoneRetention,
+    /// `min.compaction.lag.ms`.
     MinCompactionLag,
 }
 
 impl Native {
+    /// The setting.
     pub fn setting(self) -> &'static Setting {
         let name = match self {
             Self::Retention => "retention",
@@ -35,7 +44,7 @@ impl Native {
         matches!(self, Self::TombstoneRetention | Self::MinCompactionLag)
     }
 
-    /// Converts a validated value. A retention is a lower bound, so it is rounded up to the setting's minimum.
+    /// Converts a validated value. It is adjusted to the setting's range.
     pub fn value(self, text: &str) -> Option<Value> {
         let limit = text.parse::<u64>().ok();
         let value = match self {
@@ -44,7 +53,7 @@ impl Native {
                 Value::Retention(time.map_or(Retention::Unlimited, Retention::For))
             }
             Self::RetentionBytes => Value::SizeLimit(limit?),
-            Self::MaxBatchBytes => Value::Size(limit? as u32),
+            Self::MaxBatchBytes => Value::Size(limit?.min(LARGE_RECORD_MAX_BYTES as u64) as u32),
             Self::Cleanup => self.setting().parse(text).ok()??,
             Self::TombstoneRetention | Self::MinCompactionLag => {
                 self.setting().nearest_duration(Duration::from_millis(limit?))?
@@ -56,7 +65,7 @@ impl Native {
 }
 
 /// Formats a setting in Kafka's notation.
-pub(super) fn format(value: Value) -> String {
+pub fn format(value: Value) -> String {
     match value {
         Value::Retention(Retention::Unlimited) => "-1".to_owned(),
         Value::Retention(Retention::For(time)) | Value::Duration(time) => time.as_millis().to_string(),
