@@ -59,6 +59,15 @@ pub(crate) struct Writer {
     pub schemas: Arc<SchemaCache>,
 }
 
+/// The rules that a Kafka batch may be exempt from.
+#[derive(Clone, Copy, Default)]
+struct Relaxed {
+    /// See [`Append::any_sequence`].
+    any_sequence: bool,
+    /// `min.insync.replicas` does not apply.
+    majority_only: bool,
+}
+
 impl Deref for Writer {
     type Target = Core;
 
@@ -106,23 +115,22 @@ impl Writer {
     ) -> Pending {
         // One negative base timestamp marks a Kafka batch. From this API, it is rejected like the others.
         request.header.base_timestamp = request.header.base_timestamp.max(-1);
-        self.submit(context, request, permit, false).await
+        self.submit(context, request, permit, Relaxed::default()).await
     }
 
-    /// For `any_sequence`, see [`Append::any_sequence`].
     async fn submit(
         self: &Arc<Self>,
         context: &Context,
         mut request: Request,
         permit: Permit,
-        any_sequence: bool,
+        relaxed: Relaxed,
     ) -> Pending {
         self.metrics.produce_requests.inc();
         let begun = self.clock.monotonic();
         let mut trace =
             request.trace.take().unwrap_or_else(|| ProduceTrace::new(begun, Carried::Absent, None));
         trace.set_request(&request);
-        let proposed = self.propose(context, request, permit, any_sequence, begun, &mut trace).await;
+        let proposed = self.propose(context, request, permit, relaxed, begun, &mut trace).await;
         proposed.unwrap_or_else(|error| self.reject(error)).with_trace(trace)
     }
 
@@ -136,7 +144,7 @@ impl Writer {
         context: &Context,
         request: Request,
         permit: Permit,
-        any_sequence: bool,
+        relaxed: Relaxed,
         begun: Monotonic,
         trace: &mut ProduceTrace,
     ) -> Result<Pending, Error> {
@@ -207,7 +215,7 @@ impl Writer {
             dedup_window_ms: dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
             max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
-            any_sequence,
+            any_sequence: relaxed.any_sequence,
         };
         if topic.kafka.has_append_time {
             timestamps::apply_append_time(&mut append, &mut request.body)?;
@@ -230,7 +238,7 @@ impl Writer {
         let required = in_sync::Required::new(
             &routes,
             &shard,
-            topic.kafka.min_in_sync,
+            if relaxed.majority_only { 0 } else { topic.kafka.min_in_sync },
             located.leadership.voters.len(),
             left,
         )?;

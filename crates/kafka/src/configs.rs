@@ -12,6 +12,7 @@ pub(crate) use entry::Entry;
 use crate::admin::{self, Changes, Status};
 use crate::call::Call;
 use crate::errors::{Code, Error};
+use flotilla_broker::TopicEdit;
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::FeatureLevel;
 use kafka_protocol::protocol::StrBytes;
@@ -47,9 +48,8 @@ impl<'a> Alteration<'a> {
         let name = admin::topic_name(self.name)?;
         let routes = call.service.broker.routes();
         let edit = |current: &TopicRoute| {
-            topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)
+            check_level(call, topic::edit(&current.config, &current.labels, &parsed, &routes.topic_defaults)?)
         };
-        check_level(call, &parsed)?;
         let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
         edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
         if !self.validate_only {
@@ -99,16 +99,18 @@ pub(crate) async fn alter<'a>(
     statuses
 }
 
-/// Older nodes would not replace timestamps.
-pub(crate) fn check_level(call: &Call<'_>, changes: &[(&str, Change<'_>)]) -> Result<(), Error> {
-    let sets_append_time = changes
-        .iter()
-        .any(|(_, change)| matches!(change, Change::Set(value) if value.trim() == "LogAppendTime"));
-    if sets_append_time && !call.service.broker.has_level(FeatureLevel::V0_2) {
-        let message = "LogAppendTime requires feature level 15; upgrade all nodes, then run `flotilla cluster upgrade finalize`";
-        return Err(Error::new(Code::InvalidConfig, message));
+/// Rejects labels whose effect older nodes would ignore.
+pub(crate) fn check_level(call: &Call<'_>, edit: TopicEdit) -> Result<TopicEdit, String> {
+    let values = [("message.timestamp.type", "LogAppendTime"), ("cleanup.policy", "")];
+    let is_set = |(name, value): &(&str, &str)| {
+        edit.labels.get(&format!("kafka.{name}")).is_some_and(|set| set == value)
+    };
+    match values.into_iter().find(is_set).filter(|_| !call.service.broker.has_level(FeatureLevel::V0_2)) {
+        Some((name, value)) => Err(format!(
+            "{name}={value} requires feature level 15; upgrade all nodes, then run `flotilla cluster upgrade finalize`"
+        )),
+        None => Ok(edit),
     }
-    Ok(())
 }
 
 pub(crate) fn unsupported_resource(resource_type: i8) -> Error {

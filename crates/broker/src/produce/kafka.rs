@@ -1,6 +1,6 @@
 //! Parses a batch in Kafka's format, and passes it to the produce path that both APIs share.
 
-use super::{Error, KafkaSession, Pending, Permit, Request, Writer};
+use super::{Error, KafkaSession, Pending, Permit, Relaxed, Request, Writer};
 use crate::context::Context;
 use bytes::Bytes;
 use flotilla_types::record::kafka;
@@ -27,6 +27,8 @@ pub struct KafkaRequest {
     pub client_id: Option<Arc<str>>,
     /// The transactional id of the request. Ignored unless the batch is transactional.
     pub transactional_id: Option<TransactionalId>,
+    /// Whether the request has `acks=all`. Otherwise, a majority is enough regardless of `min.insync.replicas`.
+    pub waits_for_all: bool,
 }
 
 impl Writer {
@@ -38,7 +40,8 @@ impl Writer {
         permit: Permit,
     ) -> Pending {
         let mut trace = self.start_trace(Carried::Absent, None);
-        let KafkaRequest { topic, partition, records, timeout, client_id, transactional_id } = request;
+        let KafkaRequest { topic, partition, records, timeout, client_id, transactional_id, waits_for_all } =
+            request;
         trace.set_kafka(&topic, partition, client_id);
         let batch = match self.parse_kafka(&records, transactional_id.is_some()) {
             Ok(batch) => batch,
@@ -58,7 +61,9 @@ impl Writer {
             transactional_id: transactional_id.filter(|_| batch.header.transactional),
             ..Request::new(topic, partition, batch)
         };
-        self.submit(context, request, permit, any_sequence).await.with_tracked(tracked)
+        self.submit(context, request, permit, Relaxed { any_sequence, majority_only: !waits_for_all })
+            .await
+            .with_tracked(tracked)
     }
 
     fn parse_kafka(&self, records: &Bytes, has_transactional_id: bool) -> Result<Batch, Error> {

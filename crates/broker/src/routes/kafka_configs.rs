@@ -33,7 +33,7 @@ pub struct KafkaConfigs {
     pub max_before_ms: Option<i64>,
     /// How far a timestamp may be after it.
     pub max_after_ms: Option<i64>,
-    /// The settings that the topic takes from the defaults.
+    /// The settings that the topic takes from the defaults, or that its other configs override.
     pub(super) inherited: Vec<Entry>,
     /// The topic's Kafka labels and the defaults; empty if it has no Kafka label of its own.
     pub(crate) labels: Labels,
@@ -51,6 +51,13 @@ impl KafkaConfigs {
             let is_unset = config.get(native.setting()).is_none() && !own.contains_key(label);
             Some((native.setting(), native.value(defaults.get(label).filter(|_| is_unset)?)))
         });
+        let mut inherited: Vec<Entry> = inherited.collect();
+        // Without a cleanup policy, nothing is deleted.
+        if own.get("kafka.cleanup.policy").is_some_and(String::is_empty) && !config.is_compacted() {
+            inherited.extend(
+                [Native::Retention, Native::RetentionBytes].map(|limit| (limit.setting(), limit.value("-1"))),
+            );
+        }
         let kafka = || own.iter().filter(|(name, _)| name.starts_with("kafka."));
         let merged = defaults.iter().filter(|_| kafka().next().is_some()).chain(kafka());
         Self {
@@ -59,7 +66,7 @@ impl KafkaConfigs {
             min_in_sync: number("kafka.min.insync.replicas").unwrap_or(0) as usize,
             max_before_ms: bound("kafka.message.timestamp.before.max.ms"),
             max_after_ms: bound("kafka.message.timestamp.after.max.ms"),
-            inherited: inherited.collect(),
+            inherited,
             labels: merged.map(|(name, value)| (name.clone(), value.clone())).collect(),
         }
     }

@@ -96,9 +96,9 @@ fn parse(call: &Call<'_>, requested: &CreatableTopic, validate_only: bool) -> Re
         let null = || Error::new(Code::InvalidConfig, format!("config {name:?} has a null value"));
         configs.push((name, Change::Set(config.value.as_deref().ok_or_else(null)?)));
     }
-    check_level(call, &configs)?;
     let defaults = &call.service.broker.routes().topic_defaults;
     let edit = topic::edit(&TopicSettings::default(), &BTreeMap::new(), &configs, defaults)
+        .and_then(|edit| check_level(call, edit))
         .map_err(|why| Error::new(Code::InvalidConfig, why))?;
     let replication_factor =
         count("replication factor", requested.replication_factor.into(), REPLICATION_MAX)

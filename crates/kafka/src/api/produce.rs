@@ -109,7 +109,15 @@ async fn propose(
     // The broker rejects a transactional batch without an id, and ignores the id for other batches.
     let transactional_id =
         request.transactional_id.as_ref().and_then(|id| transactions::transactional_id(id).ok());
-    let batch = KafkaRequest { topic, partition, records, timeout, client_id, transactional_id };
+    let batch = KafkaRequest {
+        topic,
+        partition,
+        records,
+        timeout,
+        client_id,
+        transactional_id,
+        waits_for_all: request.acks == -1,
+    };
     let pending = call.service.broker.produce_kafka(&call.context, call.session, batch, permit).await;
     call.throttle = call.throttle.max(pending.throttle_time());
     Ok(pending)

@@ -62,9 +62,10 @@ impl Rule {
                 .ok()
                 .filter(|ratio| (0.0..=1.0).contains(ratio))
                 .map(|ratio| format!("{ratio:?}")),
-            Self::ListOf(choices) => {
-                (!list().is_empty() && items(text).all(|item| choices.contains(&item))).then(list)
-            }
+            Self::ListOf(choices) => items(text).all(|item| choices.contains(&item)).then(|| {
+                let mut seen = std::collections::HashSet::new();
+                items(text).filter(|item| seen.insert(*item)).collect::<Vec<_>>().join(",")
+            }),
             Self::Replicas => (text == "*" || items(text).all(is_replica)).then(list),
             Self::Version => {
                 let is_version = (3..=16).contains(&text.len())
@@ -85,7 +86,7 @@ impl Rule {
             Self::Long(min) => format!("a 64-bit integer of at least {min}"),
             Self::GzipLevel => "an integer from 1 to 9, or -1".to_owned(),
             Self::Ratio => "a number from 0 to 1".to_owned(),
-            Self::ListOf(choices) => format!("one or more of {}", choices.join(", ")),
+            Self::ListOf(choices) => format!("a list of {}", choices.join(", ")),
             Self::Replicas => "* or a list of PARTITION:BROKER".to_owned(),
             Self::Version => "a version such as 2.8 or 3.0-IV1".to_owned(),
         }

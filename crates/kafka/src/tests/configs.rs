@@ -39,8 +39,8 @@ async fn all_apis_validate_values_alike() {
         ),
         (
             "cleanup.policy",
-            &["delete", "compact", "delete,compact", "compact,delete"],
-            &["compact+delete", "Delete", ""],
+            &["delete", "compact", "delete,compact", "compact,delete", ""],
+            &["compact+delete", "Delete"],
         ),
         ("delete.retention.ms", &["0", "100", "9223372036854775807"], &["-1"]),
         ("min.compaction.lag.ms", &["0", "100", "9223372036854775807"], &["-1"]),

@@ -157,7 +157,7 @@ async fn the_topic_limits_large_records() {
 async fn min_insync_replicas_above_the_majority_is_enforced() {
     let cluster = Cluster::start(3, |_| {}).await;
     let (leader, mut client) = connect_to_cluster(&cluster, true).await;
-    let request = produce_request(0, batch("a")).with_timeout_ms(500);
+    let request = produce_request(0, batch("a")).with_acks(-1).with_timeout_ms(500);
     set(&mut client, "min.insync.replicas", "4").await;
     assert_eq!(client.produce(&request).await, (0, 0));
     let controller = client.service.broker.routes().controller.unwrap().0;
@@ -170,8 +170,9 @@ async fn min_insync_replicas_above_the_majority_is_enforced() {
     );
     eventually("the node to be offline", || !client.service.broker.routes().nodes[&follower].online).await;
     assert_eq!(client.produce(&request).await, (19, -1));
+    assert_eq!(client.produce(&request.clone().with_acks(1)).await, (0, 2));
     set(&mut client, "min.insync.replicas", "2").await;
-    assert_eq!(client.produce(&request).await, (0, 2));
+    assert_eq!(client.produce(&request).await, (0, 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,6 +214,8 @@ async fn cluster_defaults_apply_unless_the_topic_has_its_own_value() {
     let removed = defaults(&[("log.retention.ms", 1, ""), ("leader.replication.throttled.rate", 1, "")]);
     assert_eq!(client.call(1, &removed).await.responses[0].error_code, 0);
     assert_eq!(route().resolved.retention, Some(Duration::from_secs(7 * 24 * 3600)));
+    set(&mut client, "cleanup.policy", "").await;
+    assert_eq!(route().resolved.retention, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -362,6 +362,8 @@ pub struct TopicConfig {
     /// schema_subject and feature level 15.
     #[prost(string, tag = "15")]
     pub schema_message: ::prost::alloc::string::String,
+    #[prost(string, tag = "16")]
+    pub schema_extra_subjects: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {

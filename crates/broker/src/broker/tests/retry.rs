@@ -176,7 +176,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<controller::DeleteTopic>(), &DELETE_BY_ID).await;
     table.row(admin, controller::DeleteTopic { id: None, ..sample() }, &DELETE_BY_NAME).await;
     table.row(admin, sample::<controller::TrimPartition>(), &TRIM).await;
-    table.row(admin, sample::<admin::defaults::SetTopicDefaults>(), &DELETE_BY_ID).await;
+    table.row(admin, sample::<admin::defaults::SetTopicDefaults>(), &CONTROLLER_WRITE).await;
     table.row(core, control::version::GetVersion, &CONTROLLER_READ).await;
     table.row(admin, sample::<controller::AllocateProducerIds>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::reconcile::RegisterNode>(), &CONTROLLER_WRITE).await;

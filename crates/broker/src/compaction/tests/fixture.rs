@@ -141,6 +141,7 @@ impl Fixture {
             builder.push(index, 0, parts.next(), parts.next(), &[]);
         }
         let request = produce::KafkaRequest {
+            waits_for_all: true,
             topic: self.target.topic.clone(),
             partition: self.target.partition,
             records: testing::framed(&testing::compressed(&builder.finish(), codec)),

@@ -39,6 +39,7 @@ pub(crate) async fn produce_kafka_to(node: &Node, partition: PartitionId, body: 
     let records = testing::framed(body);
     let permit = node.broker.admit_frame(records.len()).await.split(records.len());
     let request = produce::KafkaRequest {
+        waits_for_all: true,
         transactional_id: None,
         topic: topic(),
         partition,

@@ -33,6 +33,7 @@ fn sequenced(sequence: i32) -> Bytes {
 async fn begin(broker: &Broker, caller: &Context, session: &KafkaSession, records: Bytes) -> Pending {
     let permit = broker.admit_frame(records.len() + 100).await.split(records.len());
     let request = KafkaRequest {
+        waits_for_all: true,
         transactional_id: None,
         topic: orders(),
         partition: PartitionId(0),

@@ -156,6 +156,7 @@ async fn kafka_batches_are_checked_and_their_errors_are_bounded() {
         [(vec!["{}", "\0\0\0\0\x01{}"], 0), (vec!["{}", "[]"], 1), (vec!["[]"; 10_001], 10_000)]
     {
         let request = produce::KafkaRequest {
+            waits_for_all: true,
             transactional_id: None,
             topic: topic.clone(),
             partition: flotilla_types::PartitionId(0),

@@ -105,6 +105,7 @@ impl Client {
     async fn send(&self, cluster: &Cluster, partition: u32, sequence: i32) -> Result<u64, Reason> {
         let stamp = (self.holder.producer.get() as i64, self.holder.epoch.to_kafka(), sequence);
         let batch = KafkaRequest {
+            waits_for_all: true,
             topic: topic(),
             partition: PartitionId(partition),
             records: testing::transactional(&testing::batch(&["v"], 1, Some(stamp))),
