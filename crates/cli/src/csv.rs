@@ -157,8 +157,9 @@ pub(crate) fn is_separator_hint(line: &[u8]) -> bool {
 }
 
 fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
+    let is_padded = cells.iter().flatten().any(|name| name.trim() != name);
     let columns: Vec<String> =
-        cells.into_iter().map(|cell| cell.unwrap_or_default().to_ascii_lowercase()).collect();
+        cells.into_iter().map(|cell| cell.unwrap_or_default().trim().to_ascii_lowercase()).collect();
     for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.is_empty()) {
         if !COLUMNS.contains(&column.as_str()) {
             let shown: String = column.chars().take(80).collect();
@@ -170,6 +171,9 @@ fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
         if columns[..index].contains(column) {
             return Err(format!("the header row has the column {column} twice"));
         }
+    }
+    if is_padded {
+        warn("the header row has spaces around a name; in the other rows, such spaces are part of the cell");
     }
     Ok(columns)
 }

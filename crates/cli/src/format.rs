@@ -96,6 +96,12 @@ impl Format {
         self.uses(&['v']).is_some() && !self.pieces.iter().any(is_binary)
     }
 
+    /// Whether it prints the key, and only as plain text. The other styles keep the stored bytes for `flotilla produce`.
+    pub(crate) fn has_text_key(&self) -> bool {
+        let is_styled = |piece: &Piece| matches!(piece, Piece::Field('k', style) if *style != Style::Plain);
+        self.uses(&['k']).is_some() && !self.pieces.iter().any(is_styled)
+    }
+
     /// Prints a record into `out`.
     pub fn print(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
         for piece in &self.pieces {

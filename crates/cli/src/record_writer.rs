@@ -11,7 +11,7 @@ use crate::warnings::warn;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use flotilla_client::{Admin, ConsumedRecord};
-use flotilla_export::json::append_decoded;
+use flotilla_export::json::{DECODED_KEY, append_decoded};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
 
@@ -154,8 +154,19 @@ impl Writer {
     /// Fetches a record's schema, if the output needs it. It must precede [`Self::write`].
     pub(crate) async fn prepare(&self, admin: &Admin, record: &ConsumedRecord) -> Result<(), Failed> {
         match &self.layout {
-            Layout::Format(format) if !format.has_text_value() => Ok(()),
-            Layout::Format(_) | Layout::Json => self.decoder.prepare(admin, record).await,
+            Layout::Format(format) => {
+                if format.has_text_key() {
+                    self.decoder.prepare_key(admin, record).await?;
+                }
+                if format.has_text_value() {
+                    self.decoder.prepare(admin, record).await?;
+                }
+                Ok(())
+            }
+            Layout::Json => {
+                self.decoder.prepare_key(admin, record).await?;
+                self.decoder.prepare(admin, record).await
+            }
             Layout::Csv(csv) => {
                 if csv.needs_header() && self.decoder.has_schema(admin, record).await? {
                     csv.add_schema_column();
@@ -184,7 +195,11 @@ impl Writer {
         match &self.layout {
             Layout::Format(format) => {
                 let json = if format.has_text_value() { self.decoder.decode(record) } else { None };
-                let decoded = json.map(|json| ConsumedRecord { value: Some(json.into()), ..record.clone() });
+                let mut decoded =
+                    json.map(|json| ConsumedRecord { value: Some(json.into()), ..record.clone() });
+                if let Some(key) = format.has_text_key().then(|| self.decoder.decode_key(record)).flatten() {
+                    decoded.get_or_insert_with(|| record.clone()).key = Some(key.into());
+                }
                 let print = if is_terminal { Format::print_escaped } else { Format::print };
                 print(format, decoded.as_ref().unwrap_or(record), out);
             }
@@ -193,6 +208,9 @@ impl Writer {
                 let mut line = to_json(record);
                 for (name, value) in fields {
                     line[*name] = value.clone();
+                }
+                if let Some(key) = self.decoder.decode_key_to_value(record) {
+                    line[DECODED_KEY] = key;
                 }
                 let mut line = line.to_string();
                 if let Some(json) = self.decoder.decode(record)

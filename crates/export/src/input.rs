@@ -5,7 +5,7 @@ mod embedded;
 pub use embedded::items;
 
 use crate::from_base64;
-use crate::json::{DECODED, base64_object, parse};
+use crate::json::{DECODED, DECODED_KEY, base64_object, parse};
 use flotilla_types::TimestampMs;
 use serde_json::{Map, Value};
 
@@ -75,6 +75,7 @@ pub fn from_json(line: &[u8]) -> Result<(Input, ValueInfo), String> {
         return Err(format!("expected a record object with the fields {READ}, found {}", kind(&parsed)));
     };
     fields.remove(DECODED);
+    fields.remove(DECODED_KEY);
     if !fields.contains_key("stored_offset") {
         return from_fields(fields).map(|(record, info)| (record, ValueInfo { decoded, ..info }));
     }

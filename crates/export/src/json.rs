@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 /// The field with the value as JSON, if it has a schema. `value` always has the stored bytes.
 pub const DECODED: &str = "decoded";
+/// The same for the key. Input ignores it.
+pub const DECODED_KEY: &str = "decoded_key";
 
 /// Maximum size of a record before decoding. The largest record fits even if all of its bytes are escaped in JSON.
 pub const ENCODED_MAX_BYTES: usize = 8 << 20;

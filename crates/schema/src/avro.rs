@@ -1,6 +1,7 @@
 //! Avro schemas as a table of types, following version 1.12 of the specification.
 
 mod parse;
+mod redefinition;
 
 mod bundle;
 mod compare;
@@ -15,6 +16,7 @@ pub(crate) use parse::parse;
 pub(crate) use read::{decode, validate};
 pub(crate) use write::encode;
 
+use crate::error::ParseError;
 use crate::exact::Json;
 use logical::Logical;
 
@@ -24,6 +26,11 @@ type TypeId = usize;
 pub(crate) struct Schema {
     types: Vec<Type>,
     root: TypeId,
+    /// The first problem for which Java's parser would refuse a new schema. It does not affect values.
+    pub defect: Option<ParseError>,
+    /// The problems that Confluent's registry tolerates in a new schema.
+    pub warnings: Vec<ParseError>,
+    pub has_comments: bool,
 }
 
 #[derive(Default)]
@@ -65,7 +72,9 @@ struct Field {
     name: String,
     aliases: Vec<String>,
     type_id: TypeId,
+    /// `None` if it is invalid.
     default: Option<Json>,
+    declares_default: bool,
 }
 
 impl Schema {

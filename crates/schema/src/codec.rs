@@ -1,7 +1,8 @@
 //! Validation and conversion of record values.
 
 use crate::error::ValueError;
-use crate::{avro, json, protobuf, wire};
+use crate::{Schema, avro, json, protobuf, wire};
+use std::collections::BTreeSet;
 
 /// Validates and converts the values of a schema, or of one message of a Protobuf schema.
 ///
@@ -25,6 +26,23 @@ pub enum Times {
     Text,
 }
 
+/// The options of [`Codec::decode_with`].
+#[derive(Clone, Copy, Debug)]
+pub struct Style<'a> {
+    /// The notation of Avro's times.
+    pub times: Times,
+    /// Whether to write the Protobuf fields that have their default value and no presence.
+    pub has_defaults: bool,
+    /// Further schemas that declare the content of a `google.protobuf.Any`.
+    pub types: &'a [Schema],
+}
+
+impl From<Times> for Style<'_> {
+    fn from(times: Times) -> Self {
+        Self { times, has_defaults: false, types: &[] }
+    }
+}
+
 impl<'a> Codec<'a> {
     /// Checks a value without building it in memory, and reports the first mismatch.
     ///
@@ -39,7 +57,8 @@ impl<'a> Codec<'a> {
 
     /// Converts JSON to a valid value. Protobuf and Avro refuse unknown fields, and JSON Schema returns its input.
     ///
-    /// Accepts the output of [`Self::decode`]. An Avro union may be written with or without the name of its branch.
+    /// Accepts the output of [`Self::decode`], unless an `Any` has a type that the schema does not declare. An Avro
+    /// union may be written with or without the name of its branch.
     pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, ValueError> {
         let value = match self.0 {
             Target::Json(_) => json.to_vec(),
@@ -54,22 +73,31 @@ impl<'a> Codec<'a> {
     ///
     /// Protobuf uses its canonical JSON mapping, which omits unknown fields. Avro uses its JSON encoding, except that a
     /// union with only one branch besides `null` is written without the name of the branch, and that
-    /// decimals, UUIDs and durations are not written as their bytes.
+    /// decimals, UUIDs and durations are not written as their bytes. An `Any` that cannot be converted has its
+    /// content in `@value`, as base64.
     pub fn decode(&self, value: &[u8]) -> Result<String, ValueError> {
         self.decode_with(value, Times::Integers)
     }
 
     /// Like [`Self::decode`], with a choice of notation.
-    pub fn decode_with(&self, value: &[u8], times: Times) -> Result<String, ValueError> {
+    pub fn decode_with<'s>(&self, value: &[u8], style: impl Into<Style<'s>>) -> Result<String, ValueError> {
+        let style = style.into();
         let json = match self.0 {
             Target::Json(schema) => schema.validate(value).map(|()| value.to_vec())?,
             Target::Protobuf(message) => {
                 message.validate(value)?;
-                protobuf::decode(message.descriptor(), value)?
+                protobuf::decode(message.descriptor(), value, style)?
             }
-            Target::Avro(schema) => avro::decode(schema, value, times)?,
+            Target::Avro(schema) => avro::decode(schema, value, style.times)?,
         };
         String::from_utf8(json).map_err(ValueError::new)
+    }
+
+    /// The full names of the messages in the value's `Any` fields that neither this schema nor `types` declares.
+    pub fn unknown_types(&self, value: &[u8], types: &[Schema]) -> BTreeSet<String> {
+        let unknown =
+            |message: protobuf::Message<'_>| protobuf::unknown_types(message.descriptor(), value, types);
+        self.message().map(unknown).unwrap_or_default()
     }
 
     /// The full name of the Protobuf message, or `None` for the other formats.

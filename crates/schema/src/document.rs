@@ -4,12 +4,15 @@ use crate::error::{ParseError, too_deep};
 use crate::limits::DEPTH_MAX;
 use crate::source::Source;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
 pub(crate) struct Document<'a> {
     pub source: Source<'a>,
     pub root: Value,
+    /// The text of the source, with spaces in place of comments.
+    json: Cow<'a, str>,
 }
 
 #[derive(PartialEq)]
@@ -21,28 +24,47 @@ enum Segment {
 impl<'a> Document<'a> {
     /// Also refuses duplicate keys, because `serde_json` would silently drop one of them.
     pub fn parse(source: Source<'a>) -> Result<Self, ParseError> {
-        if let Some(offset) = excess_nesting(source.text.as_bytes(), DEPTH_MAX) {
+        let document = Self::read(source, source.text.into())?;
+        match document.duplicate_key() {
+            Some(offset) => Err(source.error_at(offset, "duplicate key")),
+            None => Ok(document),
+        }
+    }
+
+    /// Like Avro's Java parser, skips comments and uses the last value of a duplicate key.
+    pub fn parse_like_java(source: Source<'a>) -> Result<Self, ParseError> {
+        Self::read(source, blank_comments(source.text))
+    }
+
+    fn read(source: Source<'a>, json: Cow<'a, str>) -> Result<Self, ParseError> {
+        if let Some(offset) = excess_nesting(json.as_bytes(), DEPTH_MAX) {
             return Err(source.error_at(offset, too_deep()));
         }
-        let root = serde_json::from_str(source.text).map_err(|error| {
+        let root = serde_json::from_str(&json).map_err(|error| {
             let offset = source.offset(error.line().saturating_sub(1), error.column().saturating_sub(1));
             source.error_at(offset, format!("invalid JSON: {}", without_position(&error)))
         })?;
+        Ok(Self { source, root, json })
+    }
+
+    /// The offset of the first comment.
+    pub fn comment(&self) -> Option<usize> {
+        self.json.bytes().zip(self.source.text.bytes()).position(|(read, written)| read != written)
+    }
+
+    /// The offset of the first value whose key is a duplicate.
+    pub fn duplicate_key(&self) -> Option<usize> {
         let mut keys: Vec<BTreeSet<String>> = Vec::new();
-        let duplicate = find_value(source.text, |path| {
+        find_value(&self.json, |path| {
             keys.resize_with(path.len(), BTreeSet::new);
             matches!(path.last(), Some(Segment::Key(key)) if !keys[path.len() - 1].insert(key.clone()))
-        });
-        match duplicate {
-            Some(offset) => Err(source.error_at(offset, "duplicate key")),
-            None => Ok(Self { source, root }),
-        }
+        })
     }
 
     /// An error at `value`, which must be borrowed from this document.
     pub fn error(&self, value: &Value, message: impl Display) -> ParseError {
         let offset =
-            path_to(&self.root, value).and_then(|target| find_value(self.source.text, |path| path == target));
+            path_to(&self.root, value).and_then(|target| find_value(&self.json, |path| path == target));
         self.source.error_at(offset.unwrap_or(0), message)
     }
 }
@@ -75,6 +97,33 @@ pub(crate) fn closing_quote(text: &[u8], start: usize) -> usize {
         offset += if text[offset] == b'\\' { 2 } else { 1 };
     }
     offset
+}
+
+/// Keeps the offsets and the lines of everything else.
+fn blank_comments(text: &str) -> Cow<'_, str> {
+    let (mut json, mut offset) = (Cow::Borrowed(text), 0);
+    while offset < text.len() {
+        let end_of = |end: &str| text[offset + 2..].find(end).map(|found| offset + 2 + found + end.len());
+        let comment_end = match text.as_bytes()[offset..] {
+            [b'/', b'/', ..] => end_of("\n").or(Some(text.len())),
+            [b'/', b'*', ..] => match end_of("*/") {
+                None => break,
+                end => end,
+            },
+            [b'"', ..] => {
+                offset = closing_quote(text.as_bytes(), offset);
+                None
+            }
+            _ => None,
+        };
+        if let Some(end) = comment_end {
+            let blank: String =
+                text[offset..end].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect();
+            json.to_mut().replace_range(offset..end, &blank);
+        }
+        offset = comment_end.unwrap_or(offset + 1);
+    }
+    json
 }
 
 fn without_position(error: &serde_json::Error) -> String {

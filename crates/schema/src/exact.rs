@@ -8,6 +8,7 @@ use serde_json::{Number, Value};
 use std::collections::BTreeMap;
 use std::fmt;
 
+#[derive(PartialEq)]
 pub(crate) enum Json {
     Null,
     Bool(bool),

@@ -6,6 +6,7 @@
 mod graph;
 mod ignored;
 mod keywords;
+mod lookaround;
 mod resolve;
 mod unevaluated;
 
@@ -20,18 +21,19 @@ mod view;
 
 pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
-pub use ignored::ignored_keywords;
+pub(crate) use ignored::ignored_keywords;
 
 use crate::document::{Document, excess_nesting};
 use crate::error::{ParseError, ValueError};
 use crate::limits::DEPTH_MAX;
 use crate::source::{Normalized, Source};
+use emit::Purpose;
 use graph::{Graph, ROOT};
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::json::{Array, Json, JsonText, JsonTextNode, Node, Object};
-use jsonschema::{Draft, PatternCache, PatternOptions, ValidationError, Validator};
+use jsonschema::{Draft, PatternCache, PatternOptions, ValidationError, ValidationOptions, Validator};
 use serde_json::Value;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 const PATTERN_COMPILED_MAX_BYTES: usize = 2 << 20;
 /// Locating a mismatch needs much more stack than detecting it. This limits the nested subschemas that it may visit.
@@ -41,6 +43,8 @@ pub(crate) struct Schema {
     graph: Graph,
     patterns: PatternCache,
     validator: Validator<JsonText>,
+    /// Also accepts a value whose optional formats select the branch of a `oneOf` or an `if`. Compiled on first use.
+    with_formats: OnceLock<Option<Validator<JsonText>>>,
     /// Locates the mismatch in an invalid value. Compiled on first use.
     diagnostic: OnceLock<Option<Validator<JsonText>>>,
     /// A mismatch in a deeper value is reported without its path.
@@ -52,10 +56,11 @@ pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized), Pars
     let patterns = PatternCache::new();
     let (graph, used) = resolve::resolve(&documents, &patterns)?;
     let validator =
-        compile(&emit::document(&graph, ROOT), &patterns).map_err(|error| sources[0].error(error))?;
+        compile_graph(&graph, Purpose::Validation, &patterns).map_err(|error| sources[0].error(error))?;
     let normalized = used.into_iter().map(|index| (index, documents[index].root.to_string())).collect();
     let diagnostic_depth = graph.in_place_depth().map_or(0, |depth| DIAGNOSTIC_LEVELS_MAX / (depth + 1));
-    Ok((Schema { graph, patterns, validator, diagnostic: OnceLock::new(), diagnostic_depth }, normalized))
+    let (with_formats, diagnostic) = Default::default();
+    Ok((Schema { graph, patterns, validator, with_formats, diagnostic, diagnostic_depth }, normalized))
 }
 
 impl Schema {
@@ -68,8 +73,15 @@ impl Schema {
         if self.validator.is_valid(document.root()) {
             return Ok(());
         }
-        let diagnostic =
-            self.diagnostic.get_or_init(|| compile(&emit::diagnostic(&self.graph), &self.patterns).ok());
+        let compile = |purpose| compile_graph(&self.graph, purpose, &self.patterns).ok();
+        let with_formats = self.with_formats.get_or_init(|| {
+            let differs = self.graph.nodes.iter().any(|node| node.has_optional_format);
+            differs.then(|| compile(Purpose::ValidationWithFormats))?
+        });
+        if with_formats.as_ref().is_some_and(|validator| validator.is_valid(document.root())) {
+            return Ok(());
+        }
+        let diagnostic = self.diagnostic.get_or_init(|| compile(Purpose::Diagnosis));
         let diagnostic =
             diagnostic.as_ref().filter(|_| excess_nesting(value, self.diagnostic_depth).is_none());
         match diagnostic.and_then(|validator| validator.validate(document.root()).err()) {
@@ -84,17 +96,34 @@ fn pattern_options() -> PatternOptions<jsonschema::Regex> {
     PatternOptions::regex().size_limit(PATTERN_COMPILED_MAX_BYTES)
 }
 
-fn compile(
-    document: &Value,
-    patterns: &PatternCache,
-) -> Result<Validator<JsonText>, ValidationError<'static>> {
+fn options(patterns: &PatternCache) -> ValidationOptions<'static, Arc<dyn jsonschema::Retrieve>, JsonText> {
     jsonschema::options_for::<JsonText>()
         .offline()
         .with_draft(Draft::Draft202012)
         .should_validate_formats(true)
         .with_pattern_options(pattern_options())
         .with_pattern_cache(patterns.clone())
-        .build(document)
+}
+
+fn compile(
+    document: &Value,
+    patterns: &PatternCache,
+) -> Result<Validator<JsonText>, ValidationError<'static>> {
+    options(patterns).build(document)
+}
+
+fn compile_graph(
+    graph: &Graph,
+    purpose: Purpose,
+    patterns: &PatternCache,
+) -> Result<Validator<JsonText>, ValidationError<'static>> {
+    let (mut options, matchers) = (options(patterns), graph.lookarounds.clone());
+    if !matchers.is_empty() {
+        options = options.with_keyword(lookaround::KEYWORD, move |_, pattern, _| {
+            Ok(Box::new(matchers[pattern.as_str().unwrap_or_default()].clone()))
+        });
+    }
+    options.build(&emit::document(graph, ROOT, purpose))
 }
 
 /// Messages do not quote the value, which may be large or confidential.

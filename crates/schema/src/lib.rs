@@ -48,9 +48,8 @@ mod exact;
 mod tests;
 
 pub use bundle::Bundle;
-pub use codec::{Codec, Times};
+pub use codec::{Codec, Style, Times};
 pub use compatibility::{BreakingChange, Compatibility, Direction, Strictness};
 pub use error::{ParseError, Position, ValueError};
-pub use json::ignored_keywords;
 pub use schema::{Fingerprint, Format, Schema};
 pub use source::Reference;

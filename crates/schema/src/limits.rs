@@ -12,6 +12,8 @@ pub const DEPTH_MAX: usize = 64;
 pub const NAME_MAX_BYTES: usize = 1024;
 /// Breaking changes that one check reports.
 pub const CHANGES_MAX: usize = 100;
+/// Warnings about one definition.
+pub const WARNINGS_MAX: usize = 10;
 /// Size of a value after conversion to JSON.
 pub const JSON_MAX_BYTES: usize = 64 << 20;
 /// Digits of a decimal. The time to convert one grows with their square.

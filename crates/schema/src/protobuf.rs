@@ -6,6 +6,7 @@ mod precheck;
 mod print;
 mod print_options;
 
+mod any;
 mod bundle;
 mod compare;
 mod convert;
@@ -14,13 +15,14 @@ mod validate;
 
 pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
-pub(crate) use convert::{decode, encode};
+pub(crate) use convert::{decode, encode, unknown_types};
 pub(crate) use parse::parse;
 
 use crate::error::ValueError;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::encoding::string;
-use prost_reflect::{FileDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
+use std::sync::OnceLock;
 use validate::Layouts;
 
 /// The field number of `FileDescriptorProto.name`.
@@ -31,6 +33,7 @@ const ALTERNATIVES_MAX: usize = 16;
 pub(crate) struct Schema {
     pub file: FileDescriptor,
     layouts: Layouts,
+    pool_with_any: OnceLock<DescriptorPool>,
 }
 
 /// One message of a schema.
@@ -66,6 +69,17 @@ impl Schema {
 
     pub fn message_names(&self) -> Vec<String> {
         self.file.messages().map(|message| message.name().to_owned()).collect()
+    }
+
+    /// The types of the schema, and `google.protobuf.Any` even if the schema does not import it.
+    fn pool_with_any(&self) -> &DescriptorPool {
+        self.pool_with_any.get_or_init(|| {
+            let mut pool = self.file.parent_pool().clone();
+            let any = DescriptorPool::global().get_message_by_name(any::ANY).expect("it is built in");
+            // This fails only if the schema has its own type with that name.
+            let _ = pool.add_file_descriptor_proto(any.parent_file_descriptor_proto().clone());
+            pool
+        })
     }
 
     pub fn descriptor(&self, file_name: &str) -> String {

@@ -95,6 +95,39 @@ impl Schema {
         Ok(Self(Arc::new(Parsed { model, normalized, fingerprint: Fingerprint(hash.finalize().into()) })))
     }
 
+    /// Checks the rules that apply only to a new schema, such as those for Avro's names. A schema that is imported,
+    /// looked up or already registered needs only to decode its values.
+    pub fn check_new(&self) -> Result<(), ParseError> {
+        match &self.0.model {
+            Model::Avro(schema) => schema.defect.clone().map_or(Ok(()), Err),
+            Model::Json(_) | Model::Protobuf(_) => Ok(()),
+        }
+    }
+
+    /// The parts of this schema's `definition` that have no effect, or that other libraries refuse.
+    pub fn warnings(&self, definition: &str) -> Vec<ParseError> {
+        match &self.0.model {
+            Model::Json(_) => json::ignored_keywords(definition),
+            Model::Protobuf(_) => Vec::new(),
+            Model::Avro(schema) => schema.warnings.clone(),
+        }
+    }
+
+    /// The text that a registry stores for this schema's `definition`. Descriptors and JSON with comments are normalized.
+    pub fn stored_text<'a>(&'a self, definition: &'a str) -> &'a str {
+        match &self.0.model {
+            // Every Protobuf statement has one of these characters, and base64 has neither.
+            Model::Protobuf(_) if !definition.contains([';', '{']) => self.normalized(),
+            Model::Avro(schema) if schema.has_comments => self.normalized(),
+            _ => definition.trim_start_matches('\u{feff}'),
+        }
+    }
+
+    /// Whether a Protobuf file or one of its imports declares the message with this full name.
+    pub fn has_message(&self, name: &str) -> bool {
+        self.protobuf().is_some_and(|schema| schema.file.parent_pool().get_message_by_name(name).is_some())
+    }
+
     /// The schema's language.
     pub fn format(&self) -> Format {
         match self.0.model {
@@ -117,10 +150,7 @@ impl Schema {
 
     /// A base64 `FileDescriptorProto` with the given file name, or `None` if the format is not Protobuf.
     pub fn descriptor(&self, file_name: &str) -> Option<String> {
-        match &self.0.model {
-            Model::Protobuf(schema) => Some(schema.descriptor(file_name)),
-            Model::Json(_) | Model::Avro(_) => None,
-        }
+        self.protobuf().map(|schema| schema.descriptor(file_name))
     }
 
     /// Checks this schema as the next version after `history`, which is ordered from oldest to latest.
@@ -183,6 +213,13 @@ impl Schema {
             Format::JsonSchema | Format::Avro => (Vec::new(), bytes),
         };
         Ok((self.codec(&indexes)?, value))
+    }
+
+    pub(crate) fn protobuf(&self) -> Option<&protobuf::Schema> {
+        match &self.0.model {
+            Model::Protobuf(schema) => Some(schema),
+            Model::Json(_) | Model::Avro(_) => None,
+        }
     }
 
     fn compare(

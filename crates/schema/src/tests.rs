@@ -8,6 +8,7 @@ mod logical;
 mod normalized;
 mod property;
 mod refused;
+mod tools;
 mod values;
 
 use crate::{Format, ParseError, Reference, Schema};

@@ -2,7 +2,7 @@
 
 use crate::decimal::Decimal;
 use crate::exact::{Json, nearest_number};
-use crate::{Codec, Format, Schema, Times, ValueError, wire};
+use crate::{Codec, Format, Schema, Style, ValueError, wire};
 use serde_json::Value;
 
 /// Where a record has its schema id.
@@ -79,9 +79,9 @@ impl<'a> Encoded<'a> {
     }
 
     /// The value as JSON.
-    pub fn decode(&self, schema: &Schema, times: Times) -> Result<String, String> {
+    pub fn decode<'s>(&self, schema: &Schema, style: impl Into<Style<'s>>) -> Result<String, String> {
         self.codec(schema)
-            .and_then(|(codec, value)| codec.decode_with(value, times))
+            .and_then(|(codec, value)| codec.decode_with(value, style))
             .map_err(|error| format!("schema id {}: {error}", self.id))
     }
 }

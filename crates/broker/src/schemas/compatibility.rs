@@ -2,6 +2,7 @@
 
 use super::cache::SchemaCache;
 use super::read::select;
+use super::register::invalid;
 use super::{NewSchema, SchemaRegistry, Visibility};
 use crate::context::Context;
 use crate::core::control::Error;
@@ -67,6 +68,13 @@ impl CheckCompatibility {
         subject: &SubjectName,
         new: &Schema,
     ) -> Result<CompatibilityReport, Error> {
+        let fingerprint = new.fingerprint().0;
+        if let Err(defect) = new.check_new()
+            && !self.reader
+            && !schemas.live(subject).any(|(_, id)| schemas.definitions()[&id].fingerprint == fingerprint)
+        {
+            return Err(invalid("schema.definition", &format!("is invalid: {defect}")));
+        }
         let configured = self.level.or(level_of(schemas.compatibility(subject))).unwrap_or_default();
         let level = if self.reader { Compatibility::BackwardTransitive } else { configured };
         let strictness = if self.strict { Strictness::Strict } else { Strictness::Lenient };

@@ -11,8 +11,8 @@ use crate::forward::{
 };
 use flotilla_machine::controller::schemas::{Definition, Registration, Schemas};
 use flotilla_machine::controller::{Command, Outcome, Refusal};
+use flotilla_schema::Schema;
 use flotilla_schema::limits::{REFERENCES_MAX, SCHEMA_MAX_BYTES};
-use flotilla_schema::{Format, Schema};
 use flotilla_types::schema::{SchemaReference, SubjectSetting};
 use flotilla_types::{Failure, LogIndex, Reason, SchemaId, SchemaVersion, SubjectName, TimestampMs};
 use futures::future::BoxFuture;
@@ -31,7 +31,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 pub struct NewSchema {
     /// Its subject.
     pub subject: SubjectName,
-    /// See [`Format::name`].
+    /// See [`Format::name`](super::Format::name).
     pub format: String,
     /// The text, or in a request also a base64 Protobuf descriptor.
     pub definition: String,
@@ -214,16 +214,9 @@ impl NewSchema {
 
     /// The stored form, which is always text.
     pub(super) fn to_definition(&self, compiled: &Schema) -> Definition {
-        // Every Protobuf statement has one of these characters, and base64 has neither.
-        let is_descriptor = compiled.format() == Format::Protobuf && !self.definition.contains([';', '{']);
-        let text = if is_descriptor {
-            compiled.normalized()
-        } else {
-            self.definition.trim_start_matches('\u{feff}')
-        };
         Definition {
             format: self.format.clone(),
-            text: text.to_owned(),
+            text: compiled.stored_text(&self.definition).to_owned(),
             references: self.references.clone(),
             fingerprint: compiled.fingerprint().0,
         }

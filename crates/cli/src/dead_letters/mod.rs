@@ -291,6 +291,10 @@ async fn decoded_row(admin: &Admin, decoder: &Decoder, details: &DeadLetterDetai
     if let Some(record) = copy(&details.letter, details.times, details.schema_id) {
         decoder.prepare(admin, &record).await?;
         row["decoded"] = decoder.decode_to_value(&record).unwrap_or_default();
+        decoder.prepare_key(admin, &record).await?;
+        if let Some(key) = decoder.decode_key_to_value(&record) {
+            row[flotilla_export::json::DECODED_KEY] = key;
+        }
     }
     Ok(row)
 }

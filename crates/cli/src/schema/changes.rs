@@ -111,9 +111,14 @@ pub(super) async fn register(session: &Session, arguments: RegisterArguments) ->
     new.labels = labels.into_iter().collect();
     let admin = session.client().await?.admin();
     // Unlike the registry's error, this one names the file.
-    parse(&file.display().to_string(), format, &new.definition, &resolve(Some(&admin), &reference).await?)?;
+    let schema = parse(
+        &file.display().to_string(),
+        format,
+        &new.definition,
+        &resolve(Some(&admin), &reference).await?,
+    )?;
     let registered = admin.register_schema(&new, dry_run).await?;
-    for warning in lint(&file, format, &new.definition) {
+    for warning in lint(&file, &schema, &new.definition) {
         warn(&warning);
     }
     if registered.version > 0 {

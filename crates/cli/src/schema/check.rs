@@ -5,7 +5,7 @@ use super::files::{
     FormatName, ReferenceArgument, lint, new_schema, parse_reference, read, reject_file_as_subject,
     require_format, resolve,
 };
-use super::registry::parse;
+use super::registry::{located, parse};
 use crate::args::OutputArgument;
 use crate::escape::printable;
 use crate::exit::Failed;
@@ -23,7 +23,7 @@ use flotilla_types::SubjectName;
 use flotilla_types::file::FileKind;
 use flotilla_types::plural::counted;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub(crate) const PROBLEM: Shape = Shape {
     what: "a breaking change or an invalid example",
@@ -130,7 +130,7 @@ pub(super) async fn check(admin: Option<&Admin>, arguments: &Arguments) -> Resul
             let new = new_schema(&subject, format, &definition, &arguments.reference)?;
             arguments.compare_with_registry(admin, &new).await?
         }
-        _ => arguments.compare_with_files(admin, &schema).await?,
+        _ => arguments.compare_with_files(admin, file, &schema).await?,
     };
     let examples = arguments.check_examples(&schema)?;
 
@@ -149,7 +149,7 @@ pub(super) async fn check(admin: Option<&Admin>, arguments: &Arguments) -> Resul
         "examples_checked": examples.checked,
     });
     let summary = format!("{}: {}", file.display(), comparison.summarize(&examples));
-    let mut warnings = lint(file, format, &definition);
+    let mut warnings = lint(file, &schema, &definition);
     warnings.extend(comparison.warning);
     Ok(Outcome { summary, problems, status, warnings })
 }
@@ -161,7 +161,12 @@ impl Arguments {
             && self.reference.iter().chain(&self.against_reference).all(ReferenceArgument::is_local)
     }
 
-    async fn compare_with_files(&self, admin: Option<&Admin>, schema: &Schema) -> Result<Comparison, Failed> {
+    async fn compare_with_files(
+        &self,
+        admin: Option<&Admin>,
+        new: &Path,
+        schema: &Schema,
+    ) -> Result<Comparison, Failed> {
         let mut references = self.reference.clone();
         references.retain(|shared| self.against_reference.iter().all(|own| own.name != shared.name));
         references.extend_from_slice(&self.against_reference);
@@ -176,6 +181,9 @@ impl Arguments {
                 &read(FileKind::SCHEMA, file)?,
                 &sources,
             )?);
+        }
+        if !self.reader && history.iter().all(|old| old.fingerprint() != schema.fingerprint()) {
+            schema.check_new().map_err(|error| located(&new.display().to_string(), &error))?;
         }
         let strictness = if self.strict { Strictness::Strict } else { Strictness::Lenient };
         let level = if self.reader {

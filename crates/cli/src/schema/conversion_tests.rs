@@ -58,7 +58,7 @@ fn produce_to(
 }
 
 fn decoder((format, text): Definition, iso_times: bool) -> Decoder {
-    let decoder = Decoder::new(DecodeOptions { raw: false, decode: true, iso_times });
+    let decoder = Decoder::new(DecodeOptions { decode: true, iso_times, ..DecodeOptions::default() });
     decoder.insert(7, Some(Schema::parse(format, text, &[]).unwrap()));
     decoder
 }
@@ -93,6 +93,34 @@ fn every_format_converts_in_both_directions_and_reports_the_path() {
         assert_eq!(produce(schema, "-f json", &line).unwrap(), expected);
         assert!(produce(schema, flags, r#"{"id":"x"}"#).unwrap_err().contains("a@1: $.id: "));
     }
+}
+
+#[test]
+fn a_key_with_a_prefix_is_converted_except_in_a_copy() {
+    let print = |layout: &str, key: &'static [u8]| {
+        let writer = Writer::parse(layout, Destination::Pipe).unwrap().with_decoder(decoder(AVRO, false));
+        let mut out = Vec::new();
+        writer.write(&ConsumedRecord { key: Some(key.into()), ..consumed((None, None)) }, &mut out);
+        String::from_utf8(out).unwrap()
+    };
+    let key = b"\0\0\0\0\x07\x02";
+    assert_eq!(print("%k", key), r#"{"id":1}"#);
+    assert_eq!(print("%k", b"\0\0\0\0\x07\x02a"), "\0\0\0\0\x07\x02a");
+    assert_eq!(print("%k{hex}", key), "000000000702");
+    let line = print("json", key);
+    assert!(line.contains(r#""decoded_key":{"id":1}"#), "{line}");
+    assert_eq!(crate::json::from_json(line.as_bytes()).unwrap().0.record.key.unwrap(), &key[..]);
+}
+
+#[test]
+fn indented_json_gets_a_hint_and_a_csv_header_may_have_spaces() {
+    for schema in [PROTOBUF, AVRO, JSON] {
+        assert!(produce(schema, "", "{\n  \"id\": 1\n}\n").unwrap_err().contains("on one line"));
+    }
+    assert_eq!(
+        produce(AVRO, "-f csv", "key, value\na,\"{\"\"id\"\":1}\"\n").unwrap(),
+        stored(b"\x02", Some(7))
+    );
 }
 
 #[test]

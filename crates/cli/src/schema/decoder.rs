@@ -1,12 +1,13 @@
 //! Converts consumed values to JSON, each with the schema that it was written with.
 
+use super::any_types::AnyTypes;
 use super::{default_message, registry};
-use crate::exit::{Failed, is_not_found};
+use crate::exit::Failed;
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::{Admin, ConsumedRecord};
 use flotilla_schema::value::{self, Encoded, Place};
-use flotilla_schema::{Format, Schema, Times};
+use flotilla_schema::{Format, Schema, Style, Times};
 use flotilla_types::MessageName;
 use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::topic::TopicSettings;
@@ -15,6 +16,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Binary values can resemble Confluent's prefix. After this many unknown ids, prefixes cause no further requests.
 const UNKNOWN_IDS_MAX: usize = 1_000;
+/// Binary keys resemble it more often, and must leave requests for the values.
+const UNKNOWN_KEY_IDS_MAX: usize = UNKNOWN_IDS_MAX / 2;
 const WARNINGS_MAX: u64 = 10;
 
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -23,18 +26,22 @@ pub struct DecodeOptions {
     #[arg(long)]
     pub(super) raw: bool,
     /// Also convert values with a schema id in topics without a subject, and values without an id, using the latest
-    /// version of their topic's subject
+    /// version of their topic's subject, and keys with Confluent's prefix
     #[arg(long, conflicts_with = "raw")]
     pub(super) decode: bool,
     /// Print Avro dates, times and timestamps as ISO 8601 text instead of integers
     #[arg(long, conflicts_with = "raw")]
     pub(super) iso_times: bool,
+    /// Also print the Protobuf fields that have their default value, such as false, 0 or the first enum value
+    #[arg(long, conflicts_with = "raw")]
+    pub(super) print_defaults: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     options: DecodeOptions,
     cache: Mutex<Cache>,
+    any_types: AnyTypes,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +69,7 @@ impl From<TopicSettings> for Topic {
 
 impl Decoder {
     pub(crate) fn new(options: DecodeOptions) -> Self {
-        Self { options, cache: Mutex::default() }
+        Self { options, ..Self::default() }
     }
 
     /// Fetches what [`Self::decode`] needs for a record. By default, one without a schema id causes no request.
@@ -80,13 +87,34 @@ impl Decoder {
             cache.latest.insert(topic.to_owned(), latest);
             cache.topics.insert(topic.to_owned(), settings.into());
         }
-        for Encoded { id, place, .. } in self.candidates(record) {
+        for encoded in self.candidates(record) {
             if !self.has_schema(admin, record).await? {
                 break;
             }
-            self.fetch(admin, record, id, place).await?;
+            self.fetch(admin, record, encoded.id, encoded.place).await?;
+            self.fetch_types(admin, &encoded).await?;
+        }
+        if let Some((schema, value)) = self.latest(record)
+            && let Ok(codec) = schema.codec_for(self.message(record).as_ref().map(MessageName::as_str))
+        {
+            self.any_types.fetch(admin, codec, value).await?;
         }
         Ok(())
+    }
+
+    /// Fetches what [`Self::decode_key`] needs for a record.
+    pub(crate) async fn prepare_key(&self, admin: &Admin, record: &ConsumedRecord) -> Result<(), Failed> {
+        let Some(key) = self.key(record) else { return Ok(()) };
+        if self.cache().unknown_ids < UNKNOWN_KEY_IDS_MAX {
+            self.fetch(admin, record, key.id, key.place).await?;
+        }
+        self.fetch_types(admin, &key).await
+    }
+
+    async fn fetch_types(&self, admin: &Admin, encoded: &Encoded<'_>) -> Result<(), Failed> {
+        let Some(schema) = self.schema(encoded.id) else { return Ok(()) };
+        let Ok((codec, value)) = encoded.codec(&schema) else { return Ok(()) };
+        self.any_types.fetch(admin, codec, value).await
     }
 
     async fn fetch(
@@ -104,11 +132,7 @@ impl Decoder {
                 return Ok(());
             }
         }
-        let schema = match admin.schema_by_id(id).await {
-            Ok(version) => registry::compile(admin, &version).await.map(Some),
-            Err(error) if is_not_found(&error) => Ok(None),
-            Err(error) => Err(error.into()),
-        };
+        let schema = registry::compile_by_id(admin, id).await;
         let hint = format!(
             "{} has schema id {id}; use --raw to read values without their schemas",
             location(record)
@@ -148,6 +172,17 @@ impl Decoder {
         self.convert(record).and_then(|(json, format)| value::parse_decoded(&json, format))
     }
 
+    /// The key as JSON. A binary key can resemble the prefix, so a mismatch causes no warning.
+    pub(crate) fn decode_key(&self, record: &ConsumedRecord) -> Option<String> {
+        self.decode_by_id(&self.key(record)?).ok().map(|(json, _)| json)
+    }
+
+    /// Like [`Self::decode_key`], for output that is not built from text.
+    pub(crate) fn decode_key_to_value(&self, record: &ConsumedRecord) -> Option<serde_json::Value> {
+        let (json, format) = self.decode_by_id(&self.key(record)?).ok()?;
+        value::parse_decoded(&json, format)
+    }
+
     fn convert(&self, record: &ConsumedRecord) -> Option<(String, Format)> {
         let by_id = self
             .candidates(record)
@@ -159,17 +194,14 @@ impl Decoder {
     }
 
     fn decode_by_id(&self, encoded: &Encoded<'_>) -> Result<(String, Format), String> {
-        let schema = self.cache().schemas.get(&encoded.id).cloned().flatten();
-        let schema = schema.ok_or_else(|| value::unknown_id(encoded.id))?;
-        Ok((encoded.decode(&schema, self.times())?, schema.format()))
+        let schema = self.schema(encoded.id).ok_or_else(|| value::unknown_id(encoded.id))?;
+        Ok((encoded.decode(&schema, self.style(&self.any_types.found()))?, schema.format()))
     }
 
     fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<(String, Format), String>> {
-        let value =
-            record.value.as_deref().filter(|_| self.options.decode && record.schema_id().is_none())?;
-        let schema = self.cache().latest.get(record.topic.as_str()).cloned().flatten()?;
+        let (schema, value) = self.latest(record)?;
         let codec = schema.codec_for(self.message(record).as_ref().map(MessageName::as_str));
-        let decoded = codec.and_then(|codec| codec.decode_with(value, self.times()));
+        let decoded = codec.and_then(|codec| codec.decode_with(value, self.style(&self.any_types.found())));
         Some(decoded.map(|json| (json, schema.format())).map_err(|error| format!("latest version: {error}")))
     }
 
@@ -202,8 +234,24 @@ impl Decoder {
         self.cache().topics.get(record.topic.as_str())?.message.clone()
     }
 
-    fn times(&self) -> Times {
-        if self.options.iso_times { Times::Text } else { Times::Integers }
+    fn key<'a>(&self, record: &'a ConsumedRecord) -> Option<Encoded<'a>> {
+        Encoded::candidates(record.key.as_deref().filter(|_| self.options.decode)?, None, None).next()
+    }
+
+    fn schema(&self, id: i32) -> Option<Schema> {
+        self.cache().schemas.get(&id).cloned().flatten()
+    }
+
+    /// With `--decode`, the schema for a value whose batch has no id, and that value.
+    fn latest<'a>(&self, record: &'a ConsumedRecord) -> Option<(Schema, &'a [u8])> {
+        let value =
+            record.value.as_deref().filter(|_| self.options.decode && record.schema_id().is_none())?;
+        Some((self.cache().latest.get(record.topic.as_str()).cloned().flatten()?, value))
+    }
+
+    fn style<'a>(&self, types: &'a [Schema]) -> Style<'a> {
+        let times = if self.options.iso_times { Times::Text } else { Times::Integers };
+        Style { times, has_defaults: self.options.print_defaults, types }
     }
 
     fn cached_topic(&self, topic: &str) -> Option<bool> {

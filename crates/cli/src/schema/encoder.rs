@@ -11,6 +11,7 @@ use flotilla_schema::{Schema, ValueError, wire};
 use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{MessageName, SchemaFraming};
+use serde::de::IgnoredAny;
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct EncodeOptions {
@@ -117,9 +118,13 @@ impl Encoder {
         }
         if let Some(value) = &record.value {
             let input = info.decoded.as_deref().filter(|_| !self.is_raw).unwrap_or(value);
-            let Framed { value, header, .. } = self
-                .convert(input)
-                .map_err(|error| format!("the value does not match schema {}: {error}", self.name))?;
+            let Framed { value, header, .. } = self.convert(input).map_err(|error| {
+                let is_partial =
+                    serde_json::from_slice::<IgnoredAny>(input).is_err_and(|error| error.is_eof());
+                let hint =
+                    if is_partial { "; each value must be on one line, which `jq -c .` ensures" } else { "" };
+                format!("the value does not match schema {}: {error}{hint}", self.name)
+            })?;
             record.value = Some(value.into());
             record.headers.retain(|header| header.key != VALUE_SCHEMA_ID);
             let header = header.map(|value| Header { key: VALUE_SCHEMA_ID.to_owned(), value: value.into() });

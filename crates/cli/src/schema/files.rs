@@ -6,7 +6,7 @@ use crate::exit::Failed;
 use clap::ValueEnum;
 use flotilla_client::Admin;
 use flotilla_client::admin::NewSchema;
-use flotilla_schema::Format;
+use flotilla_schema::{Format, Schema};
 use flotilla_types::SubjectName;
 use flotilla_types::file::FileKind;
 use std::path::{Path, PathBuf};
@@ -134,10 +134,8 @@ pub(super) fn new_schema(
     Ok(new)
 }
 
-/// Warnings about the parts of a valid schema that have no effect.
-pub(super) fn lint(file: &Path, format: Format, definition: &str) -> Vec<String> {
-    let warnings = (format == Format::JsonSchema).then(|| flotilla_schema::ignored_keywords(definition));
-    warnings.into_iter().flatten().map(|warning| format!("{}: {warning}", file.display())).collect()
+pub(super) fn lint(file: &Path, schema: &Schema, definition: &str) -> Vec<String> {
+    schema.warnings(definition).iter().map(|warning| format!("{}: {warning}", file.display())).collect()
 }
 
 pub(super) fn read(kind: FileKind, file: &Path) -> Result<String, Failed> {

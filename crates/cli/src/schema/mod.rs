@@ -1,6 +1,7 @@
 //! `flotilla schema`, and the conversion of record values between JSON and their schemas.
 
-pub mod changes;
+pub mod any_types;
+mod changes;
 pub mod check;
 #[cfg(test)]
 mod conversion_tests;

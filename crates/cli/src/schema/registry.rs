@@ -1,6 +1,6 @@
 //! Fetches schemas and their references from the registry.
 
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::warnings::briefly;
 use flotilla_client::Admin;
 use flotilla_client::admin::{RegisteredSchema, SchemaFormat};
@@ -57,7 +57,6 @@ pub(super) fn parse(
     with_references(origin, sources, |references| Schema::parse(format, definition, references))
 }
 
-/// Errors start with `ORIGIN:LINE:COLUMN`, which editors and CI systems turn into links.
 fn with_references<T>(
     origin: &str,
     sources: &[Source],
@@ -69,15 +68,28 @@ fn with_references<T>(
         .collect();
     parse(&references).map_err(|error| {
         let source = sources.iter().find(|source| error.reference.as_ref() == Some(&source.name));
-        let origin = source.map_or(origin, |source| source.origin.as_str());
-        let position = error.position.map_or_else(String::new, |at| format!(":{}:{}", at.line, at.column));
-        Failed::Input(format!("{origin}{position}: {}", error.message))
+        located(source.map_or(origin, |source| source.origin.as_str()), &error)
     })
+}
+
+/// The error starts with `ORIGIN:LINE:COLUMN`, which editors and CI systems turn into links.
+pub(super) fn located(origin: &str, error: &ParseError) -> Failed {
+    let position = error.position.map_or_else(String::new, |at| format!(":{}:{}", at.line, at.column));
+    Failed::Input(format!("{origin}{position}: {}", error.message))
 }
 
 /// Fetches the references of a schema and parses it.
 pub(super) async fn compile(admin: &Admin, schema: &RegisteredSchema) -> Result<Schema, Failed> {
     parse(&name_of(schema), format_of(schema)?, &schema.definition, &references(admin, schema).await?)
+}
+
+/// `None` if the id is not registered or not readable.
+pub(super) async fn compile_by_id(admin: &Admin, id: i32) -> Result<Option<Schema>, Failed> {
+    match admin.schema_by_id(id).await {
+        Ok(version) => compile(admin, &version).await.map(Some),
+        Err(error) if is_not_found(&error) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Fetches the references of a schema and merges them into it. See [`Bundle::new`].

@@ -100,8 +100,9 @@ impl Action for Register {
             );
         }
         let registry = subject_page::registry(request)?;
+        let warnings = self.lint(request).await;
         let warnings =
-            html! { @for warning in self.lint() { p { strong { "Warning: " } (ui::text(&warning)) } } };
+            html! { @for warning in warnings { p { strong { "Warning: " } (ui::text(&warning)) } } };
         let Some(latest) = registry.version(subject, None).ok().filter(|latest| !latest.is_deleted) else {
             return Ok(
                 html! { p { "The schema is valid. The subject has no version to compare it with." } (warnings) },
@@ -121,7 +122,7 @@ impl Action for Register {
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let SchemaInfo { id, version, .. } = self.send(request, false).await?;
-        let (subject, mut warnings) = (&self.0.subject, self.lint());
+        let (subject, mut warnings) = (&self.0.subject, self.lint(request).await);
         if let Some(latest) = latest_version(request, subject).filter(|latest| latest.version > version) {
             warnings.push(format!("The latest version is still {}.", latest.version));
         }
@@ -145,11 +146,11 @@ impl Register {
         }
     }
 
-    /// The parts of a valid schema that have no effect.
-    fn lint(&self) -> Vec<String> {
-        let is_json_schema = self.0.format == Format::JsonSchema.name();
-        let warnings = is_json_schema.then(|| flotilla_schema::ignored_keywords(&self.0.definition));
-        warnings.iter().flatten().map(ToString::to_string).collect()
+    /// The warnings about a valid schema. A failure must not hide that the schema was registered.
+    async fn lint(&self, request: &Request) -> Vec<String> {
+        let Ok(registry) = subject_page::registry(request) else { return Vec::new() };
+        let warnings = registry.warnings(self.0.clone()).await.unwrap_or_default();
+        warnings.iter().map(ToString::to_string).collect()
     }
 }
 

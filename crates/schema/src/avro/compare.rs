@@ -111,10 +111,13 @@ impl Comparison<'_, '_> {
                     self.report.add(&path, format!("aliases match the fields of {writer_role} ambiguously"));
                 }
                 None if field.default.is_some() => {}
-                None => self.report.add(
-                    &path,
-                    format!("field is missing from {writer_role} and has no default in {reader_role}"),
-                ),
+                None => {
+                    let default = if field.declares_default { "an invalid default" } else { "no default" };
+                    self.report.add(
+                        &path,
+                        format!("field is missing from {writer_role} and has {default} in {reader_role}"),
+                    );
+                }
             }
         }
     }

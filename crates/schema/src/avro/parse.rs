@@ -1,19 +1,21 @@
-//! Parses and normalizes Avro schemas.
+//! Parses and normalizes Avro schemas. It accepts every schema that Java's parser accepts without its optional checks.
 
 use super::logical::Logical;
+use super::redefinition::is_same;
 use super::write::Writer;
 use super::{Field, Kind, Schema, Type, TypeId};
 use crate::document::Document;
 use crate::error::ParseError;
 use crate::exact::Json;
-use crate::source::{Normalized, Source, check_full_name, check_identifier, check_name_length, unresolved};
+use crate::limits::WARNINGS_MAX;
+use crate::source::{Normalized, Source, check_identifier, check_name_length, unresolved};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Result<T> = std::result::Result<T, ParseError>;
 
 pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized)> {
-    let documents = sources.iter().copied().map(Document::parse).collect::<Result<Vec<_>>>()?;
+    let documents = sources.iter().copied().map(Document::parse_like_java).collect::<Result<Vec<_>>>()?;
     // A reference provides every type that it defines, whatever its own name is.
     let mut providers = BTreeMap::new();
     for index in 1..documents.len() {
@@ -31,19 +33,55 @@ pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized)> {
     let root = parser.load(0)?;
     while let Some((name, &(document, usage))) = parser.undefined.first_key_value() {
         let Some(provider) = providers.remove(name) else {
-            return Err(documents[document]
-                .error(usage, format!("unknown type {name:?}; define it or add a reference that does")));
+            let message = match usage.as_str() {
+                Some(written) if written.contains(['/', ':']) => unresolved(written),
+                _ => format!("unknown type {name:?}; define it or add a reference that does"),
+            };
+            return Err(documents[document].error(usage, message));
         };
         parser.load(provider)?;
     }
-    let schema = Schema { types: parser.types, root };
-    let mut writer = Writer::for_defaults(&schema, sources.iter().map(|source| source.text.len()).sum());
-    for (document, type_id, default) in parser.defaults {
-        writer
-            .write_default(type_id, &default.into(), 0)
-            .map_err(|error| documents[document].error(default, format!("invalid default: {error}")))?;
+    let Parser { types, defaults, normalized, defect, warnings, .. } = parser;
+    let (comment, duplicate) = (documents[0].comment(), documents[0].duplicate_key());
+    let mut schema = Schema { types, root, defect, warnings, has_comments: comment.is_some() };
+    for (offset, message) in [
+        (comment, "comments are not JSON, so the registry stores the normalized schema; use \"doc\""),
+        (duplicate, "duplicate key; only its last value applies"),
+    ] {
+        schema.warnings.extend(offset.map(|offset| sources[0].error_at(offset, message)));
     }
-    Ok((schema, parser.normalized))
+    remove_invalid_defaults(&mut schema, &documents, &defaults);
+    schema.warnings.truncate(WARNINGS_MAX);
+    Ok((schema, normalized))
+}
+
+/// A reader cannot use an invalid default, but it can decode the values that have the field.
+fn remove_invalid_defaults(schema: &mut Schema, documents: &[Document<'_>], defaults: &[FieldDefault<'_>]) {
+    let mut writer =
+        Writer::for_defaults(schema, documents.iter().map(|document| document.source.text.len()).sum());
+    let invalid: Vec<_> = defaults
+        .iter()
+        .filter_map(|default| {
+            Some((default, writer.write_default(default.type_id, &default.value.into(), 0).err()?))
+        })
+        .collect();
+    for (default, error) in invalid {
+        if let Kind::Record(fields) = &mut schema.types[default.record].kind {
+            fields[default.field].default = None;
+        }
+        if default.document == 0 && schema.warnings.len() < WARNINGS_MAX {
+            let message = format!("the default is ignored: {error}; correct it or the type of the field");
+            schema.warnings.push(documents[0].error(default.value, message));
+        }
+    }
+}
+
+struct FieldDefault<'a> {
+    document: usize,
+    record: TypeId,
+    field: usize,
+    type_id: TypeId,
+    value: &'a Value,
 }
 
 #[derive(Default)]
@@ -56,8 +94,10 @@ struct Parser<'a> {
     /// Names that have an id but no definition yet, with the document and value of their first use.
     undefined: BTreeMap<String, (usize, &'a Value)>,
     /// Defaults can be checked only after all types are defined.
-    defaults: Vec<(usize, TypeId, &'a Value)>,
+    defaults: Vec<FieldDefault<'a>>,
     normalized: Normalized,
+    defect: Option<ParseError>,
+    warnings: Vec<ParseError>,
 }
 
 impl<'a> Parser<'a> {
@@ -85,11 +125,8 @@ impl<'a> Parser<'a> {
         if let Some(kind) = primitive(name) {
             return Ok(self.add(name, kind));
         }
-        if name.contains(['/', ':']) {
-            return Err(self.error(usage, unresolved(name)));
-        }
         let full_name = qualify(name, namespace);
-        check_full_name(&full_name).map_err(|message| self.error(usage, message))?;
+        check_name_length(&full_name).map_err(|message| self.error(usage, message))?;
         if let Some(&id) = self.ids.get(&full_name).or_else(|| self.ids.get(name)) {
             return Ok(id);
         }
@@ -137,11 +174,15 @@ impl<'a> Parser<'a> {
                 id
             }
         };
-        if keyword == "fixed" || primitive(keyword).is_some() {
-            self.types[id].annotation = annotation(value);
-            self.types[id].logical = Logical::parse(value, &self.types[id].kind);
+        if primitive(keyword).is_some() {
+            self.annotate(id, value);
         }
         Ok((id, normalized.into()))
+    }
+
+    fn annotate(&mut self, id: TypeId, value: &Value) {
+        self.types[id].annotation = annotation(value);
+        self.types[id].logical = Logical::parse(value, &self.types[id].kind);
     }
 
     fn named(
@@ -168,29 +209,66 @@ impl<'a> Parser<'a> {
                 let size = self.required(value, "size")?;
                 Kind::Fixed(size.as_u64().ok_or_else(|| self.error(size, "expected a non-negative integer"))?)
             }
-            _ => self.fields(self.required(value, "fields")?, namespace, &mut normalized["fields"])?,
+            _ => self.fields(id, self.required(value, "fields")?, namespace, &mut normalized["fields"])?,
         };
-        Ok(id)
+        if keyword == "fixed" {
+            self.annotate(id, value);
+        }
+        let first = self.ids[&name];
+        if first != id {
+            if !is_same(&self.types, first, id) {
+                let message =
+                    format!("type {name} is already defined differently; rename one of the definitions");
+                return Err(self.error(&value["name"], message));
+            }
+            self.warn(
+                &value["name"],
+                format!("type {name} is defined twice, which only Java accepts; use its name here"),
+            );
+        }
+        Ok(first)
     }
 
+    /// A second definition of a name gets an id that nothing refers to.
     fn define(&mut self, name: &str, at: &Value) -> Result<TypeId> {
-        check_full_name(name).map_err(|message| self.error(at, message))?;
-        match self.undefined.remove(name) {
-            Some((document, usage)) if document == self.current => {
-                Err(self.error(usage, format!("type {name} is used before its definition")))
+        check_name_length(name).map_err(|message| self.error(at, message))?;
+        if primitive(name).is_some() {
+            return Err(self.error(at, format!("type {name} is already defined")));
+        }
+        name.split('.').for_each(|part| self.check_name(part, at));
+        if let Some((document, usage)) = self.undefined.remove(name) {
+            if document == self.current {
+                self.warn(
+                    usage,
+                    format!(
+                        "type {name} is used before its definition, which only Java accepts; define it here"
+                    ),
+                );
             }
-            Some(_) => Ok(self.ids[name]),
-            None if self.ids.contains_key(name) || primitive(name).is_some() => {
-                Err(self.error(at, format!("type {name} is already defined")))
-            }
-            None => {
-                self.ids.insert(name.to_owned(), self.types.len());
-                Ok(self.add(name, Kind::Null))
-            }
+            return Ok(self.ids[name]);
+        }
+        self.ids.entry(name.to_owned()).or_insert(self.types.len());
+        Ok(self.add(name, Kind::Null))
+    }
+
+    fn check_name(&mut self, name: &str, at: &Value) {
+        let Err(message) = check_identifier(name) else { return };
+        if name.starts_with(|c: char| !c.is_numeric())
+            && name.chars().all(|c| c.is_alphanumeric() || c == '_')
+        {
+            self.warn(at, format!("some libraries refuse the name {name:?}; use only ASCII letters"));
+        } else {
+            self.tolerate(at, message);
         }
     }
 
-    fn fields(&mut self, list: &'a Value, namespace: &str, normalized: &mut Value) -> Result<Kind> {
+    fn fields(
+        &mut self,
+        record: TypeId,
+        list: &'a Value,
+        namespace: &str,
+        normalized: &mut Value,
+    ) -> Result<Kind> {
         let (mut fields, mut names) = (Vec::new(), BTreeSet::new());
         for (index, field) in self.array(list)?.iter().enumerate() {
             let name = self.unique_name(self.required(field, "name")?, &mut names)?;
@@ -200,30 +278,39 @@ impl<'a> Parser<'a> {
                 && !["ascending", "descending", "ignore"]
                     .contains(&self.string(order)?.to_lowercase().as_str())
             {
-                return Err(self.error(order, "expected ascending, descending or ignore"));
+                self.tolerate(order, "expected ascending, descending or ignore");
             }
             let default = field.get("default");
-            self.defaults.extend(default.map(|default| (self.current, type_id, default)));
+            let document = self.current;
+            self.defaults.extend(default.map(|value| FieldDefault {
+                document,
+                record,
+                field: index,
+                type_id,
+                value,
+            }));
             fields.push(Field {
                 name,
                 aliases: self.aliases(field, "")?,
                 type_id,
                 default: default.map(Json::from),
+                declares_default: default.is_some(),
             });
         }
         Ok(Kind::Record(fields))
     }
 
-    fn symbols(&self, value: &'a Value) -> Result<Kind> {
+    fn symbols(&mut self, value: &'a Value) -> Result<Kind> {
         let mut names = BTreeSet::new();
         let list = self.array(self.required(value, "symbols")?)?;
         let symbols =
             list.iter().map(|symbol| self.unique_name(symbol, &mut names)).collect::<Result<_>>()?;
         let default = &value["default"];
-        if !default.is_null() && !list.contains(default) {
-            return Err(self.error(default, format!("the default {default} is not one of the symbols")));
+        let has_default = list.contains(default);
+        if !default.is_null() && !has_default {
+            self.tolerate(default, format!("the default {default} is not one of the symbols"));
         }
-        Ok(Kind::Enum { symbols, has_default: !default.is_null() })
+        Ok(Kind::Enum { symbols, has_default })
     }
 
     fn aliases(&self, value: &'a Value, namespace: &str) -> Result<Vec<String>> {
@@ -236,9 +323,10 @@ impl<'a> Parser<'a> {
         self.array(aliases)?.iter().map(parse).collect()
     }
 
-    fn unique_name(&self, value: &'a Value, names: &mut BTreeSet<&'a str>) -> Result<String> {
+    fn unique_name(&mut self, value: &'a Value, names: &mut BTreeSet<&'a str>) -> Result<String> {
         let name = self.string(value)?;
-        check_identifier(name).map_err(|message| self.error(value, message))?;
+        check_name_length(name).map_err(|message| self.error(value, message))?;
+        self.check_name(name, value);
         if !names.insert(name) {
             return Err(self.error(value, format!("duplicate name {name:?}")));
         }
@@ -262,6 +350,19 @@ impl<'a> Parser<'a> {
 
     fn array(&self, value: &'a Value) -> Result<&'a Vec<Value>> {
         value.as_array().ok_or_else(|| self.error(value, "expected an array"))
+    }
+
+    /// A reference is already registered, so its problems are not reported again.
+    fn tolerate(&mut self, value: &Value, message: impl std::fmt::Display) {
+        if self.current == 0 && self.defect.is_none() {
+            self.defect = Some(self.error(value, message));
+        }
+    }
+
+    fn warn(&mut self, value: &Value, message: String) {
+        if self.current == 0 && self.warnings.len() < WARNINGS_MAX {
+            self.warnings.push(self.error(value, message));
+        }
     }
 
     fn error(&self, value: &Value, message: impl std::fmt::Display) -> ParseError {

@@ -79,7 +79,7 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
             }
             Kind::String => self.string().map(drop)?,
             Kind::Enum { symbols, .. } => {
-                self.select("enum", symbols).map(|symbol| self.emit(format_args!("\"{symbol}\"")))?;
+                self.select("enum", symbols).map(|symbol| self.emit(Quoted(symbol)))?;
             }
             Kind::Union(branches) => self.union(branches, depth)?,
             _ if depth == DEPTH_MAX => return Err(ValueError::too_deep()),
@@ -113,7 +113,7 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
         self.count(fields.len() as u64)?;
         self.emit('{');
         for (index, field) in fields.iter().enumerate() {
-            self.emit(format_args!("{}\"{}\":", if index > 0 { "," } else { "" }, field.name));
+            self.emit(format_args!("{}{}:", if index > 0 { "," } else { "" }, Quoted(&field.name)));
             self.value(field.type_id, depth).map_err(|error| error.in_field(&field.name))?;
         }
         self.emit('}');
@@ -126,7 +126,7 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
         if !JSON || matches!(branch.kind, Kind::Null) || !self.schema.is_ambiguous(branches) {
             return self.value(id, depth);
         }
-        self.emit(format_args!("{{\"{}\":", branch.name));
+        self.emit(format_args!("{{{}:", Quoted(&branch.name)));
         self.value(id, depth)?;
         self.emit('}');
         Ok(())
@@ -221,6 +221,19 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
         use std::io::Write;
         if JSON {
             write!(self.json, "{text}").expect("writing to a Vec cannot fail");
+        }
+    }
+}
+
+/// A name as a JSON string. That of an imported schema can contain any character.
+struct Quoted<'a>(&'a str);
+
+impl std::fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.0.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
+            write!(f, "{}", serde_json::Value::from(self.0))
+        } else {
+            write!(f, "\"{}\"", self.0)
         }
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct Writer<'a> {
     steps_left: usize,
     /// A default never names the branch of a union.
     in_default: bool,
+    /// Like Java, accepts a float in a string and ignores unknown fields. Only for a default that is otherwise invalid.
+    is_tolerant: bool,
     applies_logical_types: bool,
     out: Vec<u8>,
 }
@@ -43,6 +45,7 @@ impl<'a> Writer<'a> {
             schema,
             steps_left: STEPS_BASE + STEPS_PER_BYTE * input_bytes,
             in_default: false,
+            is_tolerant: false,
             applies_logical_types: true,
             out: Vec::new(),
         }
@@ -50,7 +53,14 @@ impl<'a> Writer<'a> {
 
     pub fn write_default(&mut self, id: TypeId, value: &Json, depth: usize) -> Result {
         let outer = std::mem::replace(&mut self.in_default, true);
-        let result = self.value(id, value, depth);
+        let start = self.out.len();
+        let mut result = self.value(id, value, depth);
+        if result.is_err() && !outer {
+            self.out.truncate(start);
+            self.is_tolerant = true;
+            result = self.value(id, value, depth).or(result);
+            self.is_tolerant = false;
+        }
         self.in_default = outer;
         result
     }
@@ -73,8 +83,10 @@ impl<'a> Writer<'a> {
                 self.long(self.integer(value).filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?);
             }
             (Kind::Long, _) => self.long(self.integer(value).ok_or_else(mismatch)?),
-            (Kind::Float, _) => self.out.extend(float::<f32>(value).ok_or_else(mismatch)?.to_le_bytes()),
-            (Kind::Double, _) => self.out.extend(float::<f64>(value).ok_or_else(mismatch)?.to_le_bytes()),
+            (Kind::Float, _) => self.out.extend(self.float::<f32>(value).ok_or_else(mismatch)?.to_le_bytes()),
+            (Kind::Double, _) => {
+                self.out.extend(self.float::<f64>(value).ok_or_else(mismatch)?.to_le_bytes());
+            }
             (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
             (Kind::Bytes, Json::String(text)) => self.bytes(&code_points(text)?),
             (kind @ Kind::Fixed(_), Json::String(text)) => {
@@ -115,6 +127,19 @@ impl<'a> Writer<'a> {
         match value {
             Json::Number(text) if self.in_default => text.parse().ok(),
             _ => value.integer(),
+        }
+    }
+
+    /// The nearest float, unless the number is beyond the range of the type.
+    fn float<T: FromStr + Into<f64> + Copy>(&self, value: &Json) -> Option<T> {
+        let finite = |text: &str| text.parse().ok().filter(|&number: &T| number.into().is_finite());
+        match value {
+            Json::String(text) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_str()) => {
+                text.parse().ok()
+            }
+            Json::String(text) if self.is_tolerant => finite(text),
+            Json::Number(text) => finite(text),
+            _ => None,
         }
     }
 
@@ -169,7 +194,7 @@ impl<'a> Writer<'a> {
             };
             result.map_err(|error| error.in_field(&field.name))?;
         }
-        if used < members.len() {
+        if used < members.len() && !self.is_tolerant {
             let names: BTreeSet<_> = fields.iter().map(|field| &field.name).collect();
             let unknown = members.keys().find(|key| !names.contains(key)).expect("a member was not used");
             return Err(ValueError::new("unknown field").in_field(unknown));
@@ -269,15 +294,6 @@ fn needs_logical_type(branch: &Type, value: &Json) -> bool {
             (Kind::Fixed(size), Json::String(text)) => text.len() as u64 != *size && text.is_ascii(),
             _ => true,
         }
-}
-
-/// The nearest float, unless the number is beyond the range of the type.
-fn float<T: FromStr + Into<f64> + Copy>(value: &Json) -> Option<T> {
-    match value {
-        Json::String(text) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_str()) => text.parse().ok(),
-        Json::Number(text) => text.parse().ok().filter(|&number: &T| number.into().is_finite()),
-        _ => None,
-    }
 }
 
 fn check_size(kind: &Kind, bytes: &[u8]) -> Result {

@@ -1,11 +1,14 @@
-//! Restricts a writer's objects to their declared properties, so that a reader may add an optional one.
+//! Restricts a writer's objects to their declared properties, so that a reader may add an optional one, and
+//! requires the discriminator of a union, so that its branches are disjoint.
 //!
 //! The parts of an `allOf` describe one object together, and closing each part would exclude the properties of the
 //! others. An object is therefore closed once, at its outermost schema, with the names from all parts. Leaving an
 //! object open is always safe: it can only turn a compatible verdict into a refusal.
 
+use super::emit::push;
 use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, ROOT, strings};
 use super::keywords::members;
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Many objects can inherit from one large definition. After this many bytes of names, the remaining objects stay open.
@@ -17,6 +20,12 @@ pub(super) fn close(open: &Graph) -> (Graph, NodeId) {
     let mut graph = open.clone();
     for (id, node) in open.nodes.iter().enumerate() {
         graph.nodes.push(Node { original: Some(id), ..closer.close(id).unwrap_or_else(|| node.clone()) });
+    }
+    for (id, name) in closer.discriminators() {
+        let required = graph.nodes[closer.closed(id)].assertions.entry("required").or_insert(Value::Null);
+        if strings(required).all(|known| known != name) {
+            push(required, name.into());
+        }
     }
     (graph, closer.closed(ROOT))
 }
@@ -70,6 +79,24 @@ impl<'a> Closer<'a> {
             closed.edges.push(Edge::new("additionalProperties", "", NEVER));
         }
         Some(closed)
+    }
+
+    /// The branches that declare the discriminator of their union, with its name. OpenAPI requires it in every value,
+    /// but pydantic omits it from `required` if it has a default.
+    fn discriminators(&mut self) -> BTreeSet<(NodeId, &'a str)> {
+        let (open, mut found) = (self.open, BTreeSet::new());
+        for (union, node) in open.nodes.iter().enumerate() {
+            let Some(name) = node.discriminator.as_deref() else { continue };
+            let edges = self.parts(union).into_iter().flatten().flat_map(|part| &part.edges);
+            for id in
+                edges.filter(|edge| edge.keyword == "oneOf").map(|edge| open.unwrap_aliases(edge.target))
+            {
+                if open.nodes[id].edges("properties").any(|edge| edge.key == name) {
+                    found.insert((id, name));
+                }
+            }
+        }
+        found
     }
 
     /// The node, followed by all subschemas that apply to the same value.

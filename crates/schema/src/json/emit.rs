@@ -1,24 +1,29 @@
 //! Generates self-contained JSON Schema documents from a graph.
 
-use super::graph::{ANY, Graph, NEVER, Node, NodeId, ROOT};
+use super::graph::{ANY, Graph, NEVER, Node, NodeId};
 use super::keywords::{Shape, shape};
+use super::lookaround;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The subschema at `id`.
-pub(super) fn document(graph: &Graph, id: NodeId) -> Value {
-    let mut emitter = Emitter::new(graph, false);
-    let root = emitter.child(id);
-    emitter.finish(root)
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Only standard keywords.
+    Comparison,
+    /// Omits optional formats.
+    Validation,
+    ValidationWithFormats,
+    /// An equivalent of `Validation` whose first error is cheap to find and points at a field.
+    ///
+    /// For a failed `anyOf` or `oneOf`, the library collects the errors of every branch, which takes exponential time if
+    /// they are nested. This document instead descends into the one branch that the value's type and constants select.
+    Diagnosis,
 }
 
-/// An equivalent of the whole schema whose first error is cheap to find and points at a field.
-///
-/// For a failed `anyOf` or `oneOf`, the library collects the errors of every branch, which takes exponential time if
-/// they are nested. This document instead descends into the one branch that the value's type and constants select.
-pub(super) fn diagnostic(graph: &Graph) -> Value {
-    let mut emitter = Emitter::new(graph, true);
-    let root = emitter.child(ROOT);
+/// The subschema at `id`.
+pub(super) fn document(graph: &Graph, id: NodeId, purpose: Purpose) -> Value {
+    let mut emitter = Emitter::new(graph, purpose);
+    let root = emitter.child(id);
     emitter.finish(root)
 }
 
@@ -35,7 +40,7 @@ pub(super) fn selector(graph: &Graph, node: &Node) -> Value {
 
 struct Emitter<'a> {
     graph: &'a Graph,
-    is_diagnostic: bool,
+    purpose: Purpose,
     /// The number of each node's definition.
     numbers: BTreeMap<NodeId, usize>,
     pending: Vec<NodeId>,
@@ -46,10 +51,10 @@ struct Emitter<'a> {
 }
 
 impl<'a> Emitter<'a> {
-    fn new(graph: &'a Graph, is_diagnostic: bool) -> Self {
+    fn new(graph: &'a Graph, purpose: Purpose) -> Self {
         Self {
             graph,
-            is_diagnostic,
+            purpose,
             numbers: BTreeMap::new(),
             pending: Vec::new(),
             selectors: BTreeMap::new(),
@@ -90,10 +95,20 @@ impl<'a> Emitter<'a> {
     }
 
     fn node(&mut self, node: &Node) -> Value {
-        let mut schema = Value::Object(node.assertions.clone());
+        let (mut assertions, is_diagnostic) = (node.assertions.clone(), self.purpose == Purpose::Diagnosis);
+        if node.has_optional_format && matches!(self.purpose, Purpose::Validation | Purpose::Diagnosis) {
+            assertions.remove("format");
+        }
+        if self.purpose != Purpose::Comparison
+            && self.graph.has_lookaround(node)
+            && let Some(pattern) = assertions.remove("pattern")
+        {
+            assertions.insert(lookaround::KEYWORD.to_owned(), pattern);
+        }
+        let mut schema = Value::Object(assertions);
         for edge in &node.edges {
             match (edge.keyword, shape(edge.keyword)) {
-                ("anyOf" | "oneOf", _) if self.is_diagnostic => {}
+                ("anyOf" | "oneOf", _) if is_diagnostic => {}
                 ("$ref", _) => schema["$ref"] = self.reference(edge.target)["$ref"].take(),
                 (keyword, Shape::Single) => schema[keyword] = self.child(edge.target),
                 (keyword, Shape::List) => push(&mut schema[keyword], self.child(edge.target)),
@@ -101,7 +116,7 @@ impl<'a> Emitter<'a> {
             }
         }
         for keyword in ["anyOf", "oneOf"] {
-            if self.is_diagnostic && node.child(keyword).is_some() {
+            if is_diagnostic && node.child(keyword).is_some() {
                 push(&mut schema["allOf"], self.diagnostic_union(node, keyword));
             }
         }

@@ -1,7 +1,8 @@
 //! A JSON Schema as a graph of subschemas, with references resolved and annotations removed.
 
+use super::lookaround::Matcher;
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type NodeId = usize;
 
@@ -16,6 +17,8 @@ const IN_PLACE_DEPTH_MAX: usize = 16;
 #[derive(Clone)]
 pub(super) struct Graph {
     pub nodes: Vec<Node>,
+    /// The patterns that the library cannot match in linear time.
+    pub lookarounds: BTreeMap<String, Matcher>,
 }
 
 #[derive(Clone, Default)]
@@ -27,6 +30,10 @@ pub(super) struct Node {
     pub is_shared: bool,
     /// For a closed copy, the node that it restricts.
     pub original: Option<NodeId>,
+    /// Whether a value may violate the `format`. Comparisons still use it.
+    pub has_optional_format: bool,
+    /// The property that selects the branch of a union, from OpenAPI's keyword `discriminator`.
+    pub discriminator: Option<String>,
 }
 
 #[derive(Clone)]
@@ -85,12 +92,21 @@ impl Graph {
     pub fn append(&mut self, other: &Self) -> NodeId {
         let shift = self.nodes.len();
         self.nodes.extend_from_slice(&other.nodes);
+        self.lookarounds.extend(other.lookarounds.clone());
         for edge in
             self.nodes[shift..].iter_mut().flat_map(|node| &mut node.edges).filter(|edge| edge.target >= ROOT)
         {
             edge.target += shift;
         }
         ROOT + shift
+    }
+
+    /// Whether the node has a `pattern` with lookaround.
+    pub fn has_lookaround(&self, node: &Node) -> bool {
+        node.assertions
+            .get("pattern")
+            .and_then(Value::as_str)
+            .is_some_and(|pattern| self.lookarounds.contains_key(pattern))
     }
 
     /// A node, followed by the nodes that the selected edges lead to.

@@ -3,11 +3,11 @@
 use super::keywords::{UNDECLARED, draft, is_only_reference, members, subschemas};
 use crate::document::Document;
 use crate::error::ParseError;
+use crate::limits::WARNINGS_MAX;
 use crate::source::Source;
 use jsonschema::Draft;
 use serde_json::Value;
 
-const WARNINGS_MAX: usize = 10;
 /// Keywords that are not expected to constrain values.
 const PASSIVE: &[&str] = &[
     "$anchor",
@@ -24,6 +24,7 @@ const PASSIVE: &[&str] = &[
     "definitions",
     "deprecated",
     "description",
+    "discriminator",
     "example",
     "examples",
     "readOnly",
@@ -33,7 +34,7 @@ const PASSIVE: &[&str] = &[
 
 /// Returns a warning for each of the first ten keywords of a JSON Schema that validation ignores. Names with the prefix
 /// `x-`, or with a dot or colon, are assumed to be deliberate extensions.
-pub fn ignored_keywords(definition: &str) -> Vec<ParseError> {
+pub(crate) fn ignored_keywords(definition: &str) -> Vec<ParseError> {
     let mut warnings = Vec::new();
     if let Ok(document) = Document::parse(Source::new(None, definition)) {
         visit(&document, &document.root, UNDECLARED, &mut warnings);

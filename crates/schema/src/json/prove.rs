@@ -6,7 +6,7 @@
 
 use super::containment::{self, Verdict};
 use super::cost::{self, KeywordCosts};
-use super::emit;
+use super::emit::{self, Purpose};
 use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, strings};
 use super::keywords::members;
 use super::view::{ChildPair, Patterns, View};
@@ -103,13 +103,30 @@ impl<'a> Prover<'a> {
     pub fn overlapping(&mut self, union: &Node, keyword: &str, writer: NodeId) -> Option<Vec<NodeId>> {
         let (writer, mut found) = (self.view(writer), Vec::new());
         for edge in union.edges(keyword) {
-            let branch = self.view(edge.target);
-            self.spend(
-                branch.required.len() * writer.lookup_cost() + writer.required.len() * branch.lookup_cost(),
-            )?;
-            found.extend((!branch.is_disjoint(&writer, &self.patterns)).then_some(edge.target));
+            found.extend(self.may_overlap(edge.target, &writer)?.then_some(edge.target));
         }
         Some(found)
+    }
+
+    fn may_overlap(&mut self, branch: NodeId, writer: &View<'a>) -> Option<bool> {
+        let branch = self.view(branch);
+        self.spend(
+            branch.required.len() * writer.lookup_cost() + writer.required.len() * branch.lookup_cost(),
+        )?;
+        if branch.is_disjoint(writer, &self.patterns) {
+            return Some(false);
+        }
+        let Some(keyword) =
+            ["oneOf", "anyOf"].into_iter().find(|keyword| branch.parts[0].has_any(&[keyword]))
+        else {
+            return Some(true);
+        };
+        for edge in branch.parts[0].edges(keyword) {
+            if self.may_overlap(edge.target, writer)? {
+                return Some(true);
+            }
+        }
+        Some(false)
     }
 
     /// Whether the writer's assertions imply one assertion of the reader.
@@ -136,8 +153,12 @@ impl<'a> Prover<'a> {
             });
         }
         let mut parts: Vec<_> = writer.parts.iter().map(|part| part.assertions.clone()).collect();
-        for part in &mut parts {
+        for (part, node) in parts.iter_mut().zip(&writer.parts) {
             part.remove("dependentRequired");
+            // The library would refuse the whole schema.
+            if self.graph.has_lookaround(node) {
+                part.remove("pattern");
+            }
         }
         self.call_library(&json!({ keyword: value }), &json!({ "allOf": parts }), 0) == Some(Verdict::Covered)
     }
@@ -288,7 +309,8 @@ impl<'a> Prover<'a> {
         }
         self.spend(STEPS_PER_GOAL)?;
         let steps = cost::of_structure(self.graph, reader)? + cost::of_structure(self.graph, writer)?;
-        self.call_library(&emit::document(self.graph, reader), &emit::document(self.graph, writer), steps)
+        let [reader, writer] = [reader, writer].map(|id| emit::document(self.graph, id, Purpose::Comparison));
+        self.call_library(&reader, &writer, steps)
     }
 
     fn call_library(&mut self, reader: &Value, writer: &Value, structure_steps: usize) -> Option<Verdict> {

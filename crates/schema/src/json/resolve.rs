@@ -2,6 +2,7 @@
 
 use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, ROOT};
 use super::keywords::{self, UNDECLARED};
+use super::lookaround::Matcher;
 use super::{PATTERN_COMPILED_MAX_BYTES, compile, unevaluated};
 use crate::document::Document;
 use crate::error::ParseError;
@@ -40,7 +41,7 @@ fn run<'a>(
     let mut resolver = Resolver {
         documents,
         cache,
-        graph: Graph { nodes: vec![Node::default(); ROOT] },
+        graph: Graph { nodes: vec![Node::default(); ROOT], lookarounds: BTreeMap::new() },
         origins: BTreeMap::new(),
         ids: BTreeMap::new(),
         resources: BTreeMap::new(),
@@ -88,7 +89,7 @@ struct Resolver<'a> {
 
 impl<'a> Resolver<'a> {
     fn add_document(&mut self, document: usize) -> Result {
-        let Document { source, root } = &self.documents[document];
+        let Document { source, root, .. } = &self.documents[document];
         let base = match source.name {
             Some(name) => join(&self.origins[&ROOT].base, name).map_err(|message| source.error(message))?,
             None => DEFAULT_BASE.to_owned(),
@@ -172,7 +173,20 @@ impl<'a> Resolver<'a> {
         for (pattern, at) in keywords::members(&schema["patternProperties"]).chain(own_pattern) {
             self.check_pattern(pattern).map_err(|message| self.error(origin, at, message))?;
         }
-        let mut node = Node { assertions: keywords::assertions(schema, origin.draft), ..Node::default() };
+        if let Some((pattern, at)) = keywords::members(&schema["patternProperties"])
+            .find(|(key, _)| self.graph.lookarounds.contains_key(*key))
+        {
+            let message = format!(
+                "the pattern {pattern:?} has lookaround, which patternProperties does not support; use propertyNames and additionalProperties"
+            );
+            return Err(self.error(origin, at, message));
+        }
+        let mut node = Node {
+            assertions: keywords::assertions(schema, origin.draft),
+            has_optional_format: origin.draft == UNDECLARED && schema.get("format").is_some(),
+            discriminator: schema["discriminator"]["propertyName"].as_str().map(str::to_owned),
+            ..Node::default()
+        };
         for (keyword, key, value) in keywords::subschemas(schema, origin.draft) {
             let target = match value {
                 Value::Bool(true) => ANY,
@@ -250,9 +264,14 @@ impl<'a> Resolver<'a> {
 
     fn check_pattern(&mut self, pattern: &'a str) -> std::result::Result<(), String> {
         if self.patterns.insert(pattern) && compile(&json!({ "pattern": pattern }), self.cache).is_err() {
-            return Err(format!(
-                "the pattern {pattern:?} is invalid, uses lookaround or backreferences, or compiles to more than {PATTERN_COMPILED_MAX_BYTES} bytes"
-            ));
+            let too_large = || {
+                format!(
+                    "compiles to more than {PATTERN_COMPILED_MAX_BYTES} bytes; use maxLength instead of a large repetition"
+                )
+            };
+            let matcher = Matcher::new(pattern).and_then(|matcher| matcher.ok_or_else(too_large));
+            let matcher = matcher.map_err(|problem| format!("the pattern {pattern:?} {problem}"))?;
+            self.graph.lookarounds.insert(pattern.to_owned(), matcher);
         }
         if self.patterns.len() > PATTERNS_MAX {
             return Err(format!("the schema exceeds the limit of {PATTERNS_MAX} different patterns"));

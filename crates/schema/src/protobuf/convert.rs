@@ -1,12 +1,15 @@
 //! Converts between Protobuf's binary encoding and its canonical JSON mapping.
 
+use super::any::{ANY, Resolver};
 use super::numbers::prepare;
 use crate::error::ValueError;
 use crate::exact::Json;
-use crate::limits::{DEPTH_MAX, JSON_MAX_BYTES};
+use crate::limits::JSON_MAX_BYTES;
+use crate::{Schema, Style};
 use prost::Message;
-use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
 use serde_path_to_error::{Deserializer, Path, Segment, Track};
+use std::collections::BTreeSet;
 use std::io;
 
 pub(crate) fn encode(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, ValueError> {
@@ -16,43 +19,38 @@ pub(crate) fn encode(descriptor: &MessageDescriptor, json: &[u8]) -> Result<Vec<
     Ok(message.map_err(|error| locate(&error, &track.path()))?.encode_to_vec())
 }
 
-pub(crate) fn decode(descriptor: &MessageDescriptor, value: &[u8]) -> Result<Vec<u8>, ValueError> {
-    let message = DynamicMessage::decode(descriptor.clone(), value).map_err(ValueError::new)?;
-    check_depth(&message, 0)?;
-    let mut output = BoundedOutput(Vec::new());
-    match serde_path_to_error::serialize(&message, &mut serde_json::Serializer::new(&mut output)) {
+pub(crate) fn decode(
+    descriptor: &MessageDescriptor,
+    value: &[u8],
+    style: Style<'_>,
+) -> Result<Vec<u8>, ValueError> {
+    let mut message = DynamicMessage::decode(descriptor.clone(), value).map_err(ValueError::new)?;
+    Resolver::new(style.types).message(&mut message, 0)?;
+    let (mut output, mut track) = (BoundedOutput(Vec::new()), Track::new());
+    let result = message.serialize_with_options(
+        serde_path_to_error::Serializer::new(&mut serde_json::Serializer::new(&mut output), &mut track),
+        &SerializeOptions::new().skip_default_fields(!style.has_defaults),
+    );
+    match result {
         Ok(()) => Ok(output.0),
-        Err(error) if error.inner().is_io() => Err(ValueError::json_too_large()),
-        Err(error) => Err(locate(error.inner(), error.path())),
+        Err(error) if error.is_io() => Err(ValueError::json_too_large()),
+        Err(error) => Err(locate(&error, &track.path())),
     }
 }
 
-/// Validation treats the content of an `Any` as bytes, but the JSON mapping expands it, with no limit of its own.
-fn check_depth(message: &DynamicMessage, depth: usize) -> Result<(), ValueError> {
-    fn check_value(value: &Value, depth: usize) -> Result<(), ValueError> {
-        match value {
-            Value::Message(message) => check_depth(message, depth + 1),
-            Value::List(items) => items.iter().try_for_each(|item| check_value(item, depth)),
-            Value::Map(entries) => entries.values().try_for_each(|item| check_value(item, depth)),
-            _ => Ok(()),
-        }
+pub(crate) fn unknown_types(
+    descriptor: &MessageDescriptor,
+    value: &[u8],
+    others: &[Schema],
+) -> BTreeSet<String> {
+    let mut resolver = Resolver::new(others);
+    if descriptor.parent_pool().get_message_by_name(ANY).is_some()
+        && let Ok(mut message) = DynamicMessage::decode(descriptor.clone(), value)
+    {
+        // Decoding reports the error.
+        let _ = resolver.message(&mut message, 0);
     }
-    if depth == DEPTH_MAX {
-        return Err(ValueError::too_deep());
-    }
-    if let Some(content) = unpack_any(message) {
-        return check_depth(&content, depth + 1);
-    }
-    message.fields().try_for_each(|(_, value)| check_value(value, depth))?;
-    message.extensions().try_for_each(|(_, value)| check_value(value, depth))
-}
-
-fn unpack_any(message: &DynamicMessage) -> Option<DynamicMessage> {
-    let descriptor =
-        Some(message.descriptor()).filter(|descriptor| descriptor.full_name() == "google.protobuf.Any")?;
-    let any: prost_types::Any = message.transcode_to().ok()?;
-    let content = descriptor.parent_pool().get_message_by_name(any.type_url.rsplit('/').next()?)?;
-    DynamicMessage::decode(content, any.value.as_slice()).ok()
+    resolver.unknown
 }
 
 fn locate(error: &serde_json::Error, path: &Path) -> ValueError {

@@ -27,7 +27,7 @@ pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized), Pars
         linker = Linker::run(&texts).map_err(|error| ParseError { position: None, ..error })?;
     }
     let file = linker.file(ROOT_NAME);
-    Ok((Schema { layouts: Layouts::new(&file), file }, linker.normalized))
+    Ok((Schema { layouts: Layouts::new(&file), file, pool_with_any: Default::default() }, linker.normalized))
 }
 
 #[derive(Default)]

@@ -36,7 +36,10 @@ fn invalid_schemas_are_refused_with_their_position() {
         (JsonSchema, "§{'anyOf':[{'$ref':'#'}]}", "cycle"),
         (JsonSchema, "§{'anyOf':[{'properties':{'a':{}}},{}],'unevaluatedProperties':false}", "move it into each branch"),
         (JsonSchema, "{'$dynamicRef':§'#a'}", "not supported"),
-        (JsonSchema, "{'pattern':§'(a+)\\\\1'}", "backreferences"),
+        (JsonSchema, "{'pattern':§'(a+)\\\\1'}", "has a backreference"),
+        (JsonSchema, "{'patternProperties':{'(?!a)b':§{}}}", "use propertyNames"),
+        (JsonSchema, "{'pattern':§'(?!a)(b{999}){999}'}", "limit of 20000"),
+        (JsonSchema, &format!("{{'pattern':§'{}'}}", "(?!a).".repeat(33)), "limit of 32 assertions"),
         (JsonSchema, "{'patternProperties':§{'(':{}}}", "pattern"),
         (JsonSchema, "{'pattern':§'((a|bc){999}){999}'}", "compiles to more"),
         (JsonSchema, &format!("{{'anyOf':[{},{{'pattern':§'x'}}]}}", joined(128, ",", |n| format!("{{'pattern':'^{n}'}}"))), "128 different"),
@@ -50,10 +53,8 @@ fn invalid_schemas_are_refused_with_their_position() {
         (Avro, "'F'¶F¶{'type':'fixed','name':'F','size':§-1}", "non-negative"),
         (Avro, "{'type':'enum','name':'E','symbols':['A',§'A']}", "duplicate name"),
         (Avro, "{'type':'enum','name':'E','symbols':['A'],'default':§'B'}", "not one of the symbols"),
-        (Avro, "[§'F',{'type':'fixed','name':'F','size':1}]", "before its definition"),
         (Avro, &record("{'name':'a','type':{'type':'fixed','name':§'R','size':1}}"), "already defined"),
-        (Avro, &record("{'name':'a','type':'int','default':§null}"), "expected int, found null"),
-        (Avro, &record("{'name':'a','type':'R','default':§{}}"), "64 levels"),
+        (Avro, "'int' §/* a", "invalid JSON"),
         (Avro, &nested("{'type':'map','values':", "§[]", "}", 64), "64 levels"),
         (Protobuf, &message("int32 a = 1\n§int32 b = 2;"), "expected"),
         (Protobuf, &message("\r\n\t/* é */ §Money a = 1;"), "Money"),
@@ -81,7 +82,7 @@ fn invalid_schemas_are_refused_with_their_position() {
             let lines: Vec<_> = parts.next().unwrap().rsplit('\n').collect();
             (Position { line: lines.len(), column: lines[0].chars().count() + 1 }, parts.next())
         });
-        match try_parse(format, parts[0], &references) {
+        match try_parse(format, parts[0], &references).and_then(|schema| schema.check_new()) {
             Err(error)
                 if error.message.contains(reason)
                     && error.position.map(|at| (at, error.reference.as_deref())) == location => {}
@@ -105,7 +106,7 @@ fn keywords_without_effect_are_reported() {
         ("{'x-a':1,'connect.index':1,'properties':{'a':{'$ref':'#','const':{'b':1},'default':{'b':1}}}}", 0, ""),
     ];
     for &(text, count, expected) in cases {
-        let warnings = crate::ignored_keywords(&quoted(text));
+        let warnings = crate::json::ignored_keywords(&quoted(text));
         assert_eq!(warnings.len(), count, "{warnings:?}");
         assert!(warnings.iter().all(|warning| warning.to_string().contains(expected)), "{warnings:?}");
     }

@@ -35,7 +35,7 @@ fn invalid_values_are_reported_with_the_path_of_the_field() {
         (JsonSchema, union, b"[{}]", "$[0]: value does not match exactly one branch of oneOf"),
         (JsonSchema, "{'required':['a']}", b"{}", "$.a: required field is missing"),
         (JsonSchema, "{'properties':{'a':{}},'additionalProperties':false}", br#"{"b":1}"#, "$.b: the schema does not allow this field"),
-        (JsonSchema, "{'items':[{}],'additionalItems':{'format':'date'}}", br#"["a","b"]"#, "$[1]: value is not a 'date'"),
+        (JsonSchema, "{'$schema':'http://json-schema.org/draft-07/schema#','items':[{}],'additionalItems':{'format':'date'}}", br#"["a","b"]"#, "$[1]: value is not a 'date'"),
         (JsonSchema, "{'allOf':[{'properties':{'a':{}}}],'unevaluatedProperties':false}", br#"{"a":1,"b":1}"#, "$.b: the schema does not allow this field"),
         (JsonSchema, "{'allOf':[{'prefixItems':[{}]}],'unevaluatedItems':{'type':'null'}}", b"[1,2]", "$[1]: value is not of type 'null'"),
         (JsonSchema, "{'additionalProperties':{'items':{'type':'null'}}}", br#"{"007":[1]}"#, "$.007[0]: value is not of type 'null'"),

@@ -5,7 +5,7 @@ use crate::core::control::Error;
 use crate::schemas::NewSchema;
 use crate::schemas::cache::{parse_format, resolve};
 use flotilla_machine::controller::schemas::Schemas;
-use flotilla_schema::{Bundle, Schema};
+use flotilla_schema::{Bundle, Format, ParseError, Schema};
 use flotilla_types::SubjectName;
 use flotilla_types::format::size;
 use std::collections::BTreeMap;
@@ -28,6 +28,33 @@ impl RegistryView<'_> {
         self.registry
             .run_check(move |_| {
                 Ok(work([(old.compile(&routes.schemas)?, old), (new.compile(&routes.schemas)?, new)]))
+            })
+            .await
+    }
+
+    /// See [`Schema::warnings`].
+    #[crate::boxed]
+    pub async fn warnings(&self, mut schema: NewSchema) -> Result<Vec<ParseError>, Error> {
+        schema.prepare(&self.routes.schemas, &self.visibility())?;
+        let routes = Arc::clone(&self.routes);
+        self.registry
+            .run_check(move |_| Ok(schema.compile(&routes.schemas)?.warnings(&schema.definition)))
+            .await
+    }
+
+    /// The definition of an Avro schema, with the types of its references inlined.
+    #[crate::boxed]
+    pub async fn resolve_avro(&self, mut schema: NewSchema) -> Result<String, Error> {
+        schema.prepare(&self.routes.schemas, &self.visibility())?;
+        let routes = Arc::clone(&self.routes);
+        self.registry
+            .run_check(move |_| {
+                let references = resolve(&routes.schemas, &schema.references);
+                match Bundle::new(Format::Avro, &schema.definition, &references, "#") {
+                    Ok(Bundle::Avro(resolved)) => Ok(resolved.to_string()),
+                    Ok(_) => unreachable!("a bundle has the format of its schema"),
+                    Err(error) => Err(Error::Refused(error.to_string())),
+                }
             })
             .await
     }

@@ -15,13 +15,15 @@ pub(super) struct Query {
     pub verbose: bool,
     /// Whether Protobuf schemas are returned as base64 descriptors.
     pub serialized: bool,
+    /// Whether Avro schemas are returned with the types of their references.
+    pub resolved: bool,
     pub subject_prefix: String,
     offset: usize,
     limit: Option<usize>,
 }
 
 impl Query {
-    /// Ignores unknown parameters as Confluent does, because each release of its clients adds some.
+    /// Ignores unknown parameters and formats as Confluent does, because each release of its clients adds some.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let mut query = Self::default();
         for pair in text.split('&') {
@@ -58,7 +60,7 @@ impl Query {
             // Schemas are always compared in normalized form.
             "normalize" => flag().map(drop)?,
             "format" if value.eq_ignore_ascii_case("serialized") => self.serialized = true,
-            "format" if !matches!(value, "" | "default") => return Err(invalid("serialized or default")),
+            "format" if value.eq_ignore_ascii_case("resolved") => self.resolved = true,
             "subjectPrefix" => {
                 without_context(value.trim_start_matches(":*:"))?.clone_into(&mut self.subject_prefix);
             }

@@ -112,5 +112,11 @@ async fn formatted(request: &Request<'_>, mut info: SchemaInfo) -> Result<Schema
     {
         info.schema.definition = descriptor;
     }
+    if request.query.resolved
+        && info.schema.format == Format::Avro.name()
+        && !info.schema.references.is_empty()
+    {
+        info.schema.definition = request.view().await?.resolve_avro(info.schema.clone()).await?;
+    }
     Ok(info)
 }
