@@ -26,6 +26,9 @@ class Running:
             assert self.process.poll() is None, f"the application has exited; see {self.log}"
             time.sleep(0.5)
 
+    def wait_for_log(self, text: str) -> None:
+        self.wait(lambda: text in self.log.read_text(errors="replace"))
+
     def kill_in_transaction(self, output: Confluent, feed: Callable[[], object]) -> None:
         """Provides input until the process has uncommitted output, and then kills it."""
 

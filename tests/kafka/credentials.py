@@ -3,7 +3,8 @@
 import os
 from dataclasses import asdict, dataclass, fields
 
-MECHANISMS = ("PLAIN", "OAUTHBEARER")
+TOKEN_MECHANISMS = ("PLAIN", "OAUTHBEARER")
+SCRAM_MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
 
 @dataclass(frozen=True)
@@ -12,9 +13,10 @@ class Credentials:
     ca: str | None = None
     # A PEM file with a private key and its client certificate.
     identity: str | None = None
-    # The SASL mechanism that sends the token.
+    # The SASL mechanism that sends the token. For SCRAM, the token is the user's password.
     mechanism: str | None = None
     token: str | None = None
+    user: str | None = "ignored"
 
     @staticmethod
     def from_environment() -> "Credentials":

@@ -34,8 +34,8 @@ def overrides(admin: AdminClient, topic: str) -> dict[str, str]:
 def test_confluent_kafka(nodes: Nodes, admin: AdminClient) -> None:
     topic = uuid.uuid4().hex
     assert len(admin.describe_cluster().result().nodes) == 3
-    with pytest.raises(KafkaException, match=r"INVALID_CONFIG.*LogAppendTime"):
-        result(admin.create_topics([NewTopic(topic, config={"message.timestamp.type": "LogAppendTime"})]))
+    with pytest.raises(KafkaException, match=r"INVALID_CONFIG.*ArrivalTime"):
+        result(admin.create_topics([NewTopic(topic, config={"message.timestamp.type": "ArrivalTime"})]))
     for validate_only in (True, False):
         new = NewTopic(topic, config={"segment.ms": "1000"})
         result(admin.create_topics([new], validate_only=validate_only, operation_timeout=0))

@@ -1,6 +1,7 @@
 """Authentication, ACLs and quotas on nodes that require TLS and credentials. Each principal is named after its topic."""
 
 import csv
+import uuid
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -10,8 +11,8 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
-from clients import CLIENTS, Client
-from credentials import MECHANISMS, Credentials
+from clients import CLIENTS, READERS, Client
+from credentials import SCRAM_MECHANISMS, TOKEN_MECHANISMS, Credentials
 from drivers.confluent import Confluent
 from drivers.security import librdkafka_settings
 from group import Group
@@ -27,6 +28,8 @@ def create_user(nodes: Nodes, topic: str, method: str, *operations: str, group: 
         identity = nodes.directory / f"{topic}.pem"
         identity.write_text("".join(identity.with_suffix(suffix).read_text() for suffix in (".key", ".crt")))
         principal, credentials = f"CN={topic}", Credentials(ca, str(identity))
+    elif method in SCRAM_MECHANISMS:
+        principal, credentials = topic, set_password(nodes, topic, method)
     else:
         principal, credentials = topic, Credentials(ca, mechanism=method, token=nodes.cli(f"token create {topic}").strip())
     for operation in operations:
@@ -34,6 +37,12 @@ def create_user(nodes: Nodes, topic: str, method: str, *operations: str, group: 
     if group:
         nodes.cli(f"access grant {principal} read 'group:{group}'")
     return credentials
+
+
+def set_password(nodes: Nodes, principal: str, mechanism: str) -> Credentials:
+    password = uuid.uuid4().hex
+    nodes.cli(f"access password set {principal}", stdin=f"{password}\n")
+    return Credentials(nodes.variables["FLOTILLA_CAFILE"], mechanism=mechanism, token=password, user=principal)
 
 
 def revoke_token(nodes: Nodes, principal: str) -> None:
@@ -46,7 +55,7 @@ def kcat(nodes: Nodes, credentials: Credentials) -> Client:
     return Client(["kcat", "-b", nodes.bootstrap, *settings])
 
 
-@pytest.mark.parametrize("method", [*MECHANISMS, "certificate"])
+@pytest.mark.parametrize("method", [*TOKEN_MECHANISMS, *SCRAM_MECHANISMS, "certificate"])
 @pytest.mark.parametrize("client", CLIENTS)
 def test_produce_and_consume_with_minimal_acls(secured: Nodes, tmp_path: Path, client: str, method: str) -> None:
     with closing(Group(secured, CLIENTS[client], tmp_path)) as group:
@@ -57,7 +66,7 @@ def test_produce_and_consume_with_minimal_acls(secured: Nodes, tmp_path: Path, c
         group.check()
 
 
-@pytest.mark.parametrize("mechanism", MECHANISMS)
+@pytest.mark.parametrize("mechanism", TOKEN_MECHANISMS)
 @pytest.mark.parametrize("client", CLIENTS)
 def test_unknown_and_revoked_tokens_are_rejected(secured: Nodes, client: str, mechanism: str) -> None:
     topic = secured.create_topic()
@@ -68,6 +77,38 @@ def test_unknown_and_revoked_tokens_are_rejected(secured: Nodes, client: str, me
     error = "closed" if ignores_challenge else r"authentication.?(failed|error)|invalid_token"
     for credentials in (revoked, replace(revoked, token=secured.cli("token generate").strip())):
         CLIENTS[client].using(credentials).expect_error(error, secured.bootstrap, topic, "offset", -1)
+
+
+@pytest.mark.parametrize("mechanism", SCRAM_MECHANISMS)
+def test_kafka_go_logs_in_with_scram(secured: Nodes, mechanism: str) -> None:
+    topic, rows = secured.create_topic(), sample(2)
+    secured.write(topic, rows)
+    reader = READERS["kafka-go"].using(create_user(secured, topic, mechanism, "read"))
+    assert sorted(reader.run(secured.bootstrap, topic, "consume", 0, len(rows))) == [str(row) for row in rows]
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_wrong_passwords_and_unknown_users_are_rejected(secured: Nodes, client: str) -> None:
+    topic = secured.create_topic()
+    user = create_user(secured, topic, SCRAM_MECHANISMS[0], "read")
+    for credentials in (replace(user, token="wrong"), replace(user, user="unknown")):
+        CLIENTS[client].using(credentials).expect_error(r"authentication.?(failed|error)", secured.bootstrap, topic, "offset", -1)
+
+
+@pytest.mark.parametrize("client", ["confluent-kafka", "franz-go", "java-4.3.1"])
+def test_a_user_name_can_contain_the_separators_of_scram(secured: Nodes, client: str) -> None:
+    topic = secured.create_topic()
+    principal = f"CN={topic},O=Example"
+    secured.cli(f"access grant {principal} read topic:{topic}")
+    user = CLIENTS[client].using(set_password(secured, principal, SCRAM_MECHANISMS[1]))
+    assert user.run(secured.bootstrap, topic, "offset", -1) == ["0"]
+
+
+def test_a_deleted_password_is_rejected(secured: Nodes) -> None:
+    topic = secured.create_topic()
+    user = CLIENTS["franz-go"].using(create_user(secured, topic, SCRAM_MECHANISMS[1], "read"))
+    secured.cli(f"access password delete {topic}")
+    user.expect_error("SASL_AUTHENTICATION_FAILED", secured.bootstrap, topic, "offset", -1)
 
 
 @pytest.mark.parametrize("client", CLIENTS)
@@ -82,7 +123,7 @@ def test_missing_acls_are_reported(secured: Nodes, client: str) -> None:
     assert reader.run(secured.bootstrap, topic, "offset", -1) == ["0"]
 
 
-@pytest.mark.parametrize("method", ["PLAIN", "certificate"])
+@pytest.mark.parametrize("method", ["PLAIN", *SCRAM_MECHANISMS, "certificate"])
 def test_kcat(secured: Nodes, method: str) -> None:
     topic = secured.create_topic()
     tool = kcat(secured, create_user(secured, topic, method, "read", "write"))

@@ -4,7 +4,7 @@ import ssl
 import time
 from typing import Any
 
-from credentials import Credentials
+from credentials import SCRAM_MECHANISMS, Credentials
 
 TOKEN_REFRESH_SECONDS = 3600
 
@@ -17,8 +17,8 @@ def librdkafka_settings(credentials: Credentials) -> dict[str, Any]:
         "ssl.key.location": credentials.identity,
         "sasl.mechanism": credentials.mechanism,
     }
-    if credentials.mechanism == "PLAIN":
-        settings |= {"sasl.username": "ignored", "sasl.password": credentials.token}
+    if credentials.mechanism in ("PLAIN", *SCRAM_MECHANISMS):
+        settings |= {"sasl.username": credentials.user, "sasl.password": credentials.token}
     if credentials.mechanism == "OAUTHBEARER":
         settings["oauth_cb"] = lambda _: (credentials.token, time.time() + TOKEN_REFRESH_SECONDS)
     return {name: value for name, value in settings.items() if value}
@@ -34,7 +34,7 @@ def python_options(credentials: Credentials, token_provider: object) -> dict[str
     if credentials.mechanism:
         options |= {
             "sasl_mechanism": credentials.mechanism,
-            "sasl_plain_username": "ignored",
+            "sasl_plain_username": credentials.user,
             "sasl_plain_password": credentials.token,
             "sasl_oauth_token_provider": token_provider,
         }

@@ -16,6 +16,7 @@ func segmentioConsume(from target, offset, count int64) {
 			Brokers: from.brokers, Topic: from.topic, Partition: partition, IsolationLevel: kafka.ReadCommitted,
 			// Small responses often end in a gap.
 			MaxBytes: 2000, MaxWait: 2 * time.Second,
+			Dialer: segmentioDialer(),
 		})
 		check(reader.SetOffset(offset))
 		go func() {

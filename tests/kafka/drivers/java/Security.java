@@ -11,6 +11,7 @@ import org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerToken;
 import org.apache.kafka.common.security.oauthbearer.OAuthBearerTokenCallback;
 import org.apache.kafka.common.security.plain.PlainLoginModule;
+import org.apache.kafka.common.security.scram.ScramLoginModule;
 
 /** The security settings of {@link Driver}. tests/kafka/credentials.py describes the variables. */
 public final class Security implements AuthenticateCallbackHandler {
@@ -18,6 +19,7 @@ public final class Security implements AuthenticateCallbackHandler {
     private static final String IDENTITY = System.getenv("DRIVER_IDENTITY");
     private static final String MECHANISM = System.getenv("DRIVER_MECHANISM");
     private static final String TOKEN = System.getenv("DRIVER_TOKEN");
+    private static final String USER = System.getenv("DRIVER_USER");
 
     private record Token(String value, Set<String> scope, long lifetimeMs, String principalName, Long startTimeMs)
             implements OAuthBearerToken {}
@@ -29,8 +31,9 @@ public final class Security implements AuthenticateCallbackHandler {
         if (IDENTITY != null) config.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", IDENTITY));
         if (MECHANISM == null) return config;
         config.put("sasl.mechanism", MECHANISM);
-        if (MECHANISM.equals("PLAIN")) {
-            config.put("sasl.jaas.config", PlainLoginModule.class.getName() + " required username=ignored password='" + TOKEN + "';");
+        if (!MECHANISM.equals("OAUTHBEARER")) {
+            var module = MECHANISM.equals("PLAIN") ? PlainLoginModule.class : ScramLoginModule.class;
+            config.put("sasl.jaas.config", "%s required username='%s' password='%s';".formatted(module.getName(), USER, TOKEN));
         } else {
             config.put("sasl.jaas.config", OAuthBearerLoginModule.class.getName() + " required;");
             config.put("sasl.login.callback.handler.class", Security.class);

@@ -10,7 +10,8 @@ const COPY_TIMEOUT_MS = 10000;
 const ABORT_INTERVAL = 3;
 const MEMBER = { sessionTimeout: 10000, heartbeatInterval: 500, maxWaitTimeInMs: 200 };
 const [bootstrap, topic, command, ...args] = process.argv.slice(2);
-const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism, DRIVER_TOKEN: token } = process.env;
+const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism } = process.env;
+const { DRIVER_USER: user, DRIVER_TOKEN: token } = process.env;
 const pem = identity && readFileSync(identity);
 const kafka = new Kafka({
   brokers: bootstrap.split(","),
@@ -19,7 +20,7 @@ const kafka = new Kafka({
   // The default of one second includes the TLS handshake.
   connectionTimeout: 10000,
   ssl: ca && { ca: readFileSync(ca), cert: pem, key: pem },
-  sasl: mechanism && { mechanism, username: "ignored", password: token, oauthBearerProvider: async () => ({ value: token }) },
+  sasl: mechanism && { mechanism, username: user, password: token, oauthBearerProvider: async () => ({ value: token }) },
 });
 
 const decode = (text) => (text === "-" ? null : Buffer.from(text.slice(1), "hex"));
