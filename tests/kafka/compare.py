@@ -25,7 +25,9 @@ from scripts import Scripts, admin_properties
 from wire import Wire
 
 # The outage is last, because its node stays stopped.
-SECTIONS = {module.__name__.split(".")[1]: module for module in (commands, configs, effects, retention, defaults, limits, outage)}
+SECTIONS = {
+    module.__name__.split(".")[1]: module for module in (commands, configs, effects, retention, defaults, limits, outage)
+}
 HELPERS = {commands: (command_list, output)}
 # Only the timers differ from the defaults.
 KAFKA_SETTINGS = {"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 0, "group.initial.rebalance.delay.ms": 0}

@@ -24,8 +24,8 @@ REPLACED = Credentials(mechanism="SCRAM-SHA-256", user="billing", token="old-sec
 REMOVED = Credentials(mechanism="SCRAM-SHA-512", user="former", token="former-secret")
 LARGE = 2 << 20
 INSTALLATION = [
-    f"topics --create --topic orders --partitions {PARTITIONS} --config max.message.bytes=10485760"
-    " --config message.timestamp.type=LogAppendTime --config compression.type=lz4",
+    f"topics --create --topic orders --partitions {PARTITIONS} --config max.message.bytes=10485760",
+    "configs --alter --topic orders --add-config message.timestamp.type=LogAppendTime,compression.type=lz4",
     f"topics --create --topic prices --partitions {PARTITIONS} --config cleanup.policy=compact --config segment.ms=3600000",
     *(
         f"configs --alter --user {user.user} --add-config {user.mechanism}=[password={user.token}]"
@@ -86,7 +86,11 @@ class Shop:
 
 @pytest.fixture
 def kafka(tmp_path: Path, scripts: Scripts) -> Iterator[ApacheKafka]:
-    settings = {"log.retention.hours": 720, "metadata.log.max.snapshot.interval.ms": 2000, "group.initial.rebalance.delay.ms": 0}
+    settings = {
+        "log.retention.hours": 720,
+        "metadata.log.max.snapshot.interval.ms": 2000,
+        "group.initial.rebalance.delay.ms": 0,
+    }
     with start_kafka(tmp_path, scripts, 1, settings) as started:
         for command in INSTALLATION:
             scripts.run(f"kafka-{command} --bootstrap-server {started.bootstrap}")
@@ -154,7 +158,9 @@ def test_an_application_continues_after_the_migration(
 
     def installation(bootstrap: str, cluster: str) -> list[str]:
         def run(command: str) -> str:
-            return scripts.run(f"kafka-{command} --bootstrap-server {bootstrap} --command-config {tmp_path}/{cluster}.properties")
+            return scripts.run(
+                f"kafka-{command} --bootstrap-server {bootstrap} --command-config {tmp_path}/{cluster}.properties"
+            )
 
         found = re.findall(r"\w+_byte_rate=[\d.E]+|SCRAM-SHA-\S+", run("configs --describe --entity-type users"))
         for section in run("acls --list").strip().split("\n\n"):
@@ -174,8 +180,7 @@ def test_an_application_continues_after_the_migration(
     shop.order(39)
     shop.bill()
     assert sorted(shop.billed) == list(range(shop.sent))
-    admin = Credentials(mechanism="PLAIN", user="admin", token=target.variables["FLOTILLA_TOKEN"])
-    assert len(Confluent(target.bootstrap, "prices", admin).scan()) == 10
+    assert {row.key for row in target.read("prices", 10)} == {b"%d" % number for number in range(10)}
     client = CLIENTS["franz-go"]
     for credentials in (REPLACED, REMOVED):
         client.using(credentials).expect_error("SASL_AUTHENTICATION_FAILED", target.bootstrap, "orders", "offset", -1)

@@ -73,7 +73,10 @@ def start_scripts() -> Iterator[Scripts]:
 def admin_properties(nodes: Nodes, user: str = "admin", token: str | None = None) -> str:
     """Returns the file for --command-config, by default with the bootstrap token."""
     login = f'username="{user}" password="{token or nodes.variables["FLOTILLA_TOKEN"]}"'
-    lines = ["sasl.mechanism=PLAIN", f"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {login};"]
+    lines = [
+        "sasl.mechanism=PLAIN",
+        f"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {login};",
+    ]
     if nodes.tls_require == "none":
         lines.append("security.protocol=SASL_PLAINTEXT")
     else:

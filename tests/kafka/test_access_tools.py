@@ -34,7 +34,9 @@ def tool(scripts: Scripts, connection: str) -> Tool:
     return lambda command: scripts.run(f"{command} {connection}")
 
 
-def add_user(nodes: Nodes, tool: Tool, name: str, mechanism: str = SCRAM_MECHANISMS[1], password: str = "secret") -> Credentials:
+def add_user(
+    nodes: Nodes, tool: Tool, name: str, mechanism: str = SCRAM_MECHANISMS[1], password: str = "secret"
+) -> Credentials:
     tool(f"kafka-configs --alter --user {name} --add-config {mechanism}=[iterations=8192,password={password}]")
     return Credentials(nodes.variables["FLOTILLA_CAFILE"], mechanism=mechanism, token=password, user=name)
 

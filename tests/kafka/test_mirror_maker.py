@@ -49,7 +49,9 @@ def results(futures: dict[Any, Any]) -> list[Any]:
 
 
 @pytest.mark.timeout(600)
-def test_records_configs_acls_and_group_offsets_are_mirrored(nodes: Nodes, kafka: str, scripts: Scripts, tmp_path: Path) -> None:
+def test_records_configs_acls_and_group_offsets_are_mirrored(
+    nodes: Nodes, kafka: str, scripts: Scripts, tmp_path: Path
+) -> None:
     source, target = (AdminClient({"bootstrap.servers": address}) for address in (kafka, nodes.bootstrap))
     # Retention does not apply to a topic that is only compacted.
     config = {"cleanup.policy": "compact", "retention.ms": "1000"}

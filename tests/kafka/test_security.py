@@ -92,7 +92,9 @@ def test_wrong_passwords_and_unknown_users_are_rejected(secured: Nodes, client: 
     topic = secured.create_topic()
     user = create_user(secured, topic, SCRAM_MECHANISMS[0], "read")
     for credentials in (replace(user, token="wrong"), replace(user, user="unknown")):
-        CLIENTS[client].using(credentials).expect_error(r"authentication.?(failed|error)", secured.bootstrap, topic, "offset", -1)
+        CLIENTS[client].using(credentials).expect_error(
+            r"authentication.?(failed|error)", secured.bootstrap, topic, "offset", -1
+        )
 
 
 @pytest.mark.parametrize("client", ["confluent-kafka", "franz-go", "java-4.3.1"])

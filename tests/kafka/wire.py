@@ -5,10 +5,10 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
+import google_crc32c
 from kafka.errors import for_code
 from kafka.protocol import admin, consumer, metadata, producer
-from kafka.record import MemoryRecords
-from kafka.record.default_records import DefaultRecordBatchBuilder
+from kafka.record import MemoryRecords, default_records
 
 TOPIC, BROKER = 2, 4
 SET, DELETE, APPEND, SUBTRACT = range(4)
@@ -16,6 +16,9 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 OK = "NONE"
 TIMEOUT_MS = 60_000
 MIB = 1 << 20
+
+# The library's own checksum is in pure Python, and takes minutes for the largest batches.
+default_records.calc_crc32c = lambda data: google_crc32c.value(bytes(data))
 
 
 class Record(NamedTuple):
@@ -40,7 +43,7 @@ def wait(condition: Callable[[], object]) -> None:
 
 
 def batch(records: Iterable[Record], codec: str = "none") -> bytes:
-    builder = DefaultRecordBatchBuilder(2, CODECS.index(codec), False, -1, -1, -1, 1 << 30)
+    builder = default_records.DefaultRecordBatchBuilder(2, CODECS.index(codec), False, -1, -1, -1, 1 << 30)
     for offset, record in enumerate(records):
         builder.append(offset, record.timestamp, record.key, record.value, list(record.headers))
     return bytes(builder.build())

@@ -108,7 +108,9 @@ COMMANDS = {
     },
     "get-offsets": {
         "latest": "--topic cli-data",
-        **{time: f"--topic cli-data --time {time}" for time in ("earliest", "max-timestamp", "earliest-local", "latest-tiered")},
+        **{
+            time: f"--topic cli-data --time {time}" for time in ("earliest", "max-timestamp", "earliest-local", "latest-tiered")
+        },
         "timestamp": "--topic cli-data --time 1700000000004",
         "after-the-end": "--topic cli-data --time 1700000000099",
         "partitions": "--topic-partitions cli:0-2",

@@ -21,7 +21,9 @@ def observe(server: Server) -> Observations:
     (directory / "admin.properties").write_text(server.login + TIMEOUTS)
     for name, content in FILES.items():
         (directory / name).write_text(json.dumps(content))
-    connection = f"--bootstrap-server {server.wire.addresses[1]} --command-config {shlex.quote(str(directory))}/admin.properties"
+    connection = (
+        f"--bootstrap-server {server.wire.addresses[1]} --command-config {shlex.quote(str(directory))}/admin.properties"
+    )
     with running_clients(server, bootstrap), (directory / "transcript.txt").open("w") as transcript:
         for script, commands in COMMANDS.items():
             for case, command in commands.items():

@@ -26,8 +26,9 @@ def observe(server: Server) -> Observations:
             yield f"{case}/acks={acks}", write(server, topic, records, acks, has_majority=case.startswith("factor=3"))
     partition = wire.metadata(topics["factor=3/stopped-leader"]).partitions[0]
     yield "metadata", (sorted(partition.replica_nodes), sorted(partition.isr_nodes), partition.offline_replicas)
-    for case, layout in {"factor=2": {"factor": 2}, "factor=3": {"factor": 3}, "assigned": {"replicas": [[1, 2, 3]]}}.items():
-        yield f"create/{case}", error(wire.create(case.replace("=", "-"), None, check=False, **layout))
+    for factor in (2, 3):
+        yield f"create/factor={factor}", error(wire.create(f"factor-{factor}", factor=factor))
+    yield "create/assigned", error(wire.create("assigned"))
 
 
 def write(server: Server, topic: str, records: bytes, acks: int, has_majority: bool) -> str:

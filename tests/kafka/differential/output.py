@@ -16,7 +16,8 @@ REPLACEMENTS = {
 }
 # The values in these columns of a table depend on timing or placement.
 VARIABLE_COLUMNS = {
-    *("Coordinator", "ProducerId", "ProducerEpoch", "TransactionDurationMs", "LatestCoordinatorEpoch"),
+    *("LEADER-EPOCH", "CURRENT-EPOCH", "TARGET-EPOCH", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"),
+    *("Coordinator", "CoordinatorId", "ProducerId", "ProducerEpoch", "TransactionDurationMs", "LatestCoordinatorEpoch"),
     *("LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status", "DirectoryId"),
 }
 EXCEPTION = re.compile(r"\b(?!Execution|Completion|Runtime|AdminCommandFailed)([A-Z]\w+Exception)\b")
@@ -35,12 +36,15 @@ def normalize(status: int, output: str, pattern: re.Pattern[str]) -> str:
 
 
 def mask_columns(lines: list[str]) -> list[str]:
-    header, masked = [], []
+    header: list[str] = []
+    masked = []
     for line in lines:
-        cells = [cell.strip() for cell in line.split("\t")]
+        cells = line.split()
         if VARIABLE_COLUMNS.intersection(cells):
             header = cells
         elif len(cells) == len(header):
-            cells = ["N" if name in VARIABLE_COLUMNS else cell for name, cell in zip(header, cells, strict=True)]
-        masked.append(" ".join(cells))
+            cells = [
+                "N" if name in VARIABLE_COLUMNS and cell != "-" else cell for name, cell in zip(header, cells, strict=True)
+            ]
+        masked.append(" ".join(cells) if header else line)
     return masked
