@@ -32,12 +32,13 @@ class Session:
         return output
 
     def repeat(self, keyword: str, is_done: Callable[[str], bool]) -> None:
-        """Runs the next block until it succeeds with the expected output."""
+        """Runs the next block until it succeeds with the expected output, while the last background process runs."""
         block = self._next(keyword)
         while True:
             succeeded, output = self._execute(block)
             if succeeded and is_done(output):
                 return
+            assert self._execute('kill -0 "$!"\n')[0], f"the background process has exited; see {self._directory}"
 
     def _next(self, keyword: str) -> str:
         assert keyword in self.remaining[0], f"the next block is not about {keyword}:\n{self.remaining[0]}"

@@ -34,7 +34,6 @@ def mirror_maker(directory: Path, source: str, target: Nodes) -> Application:
     lines = [*documented.splitlines(), *(f"flotilla.{line}" for line in admin_properties(target).splitlines())]
     properties = {
         **dict(line.split("=", 1) for line in lines if "=" in line),
-        "flotilla.plugin.discovery": "service_load",
         "offset.storage.partitions": 2,
         "status.storage.partitions": 2,
         "sync.topic.configs.interval.seconds": 2,
