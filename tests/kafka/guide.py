@@ -4,12 +4,15 @@ import os
 import re
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/operating/migrating-from-kafka.md"
 KAFKA_ADDRESS, FLOTILLA_ADDRESS = "kafka-1.example.com:9092", "node-1.example.com:9092"
+# Most blocks start a JVM, which competes with the process that they wait for.
+RETRY_SECONDS = 5
 
 
 def blocks(language: str, replacements: Mapping[str, str]) -> list[str]:
@@ -39,6 +42,7 @@ class Session:
             if succeeded and is_done(output):
                 return
             assert self._execute('kill -0 "$!"\n')[0], f"the background process has exited; see {self._directory}"
+            time.sleep(RETRY_SECONDS)
 
     def _next(self, keyword: str) -> str:
         assert keyword in self.remaining[0], f"the next block is not about {keyword}:\n{self.remaining[0]}"
