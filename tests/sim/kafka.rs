@@ -29,6 +29,7 @@ impl Listener {
             auto_create_topics: false,
             idle_timeout: Duration::from_secs(600),
             buffer_bytes: flotilla_kafka::BUFFER_BYTES,
+            data_dir: String::new(),
         };
         Self(Arc::new(Service::new(broker.clone(), options, clock, Tracer::off(), Metrics::default())))
     }

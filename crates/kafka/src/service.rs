@@ -37,7 +37,7 @@ pub struct Service {
     pub(crate) budget: Budget,
     pub(crate) fetch_budget: Budget,
     pub(crate) topics: TopicIndex,
-    unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
+    pub(crate) unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
 }
 
 impl Service {

@@ -322,12 +322,15 @@ mod tests {
         let checked = |value: usize| {
             let header = field(0x2a, &[field(0x0a, b"key"), field(0x12, b"value")].concat());
             let body = field(0x0a, &[field(0x22, &vec![7; value]), header].concat());
-            walk(&body, 1, &mut |_, _: &[u8]| ())
+            walk_within(&body, 1, limits::RECORD_MAX_BYTES, &mut |_, _: &[u8]| ())
         };
         let most = limits::RECORD_MAX_BYTES - "keyvalue".len();
         assert_eq!(checked(most), Ok(()));
         let bytes = limits::RECORD_MAX_BYTES + 1;
-        assert_eq!(checked(most + 1), Err(WalkError::RecordTooLarge { index: 0, bytes }));
+        assert_eq!(
+            checked(most + 1),
+            Err(WalkError::RecordTooLarge { index: 0, bytes, limit: limits::RECORD_MAX_BYTES })
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Connection {
             let result = tokio::select! {
                 biased;
                 () = life.ended() => Ok(()),
-                result = listener.0.serve(accepted, context(), std::future::pending()) => result,
+                result = listener.0.serve(accepted, "", context(), std::future::pending()) => result,
             };
             if let Err(error) = result {
                 trace.note(format_args!("node {node} closed a Kafka connection: {error}"));

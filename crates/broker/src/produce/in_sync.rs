@@ -6,7 +6,6 @@ use crate::routes::Routes;
 use flotilla_raft::Shard;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Replication has no notification beyond the majority.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -17,7 +16,6 @@ pub(super) struct Required {
     shard: Arc<Shard>,
     count: usize,
     timeout: Duration,
-    deadline: Instant,
 }
 
 impl Required {
@@ -45,11 +43,17 @@ impl Required {
         if leads && replicas.len() < count {
             return Err(Error::NotInSync { in_sync: replicas.len(), required: count });
         }
-        Ok(Some(Self { shard: Arc::clone(shard), count, timeout, deadline: Instant::now() + timeout }))
+        Ok(Some(Self { shard: Arc::clone(shard), count, timeout }))
     }
 
-    /// Waits until enough replicas have all entries that the leader has now.
-    pub async fn replicated(self) -> Result<(), Error> {
+    /// Waits until enough replicas have all entries that the leader has now. `elapsed` is the time since the proposal.
+    pub async fn replicated(self, elapsed: Duration) -> Result<(), Error> {
+        tokio::time::timeout(self.timeout.saturating_sub(elapsed), self.poll())
+            .await
+            .map_err(|_| Error::TimedOut(self.timeout))?
+    }
+
+    async fn poll(&self) -> Result<(), Error> {
         let target = self.shard.replicas().iter().map(|replica| replica.matched).max().flatten();
         loop {
             let replicas = self.shard.replicas();
@@ -62,9 +66,6 @@ impl Required {
                 >= self.count
             {
                 return Ok(());
-            }
-            if Instant::now() >= self.deadline {
-                return Err(Error::TimedOut(self.timeout));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -263,8 +263,9 @@ impl Future for Pending {
                             return Poll::Ready(this.finish(result));
                         };
                         let (sender, receiver) = oneshot::channel();
+                        let elapsed = in_flight.writer.clock.monotonic().since(in_flight.proposed);
                         in_flight.writer.background.spawn(async move {
-                            sender.send(required.replicated().await).ok();
+                            sender.send(required.replicated(elapsed).await).ok();
                         });
                         this.state = State::Replicating(answer.clone(), receiver);
                         continue;

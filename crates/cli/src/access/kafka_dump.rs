@@ -29,7 +29,7 @@ pub(super) fn read(mut input: impl BufRead) -> Result<Credentials, String> {
         match limited.read_until(b'\n', &mut line).map_err(|error| error.to_string())? {
             0 => break,
             1..=LINE_MAX_BYTES => {
-                apply(&line, &mut credentials).map_err(|why| format!("line {number}: {why}"))?
+                apply(&line, &mut credentials).map_err(|why| format!("line {number}: {why}"))?;
             }
             _ => return Err(format!("line {number} exceeds the limit of {}MiB", LINE_MAX_BYTES >> 20)),
         }

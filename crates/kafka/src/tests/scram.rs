@@ -17,6 +17,9 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, SaslAuthenticateResponse,
 };
 
+/// Edits the final message before it is signed.
+type Change = fn(String) -> String;
+
 const USER: &str = "CN=a,O=b";
 const ESCAPED: &str = "CN=3Da=2CO=3Db";
 const PASSWORD: &str = " pässword";
@@ -50,14 +53,8 @@ async fn start() -> (Node, Client) {
     (node, admin)
 }
 
-/// The final message for a challenge. `change` edits it before it is signed.
-fn respond(
-    hash: Mechanism,
-    user: &str,
-    password: &str,
-    challenge: &[u8],
-    change: fn(String) -> String,
-) -> String {
+/// The final message for a challenge.
+fn respond(hash: Mechanism, user: &str, password: &str, challenge: &[u8], change: Change) -> String {
     let challenge = std::str::from_utf8(challenge).unwrap();
     let [nonce, salt, iterations] =
         challenge.split(',').map(|field| &field[2..]).collect::<Vec<_>>().try_into().unwrap();
@@ -72,7 +69,7 @@ async fn log_in(
     hash: Mechanism,
     user: &str,
     password: &str,
-    change: fn(String) -> String,
+    change: Change,
 ) -> SaslAuthenticateResponse {
     assert_eq!(handshake(client, 1, hash.name()).await, 0);
     let challenge = exchange(client, &format!("n,,n={user},r=abc")).await.auth_bytes;
@@ -135,7 +132,7 @@ async fn an_invalid_exchange_closes_only_its_connection() {
         assert_eq!(exchange(&mut client, first).await.error_code, 58, "{first}");
         assert_closed(client, reason).await;
     }
-    let table: [(_, _, fn(String) -> String, _); 7] = [
+    let table: [(_, _, Change, _); 7] = [
         (ESCAPED, "wrong", |message| message, "the user name or the password is invalid"),
         ("unknown", PASSWORD, |message| message, "the user name or the password is invalid"),
         (ESCAPED, PASSWORD, |_| "c=biws,r=abc".to_owned(), "another exchange"),

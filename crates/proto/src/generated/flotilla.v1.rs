@@ -362,6 +362,8 @@ pub struct TopicConfig {
     /// schema_subject and feature level 15.
     #[prost(string, tag = "15")]
     pub schema_message: ::prost::alloc::string::String,
+    /// Further subjects whose schema IDs records may have, separated by commas, in at most 249 bytes.
+    /// An item that ends in `*` is a prefix. Requires schema_subject and feature level 15.
     #[prost(string, tag = "16")]
     pub schema_extra_subjects: ::prost::alloc::string::String,
 }
@@ -979,6 +981,114 @@ pub struct RevokeTokenResponse {
     #[prost(int32, repeated, tag = "2")]
     pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
 }
+/// What a cluster stores of a password, as defined in RFC 5802.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ScramCredential {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub salt: ::prost::bytes::Bytes,
+    /// From 4,096 to 16,384.
+    #[prost(int32, tag = "2")]
+    pub iterations: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub stored_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub server_key: ::prost::bytes::Bytes,
+}
+/// The metadata of a password.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Password {
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(enumeration = "ScramMechanism", tag = "2")]
+    pub mechanism: i32,
+    #[prost(int32, tag = "3")]
+    pub iterations: i32,
+}
+/// Set either `password` or `credential`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SetPasswordRequest {
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// Required with `credential`. If unset, both mechanisms are set, one after the other. After an
+    /// error, only the first may have changed, so repeat the call.
+    #[prost(enumeration = "ScramMechanism", tag = "2")]
+    pub mechanism: i32,
+    /// The password. The cluster stores only a credential that is derived from it.
+    #[prost(string, tag = "3")]
+    pub password: ::prost::alloc::string::String,
+    /// A credential that is imported from another system.
+    #[prost(message, optional, tag = "4")]
+    pub credential: ::core::option::Option<ScramCredential>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPasswordResponse {
+    /// Nodes that could not be notified. They accept the previous password until they are reachable again.
+    #[prost(int32, repeated, tag = "1")]
+    pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletePasswordRequest {
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// If unset, all passwords of the principal are deleted. The call fails with NOT_FOUND if none matches.
+    #[prost(enumeration = "ScramMechanism", tag = "2")]
+    pub mechanism: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletePasswordResponse {
+    /// Nodes that could not be notified. They accept the password until they are reachable again.
+    #[prost(int32, repeated, tag = "1")]
+    pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPasswordsRequest {
+    #[prost(int32, tag = "1")]
+    pub page_size: i32,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Optional filter of the form `principal=NAME`.
+    #[prost(string, tag = "3")]
+    pub filter: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPasswordsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub passwords: ::prost::alloc::vec::Vec<Password>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// The SASL mechanism of a password. A principal has at most one password per mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ScramMechanism {
+    Unspecified = 0,
+    Sha256 = 1,
+    Sha512 = 2,
+}
+impl ScramMechanism {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCRAM_MECHANISM_UNSPECIFIED",
+            Self::Sha256 => "SCRAM_MECHANISM_SHA_256",
+            Self::Sha512 => "SCRAM_MECHANISM_SHA_512",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCRAM_MECHANISM_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCRAM_MECHANISM_SHA_256" => Some(Self::Sha256),
+            "SCRAM_MECHANISM_SHA_512" => Some(Self::Sha512),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod admin_client {
     #![allow(
@@ -1504,6 +1614,82 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "RevokeToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sets the password with which Kafka clients log in as a principal, and closes the connections
+        /// that use the previous one. Requires feature level 15.
+        pub async fn set_password(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPasswordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/SetPassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "SetPassword"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a password, and closes the connections that use it.
+        pub async fn delete_password(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeletePasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeletePasswordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/DeletePassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "DeletePassword"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists passwords, without their salts and keys.
+        pub async fn list_passwords(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPasswordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPasswordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/ListPasswords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "ListPasswords"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1645,6 +1831,31 @@ pub mod admin_server {
             request: tonic::Request<super::RevokeTokenRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RevokeTokenResponse>,
+            tonic::Status,
+        >;
+        /// Sets the password with which Kafka clients log in as a principal, and closes the connections
+        /// that use the previous one. Requires feature level 15.
+        async fn set_password(
+            &self,
+            request: tonic::Request<super::SetPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPasswordResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a password, and closes the connections that use it.
+        async fn delete_password(
+            &self,
+            request: tonic::Request<super::DeletePasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeletePasswordResponse>,
+            tonic::Status,
+        >;
+        /// Lists passwords, without their salts and keys.
+        async fn list_passwords(
+            &self,
+            request: tonic::Request<super::ListPasswordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPasswordsResponse>,
             tonic::Status,
         >;
     }
@@ -2487,6 +2698,139 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokeTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/SetPassword" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetPasswordSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::SetPasswordRequest>
+                    for SetPasswordSvc<T> {
+                        type Response = super::SetPasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::set_password(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPasswordSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/DeletePassword" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeletePasswordSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::DeletePasswordRequest>
+                    for DeletePasswordSvc<T> {
+                        type Response = super::DeletePasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeletePasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::delete_password(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeletePasswordSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/ListPasswords" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPasswordsSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ListPasswordsRequest>
+                    for ListPasswordsSvc<T> {
+                        type Response = super::ListPasswordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPasswordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_passwords(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPasswordsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -182,18 +182,18 @@ mod tests {
             if let Some(require) = require {
                 config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
             }
-            let at = Addresses {
-                client,
-                peer,
-                http: far,
-                web: Some(near),
-                kafka: Some(near),
-                remote_kafka: None,
-                remote_kafka: None,
-            };
+            let at =
+                Addresses { client, peer, http: far, web: Some(near), kafka: Some(near), remote_kafka: None };
             why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
         };
-        let at = Addresses { client: near, peer: near, http: near, web: Some(far), kafka: None };
+        let at = Addresses {
+            client: near,
+            peer: near,
+            http: near,
+            web: Some(far),
+            kafka: None,
+            remote_kafka: None,
+        };
         assert!(why_exposed(&Config::default(), &at).unwrap().contains("the web port"));
         let at = Addresses { web: None, kafka: Some(far), ..at };
         assert!(why_exposed(&Config::default(), &at).unwrap().contains("the Kafka port"));

@@ -28,8 +28,11 @@ fn every_codec_converts_to_native_records_and_back() {
     builder.push(1, 1 << 40, Some(b""), None, &[id]);
     builder.push(2, -1000, Some(b"key"), Some(b""), &[id]);
     let original = builder.finish();
-    let summary =
-        Summary { max_timestamp: Some(1000 + (1 << 40)), correlation_id: Some("order-7".to_owned()) };
+    let summary = Summary {
+        max_timestamp: Some(1000 + (1 << 40)),
+        min_timestamp: Some(0),
+        correlation_id: Some("order-7".to_owned()),
+    };
     for encoded in encodings(&with_header(original.clone(), |header| header.max_timestamp = 3)) {
         assert_eq!(check(&framed(&encoded)).unwrap(), summary);
         assert_eq!(from_native(&to_records(&encoded).unwrap(), 1000, None, None).unwrap(), original);

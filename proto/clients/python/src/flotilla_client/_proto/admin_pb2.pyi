@@ -10,6 +10,15 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class ScramMechanism(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SCRAM_MECHANISM_UNSPECIFIED: _ClassVar[ScramMechanism]
+    SCRAM_MECHANISM_SHA_256: _ClassVar[ScramMechanism]
+    SCRAM_MECHANISM_SHA_512: _ClassVar[ScramMechanism]
+SCRAM_MECHANISM_UNSPECIFIED: ScramMechanism
+SCRAM_MECHANISM_SHA_256: ScramMechanism
+SCRAM_MECHANISM_SHA_512: ScramMechanism
+
 class Topic(_message.Message):
     __slots__ = ("topic", "topic_id", "partition_count", "replication_factor", "config", "labels", "create_time", "partitions", "warnings")
     class LabelsEntry(_message.Message):
@@ -58,7 +67,7 @@ class CheckTopicUsageRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., trim: bool = ..., deliver_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
-    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message")
+    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag", "max_retention_delay", "schema_framing", "schema_message", "schema_extra_subjects")
     class Cleanup(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CLEANUP_UNSPECIFIED: _ClassVar[TopicConfig.Cleanup]
@@ -108,6 +117,7 @@ class TopicConfig(_message.Message):
     MAX_RETENTION_DELAY_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FRAMING_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_EXTRA_SUBJECTS_FIELD_NUMBER: _ClassVar[int]
     retention: _duration_pb2.Duration
     retention_bytes: int
     cleanup: TopicConfig.Cleanup
@@ -123,7 +133,8 @@ class TopicConfig(_message.Message):
     max_retention_delay: _duration_pb2.Duration
     schema_framing: TopicConfig.SchemaFraming
     schema_message: str
-    def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ...) -> None: ...
+    schema_extra_subjects: str
+    def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ..., schema_extra_subjects: _Optional[str] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction")
@@ -479,3 +490,75 @@ class RevokeTokenResponse(_message.Message):
     token: Token
     unreached_node_ids: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, token: _Optional[_Union[Token, _Mapping]] = ..., unreached_node_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ScramCredential(_message.Message):
+    __slots__ = ("salt", "iterations", "stored_key", "server_key")
+    SALT_FIELD_NUMBER: _ClassVar[int]
+    ITERATIONS_FIELD_NUMBER: _ClassVar[int]
+    STORED_KEY_FIELD_NUMBER: _ClassVar[int]
+    SERVER_KEY_FIELD_NUMBER: _ClassVar[int]
+    salt: bytes
+    iterations: int
+    stored_key: bytes
+    server_key: bytes
+    def __init__(self, salt: _Optional[bytes] = ..., iterations: _Optional[int] = ..., stored_key: _Optional[bytes] = ..., server_key: _Optional[bytes] = ...) -> None: ...
+
+class Password(_message.Message):
+    __slots__ = ("principal", "mechanism", "iterations")
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    MECHANISM_FIELD_NUMBER: _ClassVar[int]
+    ITERATIONS_FIELD_NUMBER: _ClassVar[int]
+    principal: str
+    mechanism: ScramMechanism
+    iterations: int
+    def __init__(self, principal: _Optional[str] = ..., mechanism: _Optional[_Union[ScramMechanism, str]] = ..., iterations: _Optional[int] = ...) -> None: ...
+
+class SetPasswordRequest(_message.Message):
+    __slots__ = ("principal", "mechanism", "password", "credential")
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    MECHANISM_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    CREDENTIAL_FIELD_NUMBER: _ClassVar[int]
+    principal: str
+    mechanism: ScramMechanism
+    password: str
+    credential: ScramCredential
+    def __init__(self, principal: _Optional[str] = ..., mechanism: _Optional[_Union[ScramMechanism, str]] = ..., password: _Optional[str] = ..., credential: _Optional[_Union[ScramCredential, _Mapping]] = ...) -> None: ...
+
+class SetPasswordResponse(_message.Message):
+    __slots__ = ("unreached_node_ids",)
+    UNREACHED_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
+    unreached_node_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, unreached_node_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class DeletePasswordRequest(_message.Message):
+    __slots__ = ("principal", "mechanism")
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    MECHANISM_FIELD_NUMBER: _ClassVar[int]
+    principal: str
+    mechanism: ScramMechanism
+    def __init__(self, principal: _Optional[str] = ..., mechanism: _Optional[_Union[ScramMechanism, str]] = ...) -> None: ...
+
+class DeletePasswordResponse(_message.Message):
+    __slots__ = ("unreached_node_ids",)
+    UNREACHED_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
+    unreached_node_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, unreached_node_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ListPasswordsRequest(_message.Message):
+    __slots__ = ("page_size", "page_token", "filter")
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    page_size: int
+    page_token: str
+    filter: str
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., filter: _Optional[str] = ...) -> None: ...
+
+class ListPasswordsResponse(_message.Message):
+    __slots__ = ("passwords", "next_page_token")
+    PASSWORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    passwords: _containers.RepeatedCompositeFieldContainer[Password]
+    next_page_token: str
+    def __init__(self, passwords: _Optional[_Iterable[_Union[Password, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/admin.proto.
  */
 export const file_flotilla_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEi8QIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRInCgh3YXJuaW5ncxgJIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiHAoIV2FybmluZ3MSEAoIbWVzc2FnZXMYASADKAkidwoWQ2hlY2tUb3BpY1VzYWdlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgR0cmltGAIgASgIEjAKDWRlbGl2ZXJfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGZmlsdGVyGAQgASgJIvYHCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkiZwoHQ2xlYW51cBIXChNDTEVBTlVQX1VOU1BFQ0lGSUVEEAASEgoOQ0xFQU5VUF9ERUxFVEUQARITCg9DTEVBTlVQX0NPTVBBQ1QQAhIaChZDTEVBTlVQX0NPTVBBQ1RfREVMRVRFEAMiSAoFRmx1c2gSFQoRRkxVU0hfVU5TUEVDSUZJRUQQABIUChBGTFVTSF9CRUZPUkVfQUNLEAESEgoORkxVU0hfUEVSSU9ESUMQAiJXCgtTY2hlbWFDaGVjaxIcChhTQ0hFTUFfQ0hFQ0tfVU5TUEVDSUZJRUQQABITCg9TQ0hFTUFfQ0hFQ0tfSUQQARIVChFTQ0hFTUFfQ0hFQ0tfQk9EWRACImQKDVNjaGVtYUZyYW1pbmcSHgoaU0NIRU1BX0ZSQU1JTkdfVU5TUEVDSUZJRUQQABIZChVTQ0hFTUFfRlJBTUlOR19QUkVGSVgQARIYChRTQ0hFTUFfRlJBTUlOR19CQVRDSBACIroECg5QYXJ0aXRpb25TdGF0ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoObGVhZGVyX25vZGVfaWQYAyABKAUSFAoMbGVhZGVyX2Vwb2NoGAQgASgDEjUKCHJlcGxpY2FzGAUgAygLMiMuZmxvdGlsbGEudjEuUGFydGl0aW9uU3RhdGUuUmVwbGljYRIYChBsb2dfc3RhcnRfb2Zmc2V0GAYgASgDEhoKEmxhc3Rfc3RhYmxlX29mZnNldBgHIAEoAxIWCg5oaWdoX3dhdGVybWFyaxgIIAEoAxIWCg5sb2dfZW5kX29mZnNldBgJIAEoAxISCgpzaXplX2J5dGVzGAogASgDEjEKCmNvbXBhY3Rpb24YCyABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzGvMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAUSNgoEcm9sZRgCIAEoDjIoLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2EuUm9sZRITCgttYXRjaF9pbmRleBgDIAEoAxImCgNsYWcYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGb25saW5lGAUgASgIIlIKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhAKDFJPTEVfTEVBUk5FUhADIloKEENvbXBhY3Rpb25TdGF0dXMSGAoQY29tcGFjdGVkX29mZnNldBgBIAEoAxITCgtjaHVua19jb3VudBgCIAEoBRIXCg9jb21wYWN0ZWRfYnl0ZXMYAyABKAMiTgoSQ3JlYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSFQoNdmFsaWRhdGVfb25seRgCIAEoCCIgCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkiSgoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb3BpY3NSZXNwb25zZRIiCgZ0b3BpY3MYASADKAsyEi5mbG90aWxsYS52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSVXBkYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiIwoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UihgEKEFRyaW1Ub3BpY1JlcXVlc3QSMQoFdHJpbXMYASADKAsyIi5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0LlRyaW0aPwoEVHJpbRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJpChFUcmltVG9waWNSZXNwb25zZRIrCgZlcnJvcnMYASADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25FcnJvchInCgh3YXJuaW5ncxgCIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzIjgKE0NvbXBhY3RUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFnZV90b2tlbhgCIAEoCSLiAQoUQ29tcGFjdFRvcGljUmVzcG9uc2USPwoKcGFydGl0aW9ucxgBIAMoCzIrLmZsb3RpbGxhLnYxLkNvbXBhY3RUb3BpY1Jlc3BvbnNlLlBhcnRpdGlvbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkacAoJUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRItCgZzdGF0dXMYAiABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzEiEKBWVycm9yGAMgASgLMhIuZmxvdGlsbGEudjEuRXJyb3IijAEKBVF1b3RhEhEKCXByaW5jaXBhbBgBIAEoCRIRCgljbGllbnRfaWQYAiABKAkSIAoYcHJvZHVjZV9ieXRlc19wZXJfc2Vjb25kGAMgASgDEh4KFmZldGNoX2J5dGVzX3Blcl9zZWNvbmQYBCABKAMSGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgFIAEoBSI0Cg9TZXRRdW90YVJlcXVlc3QSIQoFcXVvdGEYASABKAsyEi5mbG90aWxsYS52MS5RdW90YSI6ChFMaXN0UXVvdGFzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCSJRChJMaXN0UXVvdGFzUmVzcG9uc2USIgoGcXVvdGFzGAEgAygLMhIuZmxvdGlsbGEudjEuUXVvdGESFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIs4CCgNBY2wSDgoGYWNsX2lkGAEgASgJEhEKCXByaW5jaXBhbBgCIAEoCRI0Cg1yZXNvdXJjZV90eXBlGAMgASgOMh0uZmxvdGlsbGEudjEuQWNsLlJlc291cmNlVHlwZRIQCghyZXNvdXJjZRgEIAEoCRISCgpvcGVyYXRpb25zGAUgAygJEgwKBGRlbnkYBiABKAgiuQEKDFJlc291cmNlVHlwZRIdChlSRVNPVVJDRV9UWVBFX1VOU1BFQ0lGSUVEEAASGQoVUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAESFwoTUkVTT1VSQ0VfVFlQRV9UT1BJQxACEhcKE1JFU09VUkNFX1RZUEVfR1JPVVAQAxIiCh5SRVNPVVJDRV9UWVBFX1RSQU5TQUNUSU9OQUxfSUQQBBIZChVSRVNPVVJDRV9UWVBFX1NVQkpFQ1QQBSIxChBDcmVhdGVBY2xSZXF1ZXN0Eh0KA2FjbBgBIAEoCzIQLmZsb3RpbGxhLnYxLkFjbCJICg9MaXN0QWNsc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIksKEExpc3RBY2xzUmVzcG9uc2USHgoEYWNscxgBIAMoCzIQLmZsb3RpbGxhLnYxLkFjbBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiNgoQRGVsZXRlQWNsUmVxdWVzdBIOCgZhY2xfaWQYASABKAkSEgoKb3BlcmF0aW9ucxgCIAMoCSIvChFEZWxldGVBY2xSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiggEKEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSNAoNcmVzb3VyY2VfdHlwZRgCIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYAyABKAkSEQoJb3BlcmF0aW9uGAQgASgJIkUKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBIdCgNhY2wYAiABKAsyEC5mbG90aWxsYS52MS5BY2wivwEKBVRva2VuEhAKCHRva2VuX2lkGAEgASgJEhEKCXByaW5jaXBhbBgCIAEoCRIvCgtjcmVhdGVfdGltZRgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLwoLZXhwaXJlX3RpbWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC3Jldm9rZV90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcCJUChJDcmVhdGVUb2tlblJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEisKCGxpZmV0aW1lGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkgKE0NyZWF0ZVRva2VuUmVzcG9uc2USIQoFdG9rZW4YASABKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIOCgZzZWNyZXQYAiABKAkiSgoRTGlzdFRva2Vuc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb2tlbnNSZXNwb25zZRIiCgZ0b2tlbnMYASADKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSUm90YXRlVG9rZW5SZXF1ZXN0EhAKCHRva2VuX2lkGAEgASgJEioKB292ZXJsYXAYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKwoIbGlmZXRpbWUYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iJgoSUmV2b2tlVG9rZW5SZXF1ZXN0EhAKCHRva2VuX2lkGAEgASgJIlQKE1Jldm9rZVRva2VuUmVzcG9uc2USIQoFdG9rZW4YASABKAsyEi5mbG90aWxsYS52MS5Ub2tlbhIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYAiADKAUy1QoKBUFkbWluEkIKC0NyZWF0ZVRvcGljEh8uZmxvdGlsbGEudjEuQ3JlYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSPAoIR2V0VG9waWMSHC5mbG90aWxsYS52MS5HZXRUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJNCgpMaXN0VG9waWNzEh4uZmxvdGlsbGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVzcG9uc2USQgoLVXBkYXRlVG9waWMSHy5mbG90aWxsYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJQCgtEZWxldGVUb3BpYxIfLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBogLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USSgoJVHJpbVRvcGljEh0uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlEk0KD0NoZWNrVG9waWNVc2FnZRIjLmZsb3RpbGxhLnYxLkNoZWNrVG9waWNVc2FnZVJlcXVlc3QaFS5mbG90aWxsYS52MS5XYXJuaW5ncxJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2VCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEi8QIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRInCgh3YXJuaW5ncxgJIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiHAoIV2FybmluZ3MSEAoIbWVzc2FnZXMYASADKAkidwoWQ2hlY2tUb3BpY1VzYWdlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgR0cmltGAIgASgIEjAKDWRlbGl2ZXJfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGZmlsdGVyGAQgASgJIpUICgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkSHQoVc2NoZW1hX2V4dHJhX3N1YmplY3RzGBAgASgJImcKB0NsZWFudXASFwoTQ0xFQU5VUF9VTlNQRUNJRklFRBAAEhIKDkNMRUFOVVBfREVMRVRFEAESEwoPQ0xFQU5VUF9DT01QQUNUEAISGgoWQ0xFQU5VUF9DT01QQUNUX0RFTEVURRADIkgKBUZsdXNoEhUKEUZMVVNIX1VOU1BFQ0lGSUVEEAASFAoQRkxVU0hfQkVGT1JFX0FDSxABEhIKDkZMVVNIX1BFUklPRElDEAIiVwoLU2NoZW1hQ2hlY2sSHAoYU0NIRU1BX0NIRUNLX1VOU1BFQ0lGSUVEEAASEwoPU0NIRU1BX0NIRUNLX0lEEAESFQoRU0NIRU1BX0NIRUNLX0JPRFkQAiJkCg1TY2hlbWFGcmFtaW5nEh4KGlNDSEVNQV9GUkFNSU5HX1VOU1BFQ0lGSUVEEAASGQoVU0NIRU1BX0ZSQU1JTkdfUFJFRklYEAESGAoUU0NIRU1BX0ZSQU1JTkdfQkFUQ0gQAiK6BAoOUGFydGl0aW9uU3RhdGUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhYKDmxlYWRlcl9ub2RlX2lkGAMgASgFEhQKDGxlYWRlcl9lcG9jaBgEIAEoAxI1CghyZXBsaWNhcxgFIAMoCzIjLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2ESGAoQbG9nX3N0YXJ0X29mZnNldBgGIAEoAxIaChJsYXN0X3N0YWJsZV9vZmZzZXQYByABKAMSFgoOaGlnaF93YXRlcm1hcmsYCCABKAMSFgoObG9nX2VuZF9vZmZzZXQYCSABKAMSEgoKc2l6ZV9ieXRlcxgKIAEoAxIxCgpjb21wYWN0aW9uGAsgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxrzAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgFEjYKBHJvbGUYAiABKA4yKC5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZS5SZXBsaWNhLlJvbGUSEwoLbWF0Y2hfaW5kZXgYAyABKAMSJgoDbGFnGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBm9ubGluZRgFIAEoCCJSCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhIQCgxST0xFX0xFQVJORVIQAyJaChBDb21wYWN0aW9uU3RhdHVzEhgKEGNvbXBhY3RlZF9vZmZzZXQYASABKAMSEwoLY2h1bmtfY291bnQYAiABKAUSFwoPY29tcGFjdGVkX2J5dGVzGAMgASgDIk4KEkNyZWF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEhUKDXZhbGlkYXRlX29ubHkYAiABKAgiIAoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIkoKEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9waWNzUmVzcG9uc2USIgoGdG9waWNzGAEgAygLMhIuZmxvdGlsbGEudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElVwZGF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEi8KC3VwZGF0ZV9tYXNrGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIiMKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoYBChBUcmltVG9waWNSZXF1ZXN0EjEKBXRyaW1zGAEgAygLMiIuZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdC5UcmltGj8KBFRyaW0SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhUKDWJlZm9yZV9vZmZzZXQYAyABKAMiaQoRVHJpbVRvcGljUmVzcG9uc2USKwoGZXJyb3JzGAEgAygLMhsuZmxvdGlsbGEudjEuUGFydGl0aW9uRXJyb3ISJwoId2FybmluZ3MYAiABKAsyFS5mbG90aWxsYS52MS5XYXJuaW5ncyI4ChNDb21wYWN0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAki4gEKFENvbXBhY3RUb3BpY1Jlc3BvbnNlEj8KCnBhcnRpdGlvbnMYASADKAsyKy5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXNwb25zZS5QYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJGnAKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSLQoGc3RhdHVzGAIgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yIowBCgVRdW90YRIRCglwcmluY2lwYWwYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEiAKGHByb2R1Y2VfYnl0ZXNfcGVyX3NlY29uZBgDIAEoAxIeChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYBSABKAUiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIuZmxvdGlsbGEudjEuUXVvdGEiOgoRTGlzdFF1b3Rhc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkiUQoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLmZsb3RpbGxhLnYxLlF1b3RhEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSLOAgoDQWNsEg4KBmFjbF9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSNAoNcmVzb3VyY2VfdHlwZRgDIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYBCABKAkSEgoKb3BlcmF0aW9ucxgFIAMoCRIMCgRkZW55GAYgASgIIrkBCgxSZXNvdXJjZVR5cGUSHQoZUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhkKFVJFU09VUkNFX1RZUEVfQ0xVU1RFUhABEhcKE1JFU09VUkNFX1RZUEVfVE9QSUMQAhIXChNSRVNPVVJDRV9UWVBFX0dST1VQEAMSIgoeUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAQSGQoVUkVTT1VSQ0VfVFlQRV9TVUJKRUNUEAUiMQoQQ3JlYXRlQWNsUmVxdWVzdBIdCgNhY2wYASABKAsyEC5mbG90aWxsYS52MS5BY2wiSAoPTGlzdEFjbHNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJLChBMaXN0QWNsc1Jlc3BvbnNlEh4KBGFjbHMYASADKAsyEC5mbG90aWxsYS52MS5BY2wSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjYKEERlbGV0ZUFjbFJlcXVlc3QSDgoGYWNsX2lkGAEgASgJEhIKCm9wZXJhdGlvbnMYAiADKAkiLwoRRGVsZXRlQWNsUmVzcG9uc2USGgoSdW5yZWFjaGVkX25vZGVfaWRzGAEgAygFIoIBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEjQKDXJlc291cmNlX3R5cGUYAiABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAMgASgJEhEKCW9wZXJhdGlvbhgEIAEoCSJFChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSHQoDYWNsGAIgASgLMhAuZmxvdGlsbGEudjEuQWNsIr8BCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC2V4cGlyZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtyZXZva2VfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiVAoSQ3JlYXRlVG9rZW5SZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIrCghsaWZldGltZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJIChNDcmVhdGVUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIkoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9rZW5zUmVzcG9uc2USIgoGdG9rZW5zGAEgAygLMhIuZmxvdGlsbGEudjEuVG9rZW4SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElJvdGF0ZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCRIqCgdvdmVybGFwGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGxpZmV0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSJUChNSZXZva2VUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SGgoSdW5yZWFjaGVkX25vZGVfaWRzGAIgAygFIlsKD1NjcmFtQ3JlZGVudGlhbBIMCgRzYWx0GAEgASgMEhIKCml0ZXJhdGlvbnMYAiABKAUSEgoKc3RvcmVkX2tleRgDIAEoDBISCgpzZXJ2ZXJfa2V5GAQgASgMImEKCFBhc3N3b3JkEhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAMgASgFIpsBChJTZXRQYXNzd29yZFJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEi4KCW1lY2hhbmlzbRgCIAEoDjIbLmZsb3RpbGxhLnYxLlNjcmFtTWVjaGFuaXNtEhAKCHBhc3N3b3JkGAMgASgJEjAKCmNyZWRlbnRpYWwYBCABKAsyHC5mbG90aWxsYS52MS5TY3JhbUNyZWRlbnRpYWwiMQoTU2V0UGFzc3dvcmRSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiWgoVRGVsZXRlUGFzc3dvcmRSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbSI0ChZEZWxldGVQYXNzd29yZFJlc3BvbnNlEhoKEnVucmVhY2hlZF9ub2RlX2lkcxgBIAMoBSJNChRMaXN0UGFzc3dvcmRzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkiWgoVTGlzdFBhc3N3b3Jkc1Jlc3BvbnNlEigKCXBhc3N3b3JkcxgBIAMoCzIVLmZsb3RpbGxhLnYxLlBhc3N3b3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIy2gwKBUFkbWluEkIKC0NyZWF0ZVRvcGljEh8uZmxvdGlsbGEudjEuQ3JlYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSPAoIR2V0VG9waWMSHC5mbG90aWxsYS52MS5HZXRUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJNCgpMaXN0VG9waWNzEh4uZmxvdGlsbGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVzcG9uc2USQgoLVXBkYXRlVG9waWMSHy5mbG90aWxsYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJQCgtEZWxldGVUb3BpYxIfLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBogLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USSgoJVHJpbVRvcGljEh0uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlEk0KD0NoZWNrVG9waWNVc2FnZRIjLmZsb3RpbGxhLnYxLkNoZWNrVG9waWNVc2FnZVJlcXVlc3QaFS5mbG90aWxsYS52MS5XYXJuaW5ncxJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2USUAoLU2V0UGFzc3dvcmQSHy5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlcXVlc3QaIC5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlc3BvbnNlElkKDkRlbGV0ZVBhc3N3b3JkEiIuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXF1ZXN0GiMuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXNwb25zZRJWCg1MaXN0UGFzc3dvcmRzEiEuZmxvdGlsbGEudjEuTGlzdFBhc3N3b3Jkc1JlcXVlc3QaIi5mbG90aWxsYS52MS5MaXN0UGFzc3dvcmRzUmVzcG9uc2VCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
 
 /**
  * @generated from message flotilla.v1.Topic
@@ -250,6 +250,14 @@ export type TopicConfig = Message<"flotilla.v1.TopicConfig"> & {
    * @generated from field: string schema_message = 15;
    */
   schemaMessage: string;
+
+  /**
+   * Further subjects whose schema IDs records may have, separated by commas, in at most 249 bytes.
+   * An item that ends in `*` is a prefix. Requires schema_subject and feature level 15.
+   *
+   * @generated from field: string schema_extra_subjects = 16;
+   */
+  schemaExtraSubjects: string;
 };
 
 /**
@@ -1439,6 +1447,253 @@ export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__P
   messageDesc(file_flotilla_v1_admin, 36);
 
 /**
+ * What a cluster stores of a password, as defined in RFC 5802.
+ *
+ * @generated from message flotilla.v1.ScramCredential
+ */
+export type ScramCredential = Message<"flotilla.v1.ScramCredential"> & {
+  /**
+   * @generated from field: bytes salt = 1;
+   */
+  salt: Uint8Array;
+
+  /**
+   * From 4,096 to 16,384.
+   *
+   * @generated from field: int32 iterations = 2;
+   */
+  iterations: number;
+
+  /**
+   * @generated from field: bytes stored_key = 3;
+   */
+  storedKey: Uint8Array;
+
+  /**
+   * @generated from field: bytes server_key = 4;
+   */
+  serverKey: Uint8Array;
+};
+
+/**
+ * Describes the message flotilla.v1.ScramCredential.
+ * Use `create(ScramCredentialSchema)` to create a new message.
+ */
+export const ScramCredentialSchema: GenMessage<ScramCredential> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 37);
+
+/**
+ * The metadata of a password.
+ *
+ * @generated from message flotilla.v1.Password
+ */
+export type Password = Message<"flotilla.v1.Password"> & {
+  /**
+   * @generated from field: string principal = 1;
+   */
+  principal: string;
+
+  /**
+   * @generated from field: flotilla.v1.ScramMechanism mechanism = 2;
+   */
+  mechanism: ScramMechanism;
+
+  /**
+   * @generated from field: int32 iterations = 3;
+   */
+  iterations: number;
+};
+
+/**
+ * Describes the message flotilla.v1.Password.
+ * Use `create(PasswordSchema)` to create a new message.
+ */
+export const PasswordSchema: GenMessage<Password> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 38);
+
+/**
+ * Set either `password` or `credential`.
+ *
+ * @generated from message flotilla.v1.SetPasswordRequest
+ */
+export type SetPasswordRequest = Message<"flotilla.v1.SetPasswordRequest"> & {
+  /**
+   * @generated from field: string principal = 1;
+   */
+  principal: string;
+
+  /**
+   * Required with `credential`. If unset, both mechanisms are set, one after the other. After an
+   * error, only the first may have changed, so repeat the call.
+   *
+   * @generated from field: flotilla.v1.ScramMechanism mechanism = 2;
+   */
+  mechanism: ScramMechanism;
+
+  /**
+   * The password. The cluster stores only a credential that is derived from it.
+   *
+   * @generated from field: string password = 3;
+   */
+  password: string;
+
+  /**
+   * A credential that is imported from another system.
+   *
+   * @generated from field: flotilla.v1.ScramCredential credential = 4;
+   */
+  credential?: ScramCredential | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.SetPasswordRequest.
+ * Use `create(SetPasswordRequestSchema)` to create a new message.
+ */
+export const SetPasswordRequestSchema: GenMessage<SetPasswordRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 39);
+
+/**
+ * @generated from message flotilla.v1.SetPasswordResponse
+ */
+export type SetPasswordResponse = Message<"flotilla.v1.SetPasswordResponse"> & {
+  /**
+   * Nodes that could not be notified. They accept the previous password until they are reachable again.
+   *
+   * @generated from field: repeated int32 unreached_node_ids = 1;
+   */
+  unreachedNodeIds: number[];
+};
+
+/**
+ * Describes the message flotilla.v1.SetPasswordResponse.
+ * Use `create(SetPasswordResponseSchema)` to create a new message.
+ */
+export const SetPasswordResponseSchema: GenMessage<SetPasswordResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 40);
+
+/**
+ * @generated from message flotilla.v1.DeletePasswordRequest
+ */
+export type DeletePasswordRequest = Message<"flotilla.v1.DeletePasswordRequest"> & {
+  /**
+   * @generated from field: string principal = 1;
+   */
+  principal: string;
+
+  /**
+   * If unset, all passwords of the principal are deleted. The call fails with NOT_FOUND if none matches.
+   *
+   * @generated from field: flotilla.v1.ScramMechanism mechanism = 2;
+   */
+  mechanism: ScramMechanism;
+};
+
+/**
+ * Describes the message flotilla.v1.DeletePasswordRequest.
+ * Use `create(DeletePasswordRequestSchema)` to create a new message.
+ */
+export const DeletePasswordRequestSchema: GenMessage<DeletePasswordRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 41);
+
+/**
+ * @generated from message flotilla.v1.DeletePasswordResponse
+ */
+export type DeletePasswordResponse = Message<"flotilla.v1.DeletePasswordResponse"> & {
+  /**
+   * Nodes that could not be notified. They accept the password until they are reachable again.
+   *
+   * @generated from field: repeated int32 unreached_node_ids = 1;
+   */
+  unreachedNodeIds: number[];
+};
+
+/**
+ * Describes the message flotilla.v1.DeletePasswordResponse.
+ * Use `create(DeletePasswordResponseSchema)` to create a new message.
+ */
+export const DeletePasswordResponseSchema: GenMessage<DeletePasswordResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 42);
+
+/**
+ * @generated from message flotilla.v1.ListPasswordsRequest
+ */
+export type ListPasswordsRequest = Message<"flotilla.v1.ListPasswordsRequest"> & {
+  /**
+   * @generated from field: int32 page_size = 1;
+   */
+  pageSize: number;
+
+  /**
+   * @generated from field: string page_token = 2;
+   */
+  pageToken: string;
+
+  /**
+   * Optional filter of the form `principal=NAME`.
+   *
+   * @generated from field: string filter = 3;
+   */
+  filter: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListPasswordsRequest.
+ * Use `create(ListPasswordsRequestSchema)` to create a new message.
+ */
+export const ListPasswordsRequestSchema: GenMessage<ListPasswordsRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 43);
+
+/**
+ * @generated from message flotilla.v1.ListPasswordsResponse
+ */
+export type ListPasswordsResponse = Message<"flotilla.v1.ListPasswordsResponse"> & {
+  /**
+   * @generated from field: repeated flotilla.v1.Password passwords = 1;
+   */
+  passwords: Password[];
+
+  /**
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListPasswordsResponse.
+ * Use `create(ListPasswordsResponseSchema)` to create a new message.
+ */
+export const ListPasswordsResponseSchema: GenMessage<ListPasswordsResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 44);
+
+/**
+ * The SASL mechanism of a password. A principal has at most one password per mechanism.
+ *
+ * @generated from enum flotilla.v1.ScramMechanism
+ */
+export enum ScramMechanism {
+  /**
+   * @generated from enum value: SCRAM_MECHANISM_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * @generated from enum value: SCRAM_MECHANISM_SHA_256 = 1;
+   */
+  SHA_256 = 1,
+
+  /**
+   * @generated from enum value: SCRAM_MECHANISM_SHA_512 = 2;
+   */
+  SHA_512 = 2,
+}
+
+/**
+ * Describes the enum flotilla.v1.ScramMechanism.
+ */
+export const ScramMechanismSchema: GenEnum<ScramMechanism> = /*@__PURE__*/
+  enumDesc(file_flotilla_v1_admin, 0);
+
+/**
  * @generated from service flotilla.v1.Admin
  */
 export const Admin: GenService<{
@@ -1623,6 +1878,37 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof RevokeTokenRequestSchema;
     output: typeof RevokeTokenResponseSchema;
+  },
+  /**
+   * Sets the password with which Kafka clients log in as a principal, and closes the connections
+   * that use the previous one. Requires feature level 15.
+   *
+   * @generated from rpc flotilla.v1.Admin.SetPassword
+   */
+  setPassword: {
+    methodKind: "unary";
+    input: typeof SetPasswordRequestSchema;
+    output: typeof SetPasswordResponseSchema;
+  },
+  /**
+   * Deletes a password, and closes the connections that use it.
+   *
+   * @generated from rpc flotilla.v1.Admin.DeletePassword
+   */
+  deletePassword: {
+    methodKind: "unary";
+    input: typeof DeletePasswordRequestSchema;
+    output: typeof DeletePasswordResponseSchema;
+  },
+  /**
+   * Lists passwords, without their salts and keys.
+   *
+   * @generated from rpc flotilla.v1.Admin.ListPasswords
+   */
+  listPasswords: {
+    methodKind: "unary";
+    input: typeof ListPasswordsRequestSchema;
+    output: typeof ListPasswordsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_flotilla_v1_admin, 0);
