@@ -375,29 +375,6 @@ fn access_commands() -> Vec<(&'static str, Command)> {
         ("grant", C::Grant { principal: principal(), resource, operations }),
         ("revoke", revoke),
         ("set-quota", C::SetQuota { principal: principal(), quota }),
-        ("alter-quota", C::AlterQuota { principal: principal(), produce_bytes: Some(1), fetch_bytes: None }),
-        (
-            "set-password",
-            C::SetPassword {
-                principal: principal(),
-                mechanism: flotilla_types::scram::Mechanism::Sha512,
-                credential: Some(flotilla_types::scram::Credential {
-                    salt: vec![1],
-                    iterations: 4096,
-                    stored_key: vec![2],
-                    server_key: vec![3],
-                }),
-            },
-        ),
-        (
-            "change-kafka-rule",
-            C::ChangeKafkaRule {
-                principal: principal(),
-                resource: "topic:a*".parse().unwrap(),
-                granted: flotilla_types::access::KafkaOperations::ALTER_CONFIGS,
-                revoked: flotilla_types::access::KafkaOperations::IDEMPOTENT_WRITE,
-            },
-        ),
     ];
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
 }
@@ -455,6 +432,37 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
 }
 
+fn kafka_access_commands() -> Vec<(&'static str, Command)> {
+    use controller::Command as C;
+    let principal = || "billing".to_owned();
+    let commands = [
+        ("alter-quota", C::AlterQuota { principal: principal(), produce_bytes: Some(1), fetch_bytes: None }),
+        (
+            "set-password",
+            C::SetPassword {
+                principal: principal(),
+                mechanism: flotilla_types::scram::Mechanism::Sha512,
+                credential: Some(flotilla_types::scram::Credential {
+                    salt: vec![1],
+                    iterations: 4096,
+                    stored_key: vec![2],
+                    server_key: vec![3],
+                }),
+            },
+        ),
+        (
+            "change-kafka-rule",
+            C::ChangeKafkaRule {
+                principal: principal(),
+                resource: "topic:a*".parse().unwrap(),
+                granted: flotilla_types::access::KafkaOperations::ALTER_CONFIGS,
+                revoked: flotilla_types::access::KafkaOperations::IDEMPOTENT_WRITE,
+            },
+        ),
+    ];
+    commands.map(|(name, command)| (name, Command::Controller(command))).into()
+}
+
 /// Compares with a file of `testdata`, or writes it.
 fn golden(name: &str, actual: &str) {
     // Cargo runs tests in their package.
@@ -474,7 +482,9 @@ fn commands_have_the_bytes_they_always_had() {
     let mut lines = String::new();
     let all = commands().into_iter().chain(group_commands()).chain(transactional_appends());
     let all = all.chain(transaction_commands()).chain(unsubscribed_commands()).chain(access_commands());
-    for (name, command) in all.chain(membership_commands()).chain(filter_commands()) {
+    for (name, command) in
+        all.chain(membership_commands()).chain(filter_commands()).chain(kafka_access_commands())
+    {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
         writeln!(lines, "{name} {}", hex(&bytes)).unwrap();
@@ -578,6 +588,26 @@ fn rows_of_unsubscribed_topics_have_the_bytes_they_always_had() {
     let all = lines(&coordinator);
     let of_topics: Vec<_> = all.lines().filter(|line| line.starts_with("Coordinator 49")).collect();
     assert_eq!(of_topics, ["Coordinator 49672e31000000000000000063 010068e5cf8b010000"]);
+}
+
+#[test]
+fn rows_of_passwords_and_kafka_rules_keep_their_bytes() {
+    let mut controller = shards().remove(1);
+    for (_, command) in kafka_access_commands() {
+        controller.apply(&command).unwrap();
+    }
+    let all = lines(&controller);
+    let added: Vec<_> = all
+        .lines()
+        .filter(|line| ["Controller 33", "Controller 34"].iter().any(|kind| line.starts_with(kind)))
+        .collect();
+    assert_eq!(
+        added,
+        [
+            "Controller 330262696c6c696e67 0101000000010010000001000000020100000003",
+            "Controller 3462696c6c696e6700746f7069633a612a 0102"
+        ]
+    );
 }
 
 #[test]

@@ -208,13 +208,13 @@ mod tests {
 
     #[test]
     fn a_zip_bomb_is_refused_before_it_unfolds() {
-        let bomb = vec![0u8; 64 << 20];
+        let bomb = vec![0u8; 3 * limits::BODY_MAX_BYTES];
         let mut scratch = Vec::new();
         for compression in [Compression::Lz4, Compression::Zstd] {
             let small = compress(compression, &bomb);
             let error = decompress(compression, &small, &mut scratch).unwrap_err();
             assert!(matches!(error, DecompressError::TooLarge { .. }), "{error}");
-            assert!(scratch.capacity() <= 2 * limits::BATCH_MAX_DECOMPRESSED_BYTES + 4096);
+            assert!(scratch.capacity() <= 2 * limits::BODY_MAX_BYTES + 4096);
         }
     }
 

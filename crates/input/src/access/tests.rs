@@ -190,5 +190,5 @@ fn a_token_is_rejected_as_a_principal_without_being_printed() {
 fn a_principal_with_only_a_password_is_known() {
     let users = ["billing"];
     assert_warns("billing", principals::unmatched("billing", &[], &users, &["Billing"]), "");
-    assert_warns("biling", principals::unmatched("biling", &[], &users, &[]), "did you mean billing?");
+    assert_warns("biling", principals::unmatched("biling", &[], &users, &[]), "did you mean 'billing'?");
 }

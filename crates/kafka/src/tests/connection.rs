@@ -59,7 +59,7 @@ async fn invalid_input_closes_the_connection_after_earlier_responses() {
         (b"\x06\x40\0\x01", "104857601 bytes, limit 104857600"),
         (b"\xff\xff\xff\xff", "limit 104857600"),
         (b"\0\0\0\0", "too few for a header"),
-        (b"\0\0\0\x08\0\0\0\x02\0\0\0\0", "version 2 of API key 0"),
+        (b"\0\0\0\x08\0\0\0\x02\0\0\0\0", "version 2 of Produce"),
         (b"\0\0\0\x08\x01\0\0\0\0\0\0\0", "API key 256"),
         (b"\0\0", "did not send its request"),
         (b"\0\x10\0\0\0", "did not continue its request"),

@@ -155,7 +155,7 @@ async fn the_topic_limits_large_records() {
 
 #[tokio::test(start_paused = true)]
 async fn min_insync_replicas_above_the_majority_is_enforced() {
-    let cluster = Cluster::start(3, |_| {}).await;
+    let mut cluster = Cluster::start(3, |_| {}).await;
     let (leader, mut client) = connect_to_cluster(&cluster, true).await;
     let request = produce_request(0, batch("a")).with_acks(-1).with_timeout_ms(500);
     set(&mut client, "min.insync.replicas", "4").await;
@@ -168,6 +168,7 @@ async fn min_insync_replicas_above_the_majority_is_enforced() {
         (7, -1),
         "the outcome is unknown until the node counts as offline"
     );
+    cluster.kill(follower);
     eventually("the node to be offline", || !client.service.broker.routes().nodes[&follower].online).await;
     assert_eq!(client.produce(&request).await, (19, -1));
     assert_eq!(client.produce(&request.clone().with_acks(1)).await, (0, 2));

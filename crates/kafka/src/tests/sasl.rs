@@ -123,7 +123,7 @@ pub(super) async fn assert_closed(client: Client, expected: &str) {
 async fn a_login_error_arrives_before_the_end_of_the_stream() {
     let (_node, first) = start().await;
     // The mechanism, the token if the handshake succeeds, and the error code.
-    for (mechanism, token, code) in [("PLAIN", Some("9"), 58), ("SCRAM-SHA-256", None, 33)] {
+    for (mechanism, token, code) in [("PLAIN", Some("9"), 58), ("GSSAPI", None, 33)] {
         let mut client = Tokens::connect(&first);
         let error_code = match token {
             Some(token) => log_in(&mut client, mechanism, token).await.error_code,
@@ -206,7 +206,7 @@ async fn an_invalid_exchange_closes_the_connection() {
     handshake(&mut repeated, 1, "PLAIN").await;
     produce(&mut late).await;
     for (mut client, mechanism, code, reason) in [
-        (Tokens::connect(&first), "SCRAM-SHA-256", 33, "use PLAIN or OAUTHBEARER"),
+        (Tokens::connect(&first), "GSSAPI", 33, "use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER"),
         (repeated, "PLAIN", 34, "must precede"),
         (late, "PLAIN", 34, "must precede"),
         (session(&first, "1").await, "OAUTHBEARER", 34, "expected PLAIN"),

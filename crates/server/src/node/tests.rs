@@ -295,7 +295,7 @@ async fn what_is_wrong_is_refused_with_its_exact_code() {
     let trace = answers[0].error.as_ref().unwrap().metadata["trace_id"].clone();
     assert_failed(&dev.channel, trace, "flotilla.v1.Log/Produce", "CORRUPT_BATCH").await;
 
-    let big = vec![v1::ProduceRequest { traceparent: "x".repeat(9 << 20), ..request(1, "t", 0, &["a"]) }];
+    let big = vec![v1::ProduceRequest { traceparent: "x".repeat(67 << 20), ..request(1, "t", 0, &["a"]) }];
     let mut stream = log.produce(futures::stream::iter(big)).await.unwrap().into_inner();
     assert_eq!(stream.message().await.unwrap_err().code(), Code::OutOfRange, "oversize");
 

@@ -91,7 +91,7 @@ async fn an_invalid_request_names_its_cause_and_stores_nothing() {
         (send(Vec::new()), "has 0 records"),
         (send(vec![new_record("a"), v1::NewRecord { partition: Some(-1), ..new_record("b") }]), "partition"),
         (send(vec![new_record("a"), new_record(vec![7; 2 << 20])]), "record 1"),
-        (send(vec![large; 20]), "send fewer records"),
+        (send(vec![large; 80]), "send fewer records"),
         (v1::SendRequest { topic: "a b".to_owned(), ..send(vec![new_record("a")]) }, "topic"),
     ] {
         check(client.send(request).await.unwrap_err(), text);

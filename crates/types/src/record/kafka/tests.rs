@@ -117,7 +117,7 @@ fn invalid_batches_are_rejected() {
         (records(&[16, 0, 0, 0, 1, 1, 2, 1, 1]), "malformed"),
         (records(&[0xff; 11]), "malformed"),
         (records(&[14, 0, 0, 0, 1, 1, 0xd2, 0x0f]), "1001 headers"),
-        (batch(&[&"x".repeat(limits::KAFKA_RECORD_MAX_BYTES)], 0, None), "bytes, limit"),
+        (batch(&[&"x".repeat(limits::BODY_MAX_BYTES)], 0, None), "bytes, limit"),
     ] {
         let message = check(&wire).unwrap_err().to_string();
         assert!(message.contains(expected), "{message}, expected {expected}");
@@ -132,9 +132,21 @@ fn every_codec_rejects_truncation_and_decompression_bombs() {
             assert!(check(&framed(&with_valid_crc(&encoded[..length]))).is_err(), "{length} of {encoded:?}");
         }
     }
-    let bomb = with_records(&valid, Codec::None, &vec![0; limits::BATCH_MAX_DECOMPRESSED_BYTES + 1]);
+    let bomb = with_records(&valid, Codec::None, &vec![0; limits::BODY_MAX_BYTES + 1]);
     for encoded in &encodings(&bomb)[1..] {
         assert!(matches!(check(&framed(encoded)), Err(Error::Expansion { .. })), "{:?}", codec(encoded));
+    }
+}
+
+#[test]
+fn large_batches_need_permission() {
+    let large = body(&[&"x".repeat(limits::KAFKA_RECORD_MAX_BYTES)]);
+    let expanding = compressed(&body(&[&"x".repeat(limits::BATCH_FREE_EXPANSION)]), Codec::Zstd);
+    for body in [large, expanding] {
+        let reason = |allow_large| {
+            walk_within(&body, allow_large, &mut |_: u32, _: &[u8]| {}).err().map(|error| error.reason())
+        };
+        assert_eq!((reason(false), reason(true)), (Some(crate::Reason::BatchTooLarge), None));
     }
 }
 

@@ -32,7 +32,7 @@ async fn passwords_change_per_mechanism_and_never_appear_in_errors_or_the_log() 
     for (caller, call, request, expected, stored) in [
         (&guest, SET, set(0, PASSWORD, None), Code::PermissionDenied, vec![]),
         (&admin, SET, set(0, "", None), Code::InvalidArgument, vec![]),
-        (&admin, SET, set(3, PASSWORD, None), Code::InvalidArgument, vec![]),
+        (&admin, SET, set(3, PASSWORD, None), Code::Unimplemented, vec![]),
         (&admin, SET, set(1, PASSWORD, Some(4096)), Code::InvalidArgument, vec![]),
         (&admin, SET, set(0, "", Some(4096)), Code::InvalidArgument, vec![]),
         (&admin, SET, set(1, "", Some(4095)), Code::InvalidArgument, vec![]),
