@@ -46,7 +46,7 @@ impl Wire {
             .connect_timeout(Duration::from_secs(5))
             .timeout(CALL_LIMIT)
             .connect_lazy();
-        const MESSAGE: usize = 64 << 20;
+        const MESSAGE: usize = 128 << 20;
         Self {
             log: LogClient::new(channel.clone())
                 .max_decoding_message_size(MESSAGE)

@@ -51,7 +51,7 @@ def test_producer_and_consumer_acls_allow_an_application(secured: Nodes, tool: T
         group.client = CLIENT.using(add_user(secured, tool, topic))
         tool(f"kafka-acls --add {allow} --producer --idempotent")
         assert operations(tool, topic) == ["CREATE", "DESCRIBE", "IDEMPOTENT_WRITE", "WRITE"]
-        tool(f"kafka-acls --add {allow} --consumer --group {group.name}")
+        tool(f"kafka-acls --add {allow} --consumer --group '{group.name}'")
         assert operations(tool, topic) == ["CREATE", "DESCRIBE", "IDEMPOTENT_WRITE", "READ", "READ", "WRITE"]
         assert f"topic:{topic}" in secured.cli(f"access list --principal {topic}")
         with group.producing():
