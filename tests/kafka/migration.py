@@ -172,7 +172,10 @@ def test_an_application_continues_after_the_migration(
             found.append(f"{topic} has {len(run(f'get-offsets --topic {topic}').split())} partitions")
         return sorted(found)
 
-    assert installation(target.bootstrap, "flotilla") == installation(kafka.bootstrap, "kafka")
+    # Kafka's default includes 12 bytes of framing, which is a listed difference.
+    defaults = {"prices max.message.bytes=1048588": "prices max.message.bytes=1048576"}
+    expected = [defaults.get(line, line) for line in installation(kafka.bootstrap, "kafka")]
+    assert installation(target.bootstrap, "flotilla") == expected
     kafka.stop(1)
 
     shop.bootstrap = target.bootstrap
