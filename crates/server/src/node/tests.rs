@@ -250,7 +250,7 @@ async fn what_is_wrong_is_refused_with_its_exact_code() {
     let dev = dev().await;
     create(&dev.channel, "t", 1).await;
     let mut admin = AdminClient::new(dev.channel.clone());
-    let mut log = LogClient::new(dev.channel.clone()).max_encoding_message_size(64 << 20);
+    let mut log = LogClient::new(dev.channel.clone()).max_encoding_message_size(128 << 20);
 
     for name in ["", "..", "/", "a\0b", "a b", "%2f\n", "\u{202e}", &"x".repeat(10_000)] {
         let topic = v1::Topic { topic: name.to_owned(), ..Default::default() };
