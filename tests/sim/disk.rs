@@ -309,6 +309,7 @@ impl Store for Mounted {
         if self.life.is_over() {
             done(Err(WriteError::Closed));
         } else {
+            crate::rounds::observe(&self.disk.trace, &write);
             let done = self.ledger.observe(&self.disk.store, &mut self.open.lock(), &write, done);
             self.disk.store.submit(write, done);
         }

@@ -55,6 +55,7 @@ mod recovery;
 mod redundancy;
 mod registration;
 mod roster;
+mod rounds;
 mod run;
 mod scenario;
 mod seeds;

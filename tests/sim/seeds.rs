@@ -4,7 +4,7 @@ use crate::params::{
     WITH_COMPACTION, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY,
     WITH_SETTINGS, WITH_WORKERS,
 };
-use crate::{compaction, settings, trace};
+use crate::{compaction, rounds, settings, trace};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, ExitCode};
@@ -91,7 +91,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
     if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));
     }
-    let required = if is_test { [compaction::PROBES, settings::PROBES].concat() } else { Vec::new() };
+    let required =
+        if is_test { [compaction::PROBES, rounds::PROBES, settings::PROBES].concat() } else { Vec::new() };
     sum_up(&told, again.len(), &differ, &required)
 }
 

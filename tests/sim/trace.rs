@@ -90,6 +90,7 @@ pub fn counters() -> BTreeMap<&'static str, u64> {
     SOMETIMES
         .iter()
         .chain(crate::compaction::PROBES)
+        .chain(crate::rounds::PROBES)
         .chain(crate::settings::PROBES)
         .map(|name| (*name, 0))
         .collect()

@@ -437,6 +437,7 @@ mod tests {
             let row = |offset| IndexRow {
                 base_offset: Offset(offset),
                 log_index: applied.index,
+                position: 0,
                 record_count: 1,
                 body_bytes: 100,
                 append_time: 0,

@@ -167,6 +167,9 @@ fn put_index_row(row: &IndexRow, out: &mut Vec<u8>) {
     if let Some(timestamp) = row.max_timestamp {
         timestamp.put(out);
     }
+    if row.position != 0 {
+        row.position.put(out);
+    }
 }
 
 fn put_blob(bytes: &[u8], out: &mut Vec<u8>) {

@@ -5,6 +5,10 @@
 //! entry has the same bytes in every build that can read it. Two builds may then replicate side by side
 //! as long as only commands known to both are proposed ([`crate::level`] lists those).
 
+mod round;
+
+pub use round::ROUND_BATCHES_MAX;
+
 use crate::controller;
 use crate::encoding::{Bad, Field, Reader};
 use crate::partitions::{Marker, Seal, Settings};
@@ -16,6 +20,9 @@ use flotilla_types::{BatchHeader, LogIndex, Offset, TimestampMs, TransactionalId
 pub enum Command {
     /// Partition: append the batch whose body is the entry's payload.
     Append(Append),
+    /// Partition: append 2 to [`ROUND_BATCHES_MAX`] batches, each accepted or refused on its own. The entry's payload is the
+    /// concatenation of their bodies.
+    AppendRound(Vec<Append>),
     /// Partition: delete the records before `log_start`. The start never moves back; disk space is freed with
     /// the next checkpoint.
     Trim {
@@ -108,7 +115,19 @@ impl Append {
         }
     }
 
+    /// Writes the kind and the fields.
     fn put(&self, out: &mut Vec<u8>) {
+        let kind = self.kind();
+        out.push(kind);
+        match &self.joins {
+            joins if matches!(kind, kind::APPEND_EXTENDED | kind::APPEND_KAFKA_TRANSACTIONAL) => {
+                joins.put(out);
+                self.max_timestamp.put(out);
+                self.any_sequence.put(out);
+            }
+            None => {}
+            Some(id) => id.put(out),
+        }
         self.append_time.put(out);
         self.expected_offset.put(out);
         self.batch.put(out);
@@ -180,6 +199,13 @@ mod kind {
     pub const SEAL: u8 = 12;
     pub const DROP_CHUNKS: u8 = 13;
     pub const TRIM_KEEPING_IDS: u8 = 14;
+    /// The number of batches as a `u16`, then the kind and the fields of each append.
+    pub const APPEND_ROUND: u8 = 15;
+
+    /// Whether the command appends one batch.
+    pub const fn is_append(kind: u8) -> bool {
+        matches!(kind, APPEND | APPEND_JOINING | APPEND_EXTENDED | APPEND_KAFKA_TRANSACTIONAL)
+    }
 }
 
 impl Command {
@@ -193,20 +219,8 @@ impl Command {
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         match self {
-            Self::Append(append) => {
-                let kind = append.kind();
-                out.push(kind);
-                match &append.joins {
-                    joins if matches!(kind, kind::APPEND_EXTENDED | kind::APPEND_KAFKA_TRANSACTIONAL) => {
-                        joins.put(out);
-                        append.max_timestamp.put(out);
-                        append.any_sequence.put(out);
-                    }
-                    None => {}
-                    Some(id) => id.put(out),
-                }
-                append.put(out);
-            }
+            Self::Append(append) => append.put(out),
+            Self::AppendRound(appends) => round::put(appends, out),
             Self::Trim { log_start, now } => {
                 out.push(kind::TRIM);
                 log_start.put(out);
@@ -270,10 +284,8 @@ impl Command {
             return Err(Malformed::Unknown { version, kind });
         }
         let command = match kind {
-            kind::APPEND
-            | kind::APPEND_JOINING
-            | kind::APPEND_EXTENDED
-            | kind::APPEND_KAFKA_TRANSACTIONAL => Self::Append(Append::take(kind, reader)?),
+            kind if kind::is_append(kind) => Self::Append(Append::take(kind, reader)?),
+            kind::APPEND_ROUND => Self::AppendRound(round::take(reader)?),
             kind::END_TRANSACTION => Self::EndTransaction(Field::take(reader)?),
             kind::TRIM => Self::Trim { log_start: Field::take(reader)?, now: Field::take(reader)? },
             kind::DISCARD => Self::Discard { log_start: Field::take(reader)?, now: Field::take(reader)? },

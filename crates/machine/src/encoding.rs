@@ -94,7 +94,7 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(u8, u32, u64, i32, i64, u128);
+plain!(u8, u16, u32, u64, i32, i64, u128);
 
 macro_rules! wrapped {
     ($($name:path),*) => {$(

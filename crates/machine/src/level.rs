@@ -39,7 +39,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 11 | 105..=106, ..] => FeatureLevel::KAFKA_TRANSACTIONS,
         [1, 82..=83, ..] => FeatureLevel::KAFKA_ASSIGNMENT,
         [1, 12..=13, ..] => FeatureLevel::COMPACTION,
-        [1, 14 | 128..=130, ..] => FeatureLevel::V0_2,
+        [1, 14..=15 | 128..=130, ..] => FeatureLevel::V0_2,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -47,6 +47,6 @@ pub mod shard;
 pub mod transactions;
 
 pub use chain::Mark;
-pub use command::{Append, Command, Malformed};
+pub use command::{Append, Command, Malformed, ROUND_BATCHES_MAX};
 pub use outcome::{Applied, Broken, Outcome, PurgeTo};
 pub use shard::{Kind, Shard};

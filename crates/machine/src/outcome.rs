@@ -19,6 +19,8 @@ pub enum Outcome {
     },
     /// The batch was not appended and never will be by this command.
     AppendRefused(partitions::Refusal),
+    /// The outcome of each batch of a [`crate::Command::AppendRound`], in order.
+    Round(Vec<Outcome>),
     /// The log starts here now: at the requested offset, or above it if the start had moved further before.
     Trimmed {
         /// First offset that is kept.

@@ -197,6 +197,7 @@ impl Partition {
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Result<Ruled, Broken> {
         match command {
             Command::Append(append) => self.append(at, append),
+            Command::AppendRound(appends) => self.append_round(at, appends),
             Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now, false)),
             Command::Discard { log_start, now } => Ok(self.discard(*log_start, *now, false)),
             Command::TrimKeepingIds { log_start, now } => Ok(self.discard(*log_start, *now, true)),
@@ -214,13 +215,33 @@ impl Partition {
     }
 
     fn append(&mut self, at: LogId, append: &Append) -> Result<Ruled, Broken> {
-        let mut ruled = Ruled::unchanged(Outcome::Noop);
-        let changes = &mut ruled.changes;
+        let mut changes = ChangeSet::default();
+        let outcome = self.append_batch(at, 0, append, &mut changes)?;
+        Ok(self.finish_appends(at, outcome, changes))
+    }
+
+    fn append_round(&mut self, at: LogId, appends: &[Append]) -> Result<Ruled, Broken> {
+        let mut changes = ChangeSet::default();
+        changes.index.reserve(appends.len());
+        let mut outcomes = Vec::with_capacity(appends.len());
+        for (position, append) in (0..).zip(appends) {
+            outcomes.push(self.append_batch(at, position, append, &mut changes)?);
+        }
+        Ok(self.finish_appends(at, Outcome::Round(outcomes), changes))
+    }
+
+    fn append_batch(
+        &mut self,
+        at: LogId,
+        position: u16,
+        append: &Append,
+        changes: &mut ChangeSet,
+    ) -> Result<Outcome, Broken> {
         self.pass_time(append.append_time, changes);
         let bytes = self.head.bytes_logged.checked_add(u64::from(append.body_bytes));
         self.head.bytes_logged =
             bytes.ok_or_else(|| Broken::new(format!("bytes ever logged overflow at entry {at}")))?;
-        ruled.outcome = match self.judge(append) {
+        let outcome = match self.judge(append) {
             Err(refusal) => Outcome::AppendRefused(refusal),
             Ok(Verdict::Repeated { base_offset, append_time }) => {
                 self.appended(base_offset, append_time, true)
@@ -230,15 +251,21 @@ impl Partition {
                 self.record_producer(append, base_offset, append_time, changes);
                 self.appended(base_offset, append_time, true)
             }
-            Ok(Verdict::Fresh) => self.append_fresh(at, append, changes),
+            Ok(Verdict::Fresh) => self.append_fresh(at, position, append, changes),
         };
         self.message_ids.expire(self.head.log_time, self.head.log_start, UPKEEP_PER_APPEND, changes);
         self.transactions.expire(self.entries_start(), UPKEEP_PER_APPEND, changes);
+        Ok(outcome)
+    }
+
+    /// A checkpoint is the state after a whole entry, so a purge never splits one.
+    fn finish_appends(&mut self, at: LogId, outcome: Outcome, changes: ChangeSet) -> Ruled {
+        let mut ruled = Ruled { changes, ..Ruled::unchanged(outcome) };
         if self.checkpoints.due(self.head.bytes_logged, self.settings.checkpoint_bytes) {
             self.make_checkpoint(at, &mut ruled);
         }
         self.finish(&mut ruled);
-        Ok(ruled)
+        ruled
     }
 
     /// Decides without changing anything.
@@ -281,11 +308,18 @@ impl Partition {
         }
     }
 
-    fn append_fresh(&mut self, at: LogId, append: &Append, changes: &mut ChangeSet) -> Outcome {
+    fn append_fresh(
+        &mut self,
+        at: LogId,
+        position: u16,
+        append: &Append,
+        changes: &mut ChangeSet,
+    ) -> Outcome {
         let previous = (self.head.next_offset > Offset(0)).then_some(self.head.last_append_time);
         let row = IndexRow {
             base_offset: self.head.next_offset,
             log_index: at.index,
+            position,
             record_count: append.batch.record_count,
             body_bytes: append.body_bytes,
             append_time: self.head.log_time,

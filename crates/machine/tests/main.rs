@@ -13,5 +13,6 @@ mod model;
 mod node_changes;
 mod queue;
 mod replica_sets;
+mod rounds;
 mod scripts;
 mod transactions;

@@ -146,7 +146,7 @@ impl Applier {
     async fn finish(&self, batch: Batch, progress: crate::status::Progress) {
         let replica = &self.replica;
         let Batch { mut changes, items, checkpoint, purge_to, upkeep_due } = batch;
-        if items.len() > 1 {
+        if items.len() > 1 || changes.index.len() > 1 {
             remove_superseded(&mut changes.state);
         }
         let Some(last) = items.last().map(|item| from_raft(&item.id)) else { return };

@@ -53,6 +53,8 @@ flotilla_types::metrics! {
     shards_resting: Gauge = register("shards_resting", "Quiesced shards");
     shards_led: Gauge = register("shards_led", "Shards that this node leads and can serve");
     shards_broken: Gauge = register("shards_broken", "Shards permanently stopped on this node");
+    proposals: Counter = register("proposals", "Batches and other commands that this node submitted to Raft");
+    proposed_entries: Counter = register("proposed_entries", "Log entries that this node proposed; waiting batches share one");
     wakes: Counter = register("wakes", "Times a quiesced shard resumed");
     leader_changes: Counter = register("leader_changes", "Leader changes of the shards on this node");
     elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause");

@@ -13,7 +13,7 @@ pub struct AppliedEntry<'a> {
     pub id: LogId,
     /// `None` for Raft's own entries.
     pub command: Option<&'a Command>,
-    /// The batch's body; empty for other commands.
+    /// The bodies of its batches; empty for other commands.
     pub payload: &'a Bytes,
     pub outcome: &'a Outcome,
     /// The index rows it added.

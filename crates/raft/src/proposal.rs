@@ -1,5 +1,10 @@
 //! Proposed commands: their callers, their order and their results.
 
+mod round;
+
+pub(crate) use round::{ROUND_BYTES, RoundCallers};
+
+use crate::batching::Rounds;
 use crate::error::ProposeError;
 use crate::types::{Data, Types};
 use flotilla_machine::Outcome;
@@ -34,18 +39,34 @@ impl Future for Proposal {
 
 /// Sends a command's outcome to the caller.
 #[derive(Debug)]
-pub(crate) struct ReplySender(Mutex<Option<oneshot::Sender<Result<Outcome, ProposeError>>>>);
+pub(crate) enum ReplySender {
+    One(Mutex<Option<oneshot::Sender<Result<Outcome, ProposeError>>>>),
+    Round(RoundCallers),
+}
 
 impl ReplySender {
     pub fn new() -> (Arc<Self>, Proposal) {
         let (tell, answer) = oneshot::channel();
-        (Arc::new(Self(Mutex::new(Some(tell)))), Proposal { answer })
+        (Arc::new(Self::One(Mutex::new(Some(tell)))), Proposal { answer })
     }
 
     /// Only the first answer is sent.
     pub fn answer(&self, answer: Result<Outcome, ProposeError>) {
-        if let Some(tell) = self.0.lock().take() {
-            let _ = tell.send(answer);
+        match self {
+            Self::One(sender) => {
+                if let Some(tell) = sender.lock().take() {
+                    let _ = tell.send(answer);
+                }
+            }
+            Self::Round(callers) => callers.answer(answer),
+        }
+    }
+
+    /// The number of proposals that wait for the outcome.
+    pub fn proposals(&self) -> usize {
+        match self {
+            Self::One(_) => 1,
+            Self::Round(callers) => callers.len(),
         }
     }
 }
@@ -80,9 +101,8 @@ pub(crate) struct Gate {
     queue: VecDeque<Waiting>,
     /// The size of their headers and payloads.
     queue_bytes: usize,
-    /// One above the highest number of a command that has a result.
-    completed: u64,
     /// See [`crate::batching`].
+    pub rounds: Rounds,
     pub has_hold_timer: bool,
     /// Whether the node gathers the commands in `queue` with those of other shards.
     pub is_gathering: bool,
@@ -113,21 +133,6 @@ impl Gate {
         self.given - 1
     }
 
-    /// The number of commands given to consensus so far.
-    pub fn given(&self) -> u64 {
-        self.given
-    }
-
-    /// Records that consensus has applied or rejected a command.
-    pub fn complete(&mut self, number: u64) {
-        self.completed = self.completed.max(number + 1);
-    }
-
-    /// The number of commands that were given to consensus after the newest one with a result.
-    pub fn in_flight(&self) -> u64 {
-        self.given - self.completed
-    }
-
     /// The newest command waits for room in consensus' queue. Until it is queued no other may follow: of
     /// several that wait for room, any could come first.
     pub fn block(&mut self) {
@@ -143,12 +148,18 @@ impl Gate {
         self.is_blocked
     }
 
-    /// The next command for consensus, if one may go now.
-    pub fn next(&mut self) -> Option<Waiting> {
+    /// The next command for consensus, if one may go now. With `shares_entries`, it has as many batches as fit.
+    pub fn next(&mut self, shares_entries: bool) -> Option<Waiting> {
         if self.closed || self.is_blocked {
             return None;
         }
-        self.queue.pop_front().inspect(|waiting| self.queue_bytes -= waiting.data.bytes())
+        let count = if shares_entries { round::shareable(&self.queue) } else { 0 };
+        if count < 2 {
+            return self.queue.pop_front().inspect(|waiting| self.queue_bytes -= waiting.data.bytes());
+        }
+        let batches: Vec<Waiting> = self.queue.drain(..count).collect();
+        self.queue_bytes -= batches.iter().map(|waiting| waiting.data.bytes()).sum::<usize>();
+        Some(round::merge(batches))
     }
 
     /// Number of commands that wait here and were never given to consensus.

@@ -12,14 +12,15 @@ use crate::network::{Matched, PeersWithoutShard};
 use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, write_result};
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
-use crate::types::{Data, Raft, Reply, from_raft, node, raft_id};
+use crate::types::{Data, Raft, Reply, Types, from_raft, node, raft_id};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{LogIndex, NodeId, Offset, ReplicaId, ShardId, Term};
+use flotilla_types::{FeatureLevel, LogIndex, NodeId, Offset, ReplicaId, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
+use openraft::raft::ClientWriteResult;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{ReadPolicy, ServerState};
 use parking_lot::Mutex;
@@ -257,7 +258,7 @@ impl Shard {
         }
     }
 
-    fn known(&self, to: &ForwardToLeader<crate::types::Types>) -> Known {
+    fn known(&self, to: &ForwardToLeader<Types>) -> Known {
         let known = self.leadership.borrow().known();
         match to.leader_id {
             Some(leader) if known.is_none_or(|(id, _)| id != node(leader)) => {
@@ -276,11 +277,16 @@ impl Shard {
         }
         let Waiting { data, caller, waited } = waiting;
         let number = gate.give();
+        let proposals = caller.proposals();
+        gate.rounds.submit(number, proposals, self.links.now());
+        self.links.metrics.proposals.inc_by(proposals as u64);
+        self.links.metrics.proposed_entries.inc();
         let (me, retry, reply_to) = (self.me.clone(), data.clone(), caller.clone());
-        let in_flight = self.links.gathering.track();
-        let reply = Reply::new(move |result| {
+        let in_flight = self.links.gathering.track(proposals);
+        let reply = Reply::new(move |result: ClientWriteResult<Types>| {
             drop(in_flight);
             let Some(shard) = me.upgrade() else { return };
+            let is_applied = result.is_ok();
             match write_result(result, |to| shard.known(to)) {
                 WriteResult::Answered(answer) => reply_to.answer(answer),
                 WriteResult::LeaseExpired if waited => {
@@ -291,7 +297,7 @@ impl Shard {
                     shard.wait_for_lease(number, Waiting { data: retry, caller: reply_to, waited: true });
                 }
             }
-            shard.complete(number);
+            shard.complete(number, is_applied);
         });
         let raft = self.raft.clone();
         let mut sent: Sent = Box::pin(async move { raft.client_write_ff(data, Some(reply)).await.is_ok() });
@@ -323,7 +329,8 @@ impl Shard {
 
     /// Submits the commands that wait at the gate, unless it is closed or blocked.
     pub(crate) fn submit_waiting(&self, gate: &mut Gate) {
-        while let Some(waiting) = gate.next() {
+        let shares_entries = gate.waiting() > 1 && self.links.level.current() >= FeatureLevel::V0_2;
+        while let Some(waiting) = gate.next(shares_entries) {
             self.submit(gate, waiting);
         }
     }

@@ -48,7 +48,7 @@ pub(crate) type Raft = openraft::Raft<Types, crate::applier::Applier>;
 #[derive(Clone, Default)]
 pub struct Data {
     pub header: Bytes,
-    /// The batch's body; empty for other commands.
+    /// The bodies of its batches; empty for other commands.
     pub payload: Bytes,
     /// When the entry passed each stage on this node, and its parent span. Neither sent nor stored.
     pub journey: Option<Arc<Journey>>,

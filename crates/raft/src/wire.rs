@@ -179,7 +179,7 @@ pub(crate) fn read_append(frame: &Frame) -> Result<(u64, AppendEntriesRequest<Ty
 /// the applier, which stops the shard before it applies it.
 pub(crate) fn check_batch(command: &[u8], payload: &[u8]) -> Result<(), Malformed> {
     match Command::decode(command) {
-        Ok(Command::Append(append)) if !append.batch.verify(payload) => {
+        Ok(command) if !command.has_intact_batches(payload) => {
             Err(Malformed("a batch does not match its CRC"))
         }
         _ => Ok(()),

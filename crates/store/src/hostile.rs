@@ -56,7 +56,7 @@ pub fn row(bytes: &[u8]) {
         let _ = purged::decode(SHARD, value.clone());
         let _ = applied::decode(SHARD, value.clone());
         let _ = checkpoint::decode(SHARD, index_at, value.clone());
-        let _ = index::decode(SHARD, offset, &value);
+        let _ = index::decode(SHARD, offset, &value, &mut Vec::new());
         let _ = batch_number::decode(&value);
         let _ = replica::decode(SHARD, &value);
     }

@@ -255,8 +255,8 @@ impl LogWriter {
             Write::Vote { vote, .. } => batch.put_cf(log, vote::key(shard), vote::encode(shard, vote)),
             Write::Apply { changes, applied, membership, checkpoint, .. } => {
                 let indexes = family(&self.db, family::INDEX);
-                for row in &changes.index {
-                    batch.put_cf(indexes, index::key(shard, row.base_offset), index::encode(shard, row));
+                for (key, value) in index::encode(shard, &changes.index) {
+                    batch.put_cf(indexes, key, value);
                 }
                 let states = family(&self.db, family::STATE);
                 for row in &changes.state {

@@ -131,16 +131,21 @@ impl Reader {
     }
 
     pub fn index_floor(&self, shard: ShardId, offset: Offset) -> Result<Option<IndexRow>, ReadError> {
+        Ok(self.entry_rows_at(shard, offset)?.into_iter().rfind(|row| row.base_offset <= offset))
+    }
+
+    /// The rows of the last entry whose batches start at or before `offset`.
+    fn entry_rows_at(&self, shard: ShardId, offset: Offset) -> Result<Vec<IndexRow>, ReadError> {
         let mut options = Self::options();
         options.set_iterate_lower_bound(index::key(shard, Offset(0)).to_vec());
         let mut iterator = self.db.raw_iterator_cf_opt(family(&self.db, family::INDEX), options);
         iterator.seek_for_prev(index::key(shard, offset));
-        let row = match iterator.item() {
-            Some((key, value)) => Some(self.index_row(shard, key, value)?),
-            None => None,
-        };
+        let mut rows = Vec::new();
+        if let Some((key, value)) = iterator.item() {
+            self.decode_index(shard, key, value, &mut rows)?;
+        }
         iterator.status().map_err(|error| self.failed(shard, INDEX_ROW, &error))?;
-        Ok(row)
+        Ok(rows)
     }
 
     pub fn index_range(
@@ -155,9 +160,15 @@ impl Reader {
         }
         let end = place_end(shard);
         self.scan(shard, family::INDEX, INDEX_ROW, &index::key(shard, from), end, |key, value| {
-            rows.push(self.index_row(shard, key, value)?);
+            self.decode_index(shard, key, value, &mut rows)?;
             Ok(rows.len() < max_rows)
         })?;
+        if rows.first().is_none_or(|first| first.base_offset > from) {
+            // `from` may lie inside an entry, whose key is lower.
+            let earlier = self.entry_rows_at(shard, from)?;
+            rows.splice(..0, earlier.into_iter().filter(|row| row.base_offset >= from));
+        }
+        rows.truncate(max_rows);
         Ok(rows)
     }
 
@@ -198,9 +209,15 @@ impl Reader {
         Ok(Some(late))
     }
 
-    fn index_row(&self, shard: ShardId, key: &[u8], value: &[u8]) -> Result<IndexRow, ReadError> {
+    fn decode_index(
+        &self,
+        shard: ShardId,
+        key: &[u8],
+        value: &[u8],
+        rows: &mut Vec<IndexRow>,
+    ) -> Result<(), ReadError> {
         let base = Offset(rows::number_of(key).unwrap_or_default());
-        index::decode(shard, base, value).map_err(|why| self.corrupt(shard, None, INDEX_ROW, why))
+        index::decode(shard, base, value, rows).map_err(|why| self.corrupt(shard, None, INDEX_ROW, why))
     }
 
     pub fn checkpoint(&self, shard: ShardId, at: LogIndex) -> Result<Option<Bytes>, ReadError> {

@@ -62,6 +62,10 @@ impl<'a> Fields<'a> {
         self.take(1).map(|bytes| bytes[0])
     }
 
+    pub fn u16(&mut self) -> Option<u16> {
+        self.take(2).and_then(|bytes| bytes.try_into().ok()).map(u16::from_le_bytes)
+    }
+
     pub fn u32(&mut self) -> Option<u32> {
         self.take(4).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes)
     }

@@ -139,6 +139,7 @@ fn index_row(index: u64) -> IndexRow {
     IndexRow {
         base_offset: Offset(index * 10),
         log_index: LogIndex(index),
+        position: 0,
         record_count: 10,
         body_bytes: 100,
         append_time: index as i64 * 1000,

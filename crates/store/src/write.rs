@@ -75,7 +75,7 @@ pub enum Write {
         /// Opaque bytes that are returned with the purge point; see
         /// [`ShardMarks::purged`](crate::ShardMarks).
         mark: Bytes,
-        /// Index rows with a smaller base offset are removed.
+        /// Index rows with a smaller base offset are removed. Never between two batches of one entry.
         index_below: Offset,
     },
     /// Stores the shard's vote, opaque. Synced.

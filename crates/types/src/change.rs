@@ -12,6 +12,8 @@ pub struct IndexRow {
     pub base_offset: Offset,
     /// The entry that holds the batch.
     pub log_index: LogIndex,
+    /// The batch's position among those of its entry, starting at 0.
+    pub position: u16,
     /// Records in the batch, at least 1.
     pub record_count: u32,
     /// Bytes of the batch's body.

@@ -107,7 +107,7 @@ fn commands() -> Vec<Command> {
         let mut header = header(3, Some(7));
         header.producer =
             header.producer.map(|stamp| ProducerStamp { base_sequence: Sequence(sequence), ..stamp });
-        Command::Append(Append {
+        Append {
             append_time: 5,
             expected_offset: None,
             batch: header.with_checksum(&body),
@@ -117,7 +117,7 @@ fn commands() -> Vec<Command> {
             joins: None,
             max_timestamp: None,
             any_sequence: false,
-        })
+        }
     };
     let end = Marker { producer: ProducerId(7), epoch: ProducerEpoch(0), commit: true, now: 9 };
     let group = || GroupId::new("workers").expect("a valid name");
@@ -130,9 +130,10 @@ fn commands() -> Vec<Command> {
         Settlement::Reopen { offset: Offset(4) },
     ];
     vec![
-        append(0),
-        append(3),
-        append(3),
+        Command::Append(append(0)),
+        Command::Append(append(3)),
+        Command::Append(append(3)),
+        Command::AppendRound(vec![append(3), append(6)]),
         Command::Checkpoint { now: 7 },
         Command::EndTransaction(end),
         Command::Queue(queue::Command::Configure { group: group(), policy, now: 8 }),

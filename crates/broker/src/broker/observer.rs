@@ -122,20 +122,14 @@ impl Observer for BrokerObserver {
             ) {
                 self.notices.chunks.notify(shard, Change::State);
             }
-        }
-        let batches = batch.iter().filter_map(|entry| {
-            let row = entry.index.first()?;
-            if let Some(noted) = entry.journey.and_then(|journey| noted(row, journey, self.tracer.get()?)) {
+            // An entry has the trace of its first batch.
+            if let Some(row) = entry.index.first().filter(|row| row.position == 0)
+                && let Some(noted) = entry.journey.and_then(|journey| noted(row, journey, self.tracer.get()?))
+            {
                 self.deliveries.note(shard, noted);
             }
-            match entry.command {
-                Some(Command::Append(append)) => {
-                    Some(FetchedBatch::new(row, append.batch, entry.payload.clone()))
-                }
-                _ => None,
-            }
-        });
-        let mut batches = batches.peekable();
+        }
+        let mut batches = batch.iter().flat_map(appended_batches).peekable();
         if batches.peek().is_some() {
             self.tail.push(shard, batches);
             self.make_room();
@@ -184,6 +178,16 @@ impl Observer for BrokerObserver {
         tracing::error!(%shard, why, "Raft cannot continue in this process");
         (self.on_fatal)(why);
     }
+}
+
+/// The batches of an entry that were neither refused nor duplicates.
+fn appended_batches<'a>(entry: &'a AppliedEntry<'a>) -> impl Iterator<Item = FetchedBatch> {
+    let mut rows = entry.index.iter().peekable();
+    let stored = entry.command.into_iter().flat_map(|command| command.batches(entry.payload.len()));
+    stored.zip(0..).filter_map(move |((append, body), position)| {
+        let row = rows.next_if(|row| row.position == position)?;
+        Some(FetchedBatch::new(row, append.batch, entry.payload.slice(body)))
+    })
 }
 
 /// Records the spans of a batch that belongs to a sampled trace.

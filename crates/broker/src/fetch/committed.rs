@@ -129,6 +129,7 @@ fn row(batch: &FetchedBatch) -> IndexRow {
     IndexRow {
         base_offset: batch.base_offset,
         log_index: LogIndex(0),
+        position: 0,
         record_count: (batch.end_offset().get() - batch.base_offset.get()) as u32,
         body_bytes: batch.body.len() as u32,
         append_time: batch.append_time,

@@ -33,23 +33,27 @@ impl BatchSource for RaftLog {
         let mut entries = entries(store, shard, first.log_index, last.log_index)?;
         let corrupt = |at: Offset, why: &str| Error::Corrupt { shard, at, why: why.to_owned() };
         let mut batches = Vec::with_capacity(rows.len());
-        for row in rows {
-            let entry = entries.remove(&row.log_index);
+        for rows in rows.chunk_by(|row, next| row.log_index == next.log_index) {
             // A trim may have taken it between the two reads: what follows is then gone as well.
-            let Some(entry) = entry else {
+            let Some(entry) = entries.remove(&rows[0].log_index) else {
                 next_weight = usize::MAX;
                 break;
             };
-            let Ok(Command::Append(append)) = Command::decode(&entry.header) else {
-                return Err(corrupt(row.base_offset, "the index points to an entry that is not a batch"));
-            };
-            if append.batch.record_count != row.record_count || entry.id.term != row.term {
-                return Err(corrupt(row.base_offset, "the index and the entry differ"));
+            let command = Command::decode(&entry.header).ok();
+            let mut stored = command.iter().flat_map(|command| command.batches(entry.payload.len())).zip(0..);
+            for row in rows {
+                let Some(((append, body), _)) = stored.find(|(_, position)| row.position == *position) else {
+                    return Err(corrupt(row.base_offset, "the index points to an entry that is not a batch"));
+                };
+                if append.batch.record_count != row.record_count || entry.id.term != row.term {
+                    return Err(corrupt(row.base_offset, "the index and the entry differ"));
+                }
+                let body = entry.payload.slice(body);
+                if !append.batch.verify(&body) {
+                    return Err(corrupt(row.base_offset, "the batch's checksum does not match"));
+                }
+                batches.push(FetchedBatch::new(row, append.batch, body));
             }
-            if !append.batch.verify(&entry.payload) {
-                return Err(corrupt(row.base_offset, "the batch's checksum does not match"));
-            }
-            batches.push(FetchedBatch::new(&row, append.batch, entry.payload));
         }
         Ok(Stored { batches, next_weight, ..Stored::default() })
     }

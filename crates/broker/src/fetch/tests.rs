@@ -2,6 +2,7 @@
 //! outside the log are told where it is.
 
 pub(crate) mod gaps;
+mod rounds;
 
 use super::*;
 use crate::admin::{CreateTopic, Trim};

@@ -270,7 +270,7 @@ impl EntryCopy {
             payload: STANDARD.decode(&self.payload).ok()?.into(),
         };
         let has_intact_batch = match (row.kind, Command::decode(&row.header)) {
-            (EntryKind::Command, Ok(Command::Append(append))) => append.batch.verify(&row.payload),
+            (EntryKind::Command, Ok(command)) => command.has_intact_batches(&row.payload),
             _ => true,
         };
         let is_intact = has_intact_batch && checksum(shard, &row) == self.checksum;

@@ -317,6 +317,7 @@ fn answer(applied: Result<Applied, Broken>, next: LogIndex) -> String {
         Outcome::Controller(outcome) => control_answer(outcome),
         Outcome::SealRefused(refusal) => format!("refused: {refusal}\n"),
         Outcome::Noop | Outcome::Sealed => "ok\n".to_owned(),
+        Outcome::Round(_) => unreachable!("scripts append one batch at a time"),
         Outcome::Misdirected => "refused: not for this kind of shard\n".to_owned(),
     };
     if applied.checkpoint {

@@ -26,6 +26,18 @@ fn log_row() -> impl Strategy<Value = LogRow> {
     })
 }
 
+/// The value of the only row that stores `rows`.
+fn index_value(shard: ShardId, rows: &[IndexRow]) -> Vec<u8> {
+    let [(key, value)] = index::encode(shard, rows).collect::<Vec<_>>().try_into().unwrap();
+    assert_eq!(key, index::key(shard, rows[0].base_offset));
+    value
+}
+
+fn index_rows(shard: ShardId, base: Offset, value: &[u8]) -> Result<Vec<IndexRow>, String> {
+    let mut rows = Vec::new();
+    index::decode(shard, base, value, &mut rows).map(|()| rows)
+}
+
 prop_compose! {
     fn index_row()(
         base in any::<u64>(), index in any::<u64>(), count in any::<u32>(), body in any::<u32>(),
@@ -34,7 +46,7 @@ prop_compose! {
     ) -> IndexRow {
         IndexRow {
             base_offset: Offset(base), log_index: LogIndex(index), record_count: count, body_bytes: body,
-            append_time: time, term: Term(term), transactional, max_timestamp,
+            position: 0, append_time: time, term: Term(term), transactional, max_timestamp,
             producer: producer.map(|(id, epoch)| (ProducerId(id), ProducerEpoch(epoch))),
         }
     }
@@ -77,8 +89,26 @@ proptest! {
     #[test]
     fn index_rows_come_back(shard in any::<u32>(), row in index_row()) {
         let shard = ShardId(shard);
-        let value = index::encode(shard, &row);
-        prop_assert_eq!(index::decode(shard, row.base_offset, &value), Ok(row));
+        let value = index_value(shard, &[row]);
+        prop_assert_eq!(value[0], 1, "older builds can read the row of an entry with one batch");
+        prop_assert_eq!(index_rows(shard, row.base_offset, &value), Ok(vec![row]));
+    }
+
+    #[test]
+    fn the_batches_of_an_entry_share_an_index_row(
+        base in any::<u32>(),
+        batches in proptest::collection::vec((index_row(), 1..4u16), 1..20),
+    ) {
+        let (base, first) = (Offset(base.into()), batches[0].0);
+        let (mut base_offset, mut position) = (base, 0);
+        let mut rows = Vec::new();
+        for (row, step) in batches {
+            position += step;
+            let row = IndexRow { base_offset, position, log_index: first.log_index, term: first.term, ..row };
+            base_offset = row.end_offset();
+            rows.push(row);
+        }
+        prop_assert_eq!(index_rows(SHARD, base, &index_value(SHARD, &rows)), Ok(rows));
     }
 
     #[test]
@@ -125,7 +155,7 @@ proptest! {
     fn garbage_is_refused(value in bytes(300)) {
         let shard = ShardId(1);
         prop_assert!(entry::decode(shard, LogIndex(1), &value).is_err());
-        prop_assert!(index::decode(shard, Offset(1), &value).is_err());
+        prop_assert!(index_rows(shard, Offset(1), &value).is_err());
         prop_assert!(purged::decode(shard, value.clone()).is_err());
         prop_assert!(applied::decode(shard, value.clone()).is_err());
         prop_assert!(batch_number::decode(&value).is_err());
@@ -191,6 +221,7 @@ fn every_flipped_bit_of_an_index_row_is_noticed() {
     let row = IndexRow {
         base_offset: Offset(5),
         log_index: AT,
+        position: 0,
         record_count: 3,
         body_bytes: 900,
         append_time: 1_700_000_000_000,
@@ -199,7 +230,10 @@ fn every_flipped_bit_of_an_index_row_is_noticed() {
         transactional: true,
         max_timestamp: Some(1_600_000_000_000),
     };
-    every_flip_is_noticed(index::encode(SHARD, &row), |v| index::decode(SHARD, Offset(5), &v).is_ok());
+    let second = IndexRow { base_offset: row.end_offset(), position: 2, producer: None, ..row };
+    for rows in [&[row][..], &[row, second]] {
+        every_flip_is_noticed(index_value(SHARD, rows), |v| index_rows(SHARD, Offset(5), &v).is_ok());
+    }
 }
 
 #[test]

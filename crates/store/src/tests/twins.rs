@@ -36,6 +36,22 @@ fn step() -> impl Strategy<Value = Step> {
 
 const SHARDS: [ShardId; 3] = [ShardId(0), ShardId(1024), ShardId(u32::MAX)];
 
+/// Every second entry has five batches of two records, with a refused batch before each.
+fn entry_rows(index: u64) -> Vec<IndexRow> {
+    let row = index_row(index);
+    if index % 2 == 1 {
+        return vec![row];
+    }
+    let batch = |number: u16| IndexRow {
+        base_offset: Offset(index * 10 + u64::from(number) * 2),
+        position: number * 2 + 1,
+        record_count: 2,
+        append_time: row.append_time + i64::from(number),
+        ..row
+    };
+    (0..5).map(batch).collect()
+}
+
 /// A write that is valid for the log in the model.
 fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
     let state = |shard: u8| {
@@ -72,7 +88,8 @@ fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
             let applied = applied?;
             let start = purged.unwrap_or(0);
             let upto = start + applied.saturating_sub(start) * u64::from(share) / 255;
-            let index_below = Offset(upto * 10 + u64::from(share % 10));
+            // A purge never splits the batches of an entry.
+            let index_below = Offset(upto * 10 + if upto % 2 == 0 { 0 } else { u64::from(share % 10) });
             Some(Write::Purge { shard, upto: LogIndex(upto), mark: bytes(number, 20), index_below })
         }
         Step::Vote { shard, vote } => {
@@ -91,7 +108,7 @@ fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
                 value: (key % 3 != 2).then(|| bytes(number, usize::from(share))),
             };
             let changes = ChangeSet {
-                index: (start + 1..=at).map(index_row).collect(),
+                index: (start + 1..=at).flat_map(entry_rows).collect(),
                 state: (0..keys).map(state).collect(),
             };
             let checkpoint = checkpoint.then(|| (LogIndex(at), bytes(number, 300)));
@@ -135,7 +152,15 @@ fn same(rocks: &RocksStore, memory: &MemoryStore) -> Result<(), TestCaseError> {
         for index in (0..=end + 1).step_by(3) {
             let (offset, time) = (Offset(index * 10 + 5), index as i64 * 1000 - 1);
             prop_assert_eq!(rocks.index_floor(shard, offset), memory.index_floor(shard, offset));
-            prop_assert_eq!(rocks.index_at_time(shard, time), memory.index_at_time(shard, time));
+            for time in [time, time + 3] {
+                prop_assert_eq!(rocks.index_at_time(shard, time), memory.index_at_time(shard, time));
+            }
+            for rows in [1, 4] {
+                prop_assert_eq!(
+                    rocks.index_range(shard, offset, rows),
+                    memory.index_range(shard, offset, rows)
+                );
+            }
             prop_assert_eq!(rocks.log_row(shard, LogIndex(index)), memory.log_row(shard, LogIndex(index)));
         }
         let checkpoints = memory.checkpoints(shard);
