@@ -19,8 +19,8 @@ pub struct Config {
     /// Size of the write-ahead log after which the rows that keep its oldest file alive are flushed. Default
     /// 256MiB. Bounds the time of a start, which reads all of it. At least 1MiB.
     pub wal_max_bytes: ByteSize,
-    /// Bytes in one commit. Default 1MiB: eight were measured to cost half a second at the 99th percentile.
-    /// One larger write is still one commit. At least 64KiB.
+    /// Most bytes in one commit. Default 16MiB, which amortizes slow syncs. Commits are smaller while the disk's
+    /// bandwidth would make them slow. One larger write is still one commit. At least 64KiB.
     pub commit_max_bytes: ByteSize,
     /// Payloads of a commit with at least so many bytes of them go to segments: the disk writes them once, and syncs once
     /// more. Default 128KiB. 0 = those of all commits.
@@ -62,7 +62,7 @@ impl Default for Config {
         Self {
             memory: ByteSize(512 * MIB),
             wal_max_bytes: ByteSize(256 * MIB),
-            commit_max_bytes: ByteSize(MIB),
+            commit_max_bytes: ByteSize(16 * MIB),
             segment_from_bytes: ByteSize(128 * KIB),
             queue_max_bytes: ByteSize(64 * MIB),
             apply_wait_max: Duration::from_millis(20),

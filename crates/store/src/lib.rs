@@ -32,6 +32,8 @@ mod ballast;
 #[cfg(feature = "rocks")]
 mod checks;
 pub mod chunks;
+#[cfg(feature = "rocks")]
+mod commit_size;
 pub mod config;
 #[cfg(feature = "rocks")]
 mod database;

@@ -1,7 +1,7 @@
 //! The one thread that writes: many small writes of all shards become one batch and one sync.
 //!
 //! 1. Wait for an urgent write, or until a deferrable one has waited long enough.
-//! 2. Take the waiting writes, in order, up to a commit's size.
+//! 2. Take the waiting writes, in order, up to the [`CommitSize`].
 //! 3. Check each against its shard's [`Tails`], and add it to one batch with the batch's number. If they have much
 //!    payload, that goes to a segment, written and synced before the batch.
 //! 4. Write the batch; sync it if any of its writes needs that.
@@ -10,6 +10,7 @@
 //! If step 4 fails, nothing is written any more. It is unknown whether the batch is on disk, and after a
 //! failed sync the kernel may report the next one as successful (measured).
 
+use crate::commit_size::CommitSize;
 use crate::error::{ReadError, WriteError};
 use crate::fault::{Faults, Sync};
 use crate::interface::ReplicaRecord;
@@ -78,7 +79,7 @@ pub(crate) struct LogWriter {
     pub synced_batch: Arc<AtomicU64>,
     pub marker: Arc<MarkerWriter>,
     pub reclaimer: Arc<Reclaimer>,
-    pub commit_max_bytes: usize,
+    pub commit_size: CommitSize,
     pub faults: Arc<Faults>,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
@@ -92,7 +93,7 @@ impl LogWriter {
     /// is synced, or `None` if writing failed.
     pub fn run(mut self) -> Option<u64> {
         let watchdog = Arc::clone(&self.watchdog);
-        while let Some(jobs) = self.queue.take(self.commit_max_bytes) {
+        while let Some(jobs) = self.queue.take(self.commit_size.limit()) {
             match watchdog.watch("a sync", || self.commit(&jobs)) {
                 Ok((written, log_bytes)) => {
                     let superseded = superseded(&jobs);
@@ -126,9 +127,10 @@ impl LogWriter {
     fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize), String> {
         let taken = self.clock.monotonic();
         let weight: usize = jobs.iter().map(|job| job.write.weight()).sum();
-        let mut batch = WriteBatch::with_capacity_bytes(weight + weight / 16);
         let payload = jobs.iter().map(|job| segment_bytes(&job.write)).sum::<usize>();
         let in_segment = payload > 0 && payload >= self.segment_from_bytes && self.appender.prepare()?;
+        let row_bytes = weight.saturating_sub(if in_segment { payload } else { 0 });
+        let mut batch = WriteBatch::with_capacity_bytes(row_bytes + row_bytes / 16);
         // Entries of this batch, which the database cannot return yet.
         let mut fresh = BTreeMap::new();
         for job in jobs {
@@ -156,6 +158,7 @@ impl LogWriter {
         let synced = self.clock.monotonic();
         self.log.segments().table().written(sync);
         if sync {
+            self.commit_size.record_commit(weight, synced.since(taken));
             self.presence.check()?;
             self.marker.synced(self.number);
             self.synced_batch.store(self.number, Ordering::Release);
@@ -178,7 +181,11 @@ impl LogWriter {
         self.appender.write(outcome == Sync::Done)?;
         let mut options = WriteOptions::default();
         options.set_sync(outcome == Sync::Done);
+        let (bytes, started) = (batch.size_in_bytes(), self.clock.monotonic());
         self.db.write_opt(batch, &options).map_err(|error| format!("write a batch: {error}"))?;
+        if outcome == Sync::Done {
+            self.commit_size.record_sync(bytes, self.clock.monotonic().since(started));
+        }
         if outcome == Sync::Failed {
             return Err("sync a batch: injected fault".to_owned());
         }

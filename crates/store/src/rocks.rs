@@ -9,6 +9,7 @@
 
 use crate::chunks::Chunks;
 use crate::chunks::directory::ChunkDirectory;
+use crate::commit_size::CommitSize;
 use crate::config::Config;
 use crate::database;
 use crate::directory::{Directory, io_error};
@@ -157,7 +158,7 @@ impl RocksStore {
             synced_batch: Arc::clone(&synced_batch),
             marker: Arc::clone(&marker),
             reclaimer: Arc::clone(&reclaimer),
-            commit_max_bytes: config.commit_max_bytes.get(),
+            commit_size: CommitSize::new(config.commit_max_bytes.get()),
             faults,
             clock: Arc::clone(&clock),
             metrics: metrics.clone(),

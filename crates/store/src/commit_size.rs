@@ -1,0 +1,85 @@
+//! Limits the size of a commit by the time that it takes.
+//!
+//! Large commits amortize the latency of their syncs, but votes and small writes wait behind them. The limit therefore
+//! starts at the configured maximum, and falls only while the disk's bandwidth makes commits slow.
+
+use std::time::Duration;
+
+/// The limit stays above this size. Smaller commits show the disk's latency and not its bandwidth.
+const BYTES_MIN: usize = 1 << 20;
+/// A sync of at most this many bytes measures the latency.
+const LATENCY_SAMPLE_MAX_BYTES: usize = 256 << 10;
+/// The syncs of a large commit: one for the segment and one for the log.
+const SYNCS: u32 = 2;
+/// The bytes of a commit may take this long, or [`LATENCY_FACTOR`] times the latency of its syncs if that is longer.
+const TRANSFER_TIME: Duration = Duration::from_millis(50);
+const LATENCY_FACTOR: u32 = 4;
+
+#[derive(Debug)]
+pub(crate) struct CommitSize {
+    limit: usize,
+    max: usize,
+    /// The moving average of small syncs.
+    latency: Option<Duration>,
+}
+
+impl CommitSize {
+    pub fn new(max: usize) -> Self {
+        Self { limit: max, max, latency: None }
+    }
+
+    /// The bytes that the next commit may have.
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Records one write and sync of the log.
+    pub fn record_sync(&mut self, bytes: usize, took: Duration) {
+        if bytes <= LATENCY_SAMPLE_MAX_BYTES {
+            self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
+        }
+    }
+
+    /// Records a whole commit, including its syncs.
+    pub fn record_commit(&mut self, bytes: usize, took: Duration) {
+        if bytes < BYTES_MIN / 2 {
+            return;
+        }
+        let latency = self.latency.unwrap_or_default() * SYNCS;
+        let allowed = TRANSFER_TIME.max(latency * LATENCY_FACTOR);
+        let transfer = took.saturating_sub(latency);
+        let fitting = bytes as u128 * allowed.as_micros() / transfer.as_micros().max(1);
+        let fitting = usize::try_from(fitting).unwrap_or(usize::MAX);
+        // One slow commit may be a stall, so it at most halves the limit.
+        let lowest = if transfer > allowed { self.limit / 2 } else { self.limit };
+        self.limit = fitting.max(lowest).max(BYTES_MIN).min(self.max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commits are (KiB, ms), and each is followed by the expected limit in KiB.
+    #[test]
+    fn only_slow_transfers_lower_the_limit() {
+        for (case, max, sync_ms, commits) in [
+            ("a fast disk", 16_384, 1, vec![(16_384, 20, 16_384)]),
+            ("slow syncs", 16_384, 5, vec![(1024, 14, 16_384), (16_384, 60, 16_384)]),
+            ("very slow syncs", 16_384, 100, vec![(16_384, 1000, 16_384), (16_384, 1800, 8192)]),
+            ("a small commit stalls", 16_384, 1, vec![(100, 900, 16_384)]),
+            ("a large commit stalls", 16_384, 1, vec![(16_384, 900, 8192), (8192, 12, 16_384)]),
+            ("low bandwidth", 16_384, 1, vec![(16_384, 202, 8192), (8192, 102, 4096), (4096, 52, 4096)]),
+            ("very low bandwidth", 2048, 1, vec![(2048, 900, 1024), (1024, 450, 1024), (1000, 27, 2000)]),
+            ("a maximum below the minimum", 64, 1, vec![(4096, 900, 64), (4096, 1, 64)]),
+        ] {
+            let mut size = CommitSize::new(max << 10);
+            size.record_sync(100, Duration::from_millis(sync_ms));
+            size.record_sync(1 << 20, Duration::from_secs(9));
+            for (kib, ms, expected) in commits {
+                size.record_commit(kib << 10, Duration::from_millis(ms));
+                assert_eq!(size.limit(), expected << 10, "{case}: {kib} KiB in {ms} ms");
+            }
+        }
+    }
+}
