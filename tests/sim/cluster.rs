@@ -564,6 +564,7 @@ fn config(params: &Params) -> Config {
 fn raft_config(params: &Params) -> flotilla_raft::Config {
     flotilla_raft::Config {
         rest_after_ms: params.rest_after_ms,
+        heartbeats_per_thread: 1,
         handover_timeout_ms: 1000,
         cache_shard_bytes: 2_000,
         cache_node_bytes: 10_000,

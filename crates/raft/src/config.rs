@@ -15,6 +15,9 @@ pub struct Config {
     /// How often a leader sends heartbeats, in milliseconds. Default 300: a third of the shortest election
     /// timeout.
     pub heartbeat_ms: u64,
+    /// Partitions that send heartbeats in one interval, per Raft thread. Default 32. Not a setting: tests change it.
+    #[serde(skip)]
+    pub heartbeats_per_thread: usize,
     /// Shortest time a follower waits beyond the leader's lease before it campaigns. Default 1000.
     pub election_min_ms: u64,
     /// Longest such time; also the leader's lease. Default 1500: shards of a silent node have new leaders
@@ -61,6 +64,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             heartbeat_ms: 300,
+            heartbeats_per_thread: 32,
             election_min_ms: 1000,
             election_max_ms: 1500,
             rest_after_ms: 5000,

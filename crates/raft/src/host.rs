@@ -243,6 +243,7 @@ impl Host {
             barrier: Barrier::default(),
             acknowledgements,
             isolated: AtomicBool::new(false),
+            stretched: AtomicBool::new(false),
             longer_log: LongerLog::default(),
             matched,
             peers_without_shard,

@@ -267,6 +267,9 @@ impl Host {
             }
             shard.resume("another replica campaigns");
         }
+        if kind == FrameKind::PreVote && shard.refuses_pre_vote(from) {
+            return Err(Refusal::Quiesced);
+        }
         let (links, call) = (self.links.clone(), frame.call);
         let (term, theirs) = (request.vote.leader_id.term, request.last_log_id);
         // The frame does not name the leader that authorized a transfer, but it is the leader of the preceding term.

@@ -71,6 +71,7 @@ mod restart;
 pub mod shard;
 mod spans;
 pub mod status;
+mod stretch;
 mod throttle;
 mod ticker;
 mod transfer;

@@ -28,6 +28,8 @@ pub(crate) struct Table {
     peers: BTreeMap<NodeId, Peer>,
     known: KnownLeaders,
     known_changed: bool,
+    /// This node's [stretch](crate::stretch).
+    stretch: u8,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,9 @@ struct Peer {
     last_contact: Option<Monotonic>,
     is_alive: bool,
     is_removed: bool,
+    stretch: u8,
+    /// The partitions that this incarnation of the peer claims to lead.
+    led: BTreeMap<ShardId, Term>,
 }
 
 impl Peer {
@@ -78,6 +83,7 @@ impl Table {
             peers: BTreeMap::new(),
             known: KnownLeaders::new(),
             known_changed: false,
+            stretch: 1,
         }
     }
 
@@ -93,6 +99,22 @@ impl Table {
 
     pub fn last_contact(&self, peer: NodeId) -> Option<Monotonic> {
         self.peers.get(&peer)?.last_contact
+    }
+
+    pub fn stretch(&self) -> u8 {
+        self.stretch
+    }
+
+    pub fn set_stretch(&mut self, stretch: u8) {
+        self.stretch = stretch;
+    }
+
+    /// The peer's stretch if it claims to lead this partition in `term`, and otherwise 1.
+    pub fn stretch_of(&self, peer: NodeId, shard: ShardId, term: Term) -> u8 {
+        self.peers
+            .get(&peer)
+            .filter(|peer| peer.led.get(&shard) == Some(&term))
+            .map_or(1, |peer| peer.stretch)
     }
 
     /// Notes whether this node leads a shard, and whether the shard is quiesced. Returns true if that is
@@ -163,7 +185,14 @@ impl Table {
         }
         state.sent = to_version;
         let seen = (state.incarnation, state.have);
-        Some(Liveness { incarnation: self.incarnation, seen, from_version, to_version, led })
+        Some(Liveness {
+            incarnation: self.incarnation,
+            seen,
+            from_version,
+            to_version,
+            led,
+            stretch: self.stretch,
+        })
     }
 
     /// Processes a frame from a peer.
@@ -178,7 +207,9 @@ impl Table {
         };
         if state.incarnation != frame.incarnation {
             (state.incarnation, state.have, state.has, state.sent) = (frame.incarnation, 0, 0, 0);
+            state.led.clear();
         }
+        state.stretch = frame.stretch;
         state.heard_at = Some(now);
         state.last_contact = Some(now);
         state.is_alive = true;
@@ -190,6 +221,13 @@ impl Table {
         if frame.from_version <= state.have && frame.to_version > state.have {
             state.have = frame.to_version;
             news.led = frame.led;
+        }
+        for led in news.led.iter().filter(|led| led.shard.is_partition()) {
+            if led.leads {
+                state.led.insert(led.shard, led.term);
+            } else {
+                state.led.remove(&led.shard);
+            }
         }
         for led in &news.led {
             self.learn(from, *led);

@@ -62,7 +62,7 @@ impl Shard {
             .then_some(running)
     }
 
-    fn is_idle(&self, now: Monotonic, idle: Duration) -> bool {
+    pub(crate) fn is_idle(&self, now: Monotonic, idle: Duration) -> bool {
         let active_at = Duration::from_millis(self.replica.active_at_ms.load(Ordering::Relaxed));
         now.since(Monotonic(active_at)) >= idle
     }
@@ -151,10 +151,10 @@ impl Shard {
         was_quiesced
     }
 
-    /// Starts the election timer, unless the shard has been quiesced again.
-    fn enable_elections(&self) {
+    /// Starts the election timer, unless the shard has been quiesced again or its leader stretches its heartbeats.
+    pub(crate) fn enable_elections(&self) {
         let _gate = self.gate.lock();
-        if !self.is_quiesced() {
+        if !self.is_quiesced() && !self.stretched.load(Ordering::Acquire) {
             self.raft.runtime_config().elect(true);
         }
     }

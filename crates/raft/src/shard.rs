@@ -54,6 +54,8 @@ pub struct Shard {
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     /// See [`Leadership::is_isolated`]. Written by the ticker.
     pub(crate) isolated: AtomicBool,
+    /// The election timer is suspended for the leader's [stretch](crate::stretch). Written by the ticker.
+    pub(crate) stretched: AtomicBool,
     pub(crate) longer_log: LongerLog,
     pub(crate) matched: Arc<Matched>,
     pub(crate) peers_without_shard: Arc<PeersWithoutShard>,

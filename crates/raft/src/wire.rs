@@ -264,7 +264,7 @@ pub(crate) enum Refusal {
     Malformed = 3,
     #[error("too many frames are queued")]
     Busy = 4,
-    #[error("the shard is quiesced and its leader is alive")]
+    #[error("the leader is alive and has suspended its heartbeats")]
     Quiesced = 5,
     #[error("its disk has no space for records")]
     Full = 6,
@@ -379,6 +379,8 @@ pub(crate) struct Liveness {
     pub from_version: u64,
     pub to_version: u64,
     pub led: Vec<LeaderClaim>,
+    /// The sender's [stretch](crate::stretch). Encoded only above 1, which requires [`FeatureLevel::V0_2`].
+    pub stretch: u8,
 }
 
 pub(crate) fn liveness(liveness: &Liveness) -> Frame {
@@ -393,6 +395,9 @@ pub(crate) fn liveness(liveness: &Liveness) -> Frame {
         out.put_u32_le(led.shard.0);
         out.put_u64_le(led.term.0);
         out.put_u8(u8::from(led.leads) | u8::from(led.quiesced) << 1);
+    }
+    if liveness.stretch > 1 {
+        out.put_u8(liveness.stretch);
     }
     frame(FrameKind::Liveness, ShardId(0), with_crc(out))
 }
@@ -415,6 +420,7 @@ pub(crate) fn read_liveness(frame: &Frame) -> Result<Liveness, Malformed> {
                 }
             })
             .collect::<Result<_, _>>()?,
+        stretch: if header.end().is_ok() { 1 } else { header.u8()? },
     };
     header.end().map(|()| liveness)
 }

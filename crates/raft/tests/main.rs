@@ -24,4 +24,5 @@ mod recovery;
 mod replicas;
 mod restart;
 mod stopping;
+mod stretch;
 mod transfers;

@@ -58,7 +58,8 @@ type IsRead = fn(&Frame) -> bool;
 /// A frame of each kind, with its decoder.
 fn frames() -> Vec<(Frame, IsRead)> {
     let led = LeaderClaim { shard: SHARD, term: Term(3), leads: true, quiesced: true };
-    let told = Liveness { incarnation: 5, seen: (6, 7), from_version: 8, to_version: 9, led: vec![led] };
+    let told =
+        Liveness { incarnation: 5, seen: (6, 7), from_version: 8, to_version: 9, led: vec![led], stretch: 3 };
     let mut asked = VoteRequest::new(vote_of(2), Some(id(1, 5)));
     asked.leadership_transfer_from = Some(vote_of(1));
     let piece = SnapshotPiece { transfer: 1, vote: vote_of(2), at: id(2, 3), total_bytes: 4, offset: 0 };
@@ -186,4 +187,21 @@ fn the_first_generation_is_encoded_as_released_builds_encode_a_node() {
     assert!(Reader::new(Bytes::from_static(&[3, 0, 0, 0x80, 0, 0, 0, 0])).raft_id().is_err());
     let request = TransferLeaderRequest::new(vote_of(2), 9 << 32 | 1, None);
     assert_eq!(read_transfer(&transfer(SHARD, &request)), Ok(request));
+}
+
+/// Older builds reject a liveness frame with any byte after the claims.
+#[test]
+fn a_liveness_frame_grows_only_with_a_stretch() {
+    for (stretch, bytes) in [(1, 49), (2, 50)] {
+        let sent = Liveness {
+            incarnation: 5,
+            seen: (6, 7),
+            from_version: 8,
+            to_version: 9,
+            led: Vec::new(),
+            stretch,
+        };
+        let frame = liveness(&sent);
+        assert_eq!((frame.header.len(), read_liveness(&frame).unwrap()), (bytes, sent));
+    }
 }
