@@ -74,6 +74,7 @@ mod shipped;
 mod stop;
 mod storage;
 mod stubs;
+mod threads;
 mod tls;
 mod topic_changes;
 mod topic_settings;

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 
 /// One message between two nodes. All shards share the connections.
 ///
-/// Frames of one lane and direction arrive in the order they were sent, or not at all. An answer is a frame
+/// Frames of one shard, lane and direction arrive in the order they were sent, or not at all. An answer is a frame
 /// of its own with the same `call`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {

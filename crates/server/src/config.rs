@@ -232,10 +232,9 @@ pub struct Peer {
     pub stream_window_bytes: ByteSize,
     /// HTTP/2 window of one connection. Default 64MiB.
     pub connection_window_bytes: ByteSize,
-    /// Connections taken from other nodes. Default 256: three per node, and room for half-dead ones.
+    /// Connections taken from other nodes. Default 256: three to six per node, and room for half-dead ones.
     pub connections: u32,
-    /// Threads that carry Raft and its traffic, and nothing else. Default 0: one where there are up to two processors, else
-    /// two.
+    /// Threads that carry Raft and its traffic, and nothing else. Default 0: half of the CPUs, at most 16.
     pub threads: u32,
 }
 

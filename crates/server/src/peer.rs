@@ -1,6 +1,6 @@
 //! Frames between nodes over gRPC: [`flotilla_raft::Transport`] outwards, [`flotilla_raft::Inbound`] inwards.
 //!
-//! To each peer a node keeps two streams, one per lane, on connections of their own, so that votes never
+//! To each peer a node keeps streams for two lanes, each on a connection of its own, so that votes never
 //! wait behind entries. A stream is one-way; answers to a frame come as frames on the peer's own streams.
 //! Whatever waits for a peer leaves as one packet. The queue of a lane is bounded in bytes and forgotten
 //! when the connection is lost: Raft sends again what still matters.
@@ -10,7 +10,9 @@ mod connection_log;
 pub(crate) mod discovery;
 pub(crate) mod failure;
 mod frames;
+mod lanes;
 mod link;
+pub(crate) mod parallelism;
 mod queue;
 mod register;
 pub(crate) mod seeds;
@@ -31,6 +33,7 @@ use flotilla_tls::NodeTls;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LevelRange, LogIndex, NodeId, Random};
 use futures::future::BoxFuture;
+use lanes::Lanes;
 use link::{Arrived, Link};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -125,12 +128,17 @@ impl PeerTransport {
         if peer == self.shared.registry.me().node {
             return;
         }
+        let members = self.registry().members().read().addresses().count();
         let mut links = self.links.write();
         if let Some(link) = links.get(&peer) {
             link.moved_to(endpoint);
             return;
         }
-        let link = Arc::new(Link::new(peer, endpoint, configured, &self.shared.settings));
+        let (settings, threads) = (&self.shared.settings, self.runtime.metrics().num_workers());
+        let connections =
+            parallelism::data_connections(threads, settings.connections, members.max(links.len() + 2));
+        let lanes = Lanes::new(connections, settings.queue_bytes.get());
+        let link = Arc::new(Link::new(peer, endpoint, configured, lanes));
         if self.shared.inbound.get().is_some() {
             link.start(&self.shared, &self.runtime);
         }
@@ -224,7 +232,7 @@ impl Transport for PeerTransport {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>> {
         Box::pin(async move {
             let link = self.link(to)?;
-            link.lane(frame.lane).push(frame).await.map_err(|why| Unreachable { node: to, why })
+            link.lanes.queue_for(&frame).push(frame).await.map_err(|why| Unreachable { node: to, why })
         })
     }
 

@@ -5,7 +5,7 @@ use super::error::StartError;
 use crate::grpc;
 use crate::identity::PeerRegistry;
 use crate::peer::discovery::DiscoveryService;
-use crate::peer::{PeerService, PeerTransport};
+use crate::peer::{PeerService, PeerTransport, parallelism};
 use flotilla_proto::peer::v1::discovery_server::DiscoveryServer;
 use flotilla_tls::Port;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Peers {
     pub fn start(context: &Context, socket: std::net::TcpListener) -> Result<Self, StartError> {
         let config = &context.config;
         let runtime = Builder::new_multi_thread()
-            .worker_threads(threads(config.peer.threads))
+            .worker_threads(parallelism::threads(config.peer.threads))
             .thread_name("raft")
             .enable_all()
             .build()
@@ -78,14 +78,5 @@ impl Drop for Peers {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
-    }
-}
-
-/// The configured number of threads, or by default half of the CPUs and at most two. A multi-threaded runtime wakes an
-/// idle thread for every packet that is sent, which is wasted work if no CPU is free.
-fn threads(configured: u32) -> usize {
-    match configured {
-        0 => std::thread::available_parallelism().map_or(1, |cpus| cpus.get().div_ceil(2).min(2)),
-        configured => configured as usize,
     }
 }

@@ -3,6 +3,7 @@
 use crate::identity::Refused;
 use crate::metrics::LinkLabels;
 use crate::peer::connection_log::ConnectionLog;
+use crate::peer::lanes::{Connection, Lanes};
 use crate::peer::queue::Queue;
 use crate::peer::{REMOVED_AT, Settings, Shared, failure, lane_name, wire_lane};
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
@@ -41,15 +42,13 @@ pub(super) struct Link {
     configured: Option<String>,
     /// The address that the peer has reported for itself, which is tried last.
     announced: Mutex<Option<String>>,
-    lanes: [Arc<Queue>; 2],
+    pub(super) lanes: Arc<Lanes>,
     /// Where the peer's hello was accepted last; only there a refused connection says that it is gone.
     greeted: Mutex<Option<String>>,
     /// The last try to connect there was refused: no process listens.
     refused: AtomicBool,
     /// Streams that the peer has open to this node. While there is one, it lives.
     arrived: AtomicUsize,
-    /// It has just opened one, for each lane's task: it is there, so connecting to it waits no longer.
-    knocks: [Arc<Notify>; 2],
     /// What was reported last, so that each change is reported once and in order.
     reported: Mutex<PeerState>,
     log: Mutex<ConnectionLog>,
@@ -63,18 +62,16 @@ pub(super) struct Link {
 
 impl Link {
     /// Not connected.
-    pub(super) fn new(peer: NodeId, endpoint: &str, configured: Option<String>, settings: &Settings) -> Self {
-        let queue = || Arc::new(Queue::new(settings.queue_bytes.get()));
+    pub(super) fn new(peer: NodeId, endpoint: &str, configured: Option<String>, lanes: Lanes) -> Self {
         Self {
             peer,
             endpoint: Mutex::new(endpoint.to_owned()),
             configured,
             announced: Mutex::default(),
-            lanes: [queue(), queue()],
+            lanes: Arc::new(lanes),
             greeted: Mutex::default(),
             refused: AtomicBool::new(false),
             arrived: AtomicUsize::new(0),
-            knocks: Default::default(),
             reported: Mutex::new(PeerState::Down),
             log: Mutex::default(),
             calls: Mutex::default(),
@@ -84,14 +81,13 @@ impl Link {
         }
     }
 
-    /// Starts the two tasks that own the connections.
+    /// Starts the tasks that own the connections.
     pub(super) fn start(self: &Arc<Self>, shared: &Arc<Shared>, runtime: &tokio::runtime::Handle) {
         let mut tasks = self.tasks.lock();
-        for lane in [Lane::Control, Lane::Data] {
+        for connection in self.lanes.all().cloned() {
             // The tasks must not keep the link alive: dropping the transport ends them.
-            let knocked = Arc::clone(&self.knocks[lane as usize]);
             let (link, shared) = (Arc::downgrade(self), Arc::clone(shared));
-            let keeper = Keeper { link, shared, lane, peer: self.peer, knocked };
+            let keeper = Keeper { link, shared, connection, peer: self.peer };
             tasks.push(runtime.spawn(keeper.keep_connected()));
         }
     }
@@ -99,7 +95,7 @@ impl Link {
     /// Ends the tasks and closes the connections.
     pub(super) fn stop(&self) {
         self.tasks.lock().drain(..).for_each(|task| task.abort());
-        self.lanes.iter().for_each(|lane| lane.close());
+        self.lanes.all().for_each(|connection| connection.queue.close());
         *self.calls.lock() = None;
     }
 
@@ -143,18 +139,12 @@ impl Link {
         places
     }
 
-    /// The queue of a lane.
-    pub(super) fn lane(&self, lane: Lane) -> &Arc<Queue> {
-        &self.lanes[lane as usize]
-    }
-
     /// Up while both lanes are connected; refused while there is no connection either way and no process listens.
     pub(super) fn state(&self) -> PeerState {
-        let open = self.lanes.iter().filter(|lane| lane.is_open()).count();
-        let is_silent = open == 0 && self.arrived.load(Ordering::Acquire) == 0;
-        if open == self.lanes.len() {
+        let is_silent = || !self.lanes.is_any_open() && self.arrived.load(Ordering::Acquire) == 0;
+        if self.lanes.is_open(Lane::Control) && self.lanes.is_open(Lane::Data) {
             PeerState::Up
-        } else if is_silent && self.refused.load(Ordering::Acquire) {
+        } else if is_silent() && self.refused.load(Ordering::Acquire) {
             PeerState::Refused
         } else {
             PeerState::Down
@@ -164,7 +154,7 @@ impl Link {
     /// The peer has opened a stream to this node. Keep what is returned for as long as it stands.
     pub(super) fn arrive(self: &Arc<Self>, shared: &Arc<Shared>) -> Arrived {
         self.arrived.fetch_add(1, Ordering::AcqRel);
-        self.knocks.iter().for_each(|knock| knock.notify_one());
+        self.lanes.all().for_each(|connection| connection.knocked.notify_one());
         self.report(shared);
         Arrived { link: Arc::clone(self), shared: Arc::clone(shared) }
     }
@@ -186,6 +176,12 @@ impl Link {
                 inbound.peer_changed(self.peer, state);
             }
         }
+    }
+
+    /// Updates the gauge of a lane. The lock orders the updates of its connections.
+    fn show(&self, shared: &Shared, labels: &LinkLabels, lane: Lane) {
+        let _ordered = self.reported.lock();
+        shared.metrics.link_up.get_or_create(labels).set(i64::from(self.lanes.is_open(lane)));
     }
 
     /// Logs that the peer is connected, once both lanes are.
@@ -240,8 +236,7 @@ impl Link {
     }
 
     fn call_channel(&self, shared: &Shared) -> Result<Channel, String> {
-        let greeted =
-            if self.lanes.iter().any(|lane| lane.is_open()) { self.greeted.lock().clone() } else { None };
+        let greeted = if self.lanes.is_any_open() { self.greeted.lock().clone() } else { None };
         let address = greeted.unwrap_or_else(|| self.endpoint.lock().clone());
         let mut calls = self.calls.lock();
         if let Some((to, channel)) = calls.as_ref()
@@ -291,26 +286,24 @@ pub(super) fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint, S
         .keep_alive_while_idle(true))
 }
 
-/// Keeps one lane connected for as long as its link exists.
+/// Keeps one connection established for as long as its link exists.
 struct Keeper {
     link: Weak<Link>,
     shared: Arc<Shared>,
-    lane: Lane,
+    connection: Arc<Connection>,
     peer: NodeId,
-    knocked: Arc<Notify>,
 }
 
 impl Keeper {
     async fn keep_connected(self) {
         let settings = self.shared.settings.clone();
-        let labels = LinkLabels { peer: self.peer.get(), lane: lane_name(self.lane) };
+        let labels = LinkLabels { peer: self.peer.get(), lane: lane_name(self.connection.lane) };
         let metrics = &self.shared.metrics;
         metrics.links(&labels);
         let mut pause = settings.reconnect_min;
         let mut probes = [].iter();
         loop {
             let stood = self.converse(&labels).await;
-            metrics.link_up.get_or_create(&labels).set(0);
             let why = match stood {
                 Ok(why) => {
                     metrics.link_losses.get_or_create(&labels).inc();
@@ -328,7 +321,7 @@ impl Keeper {
             if let Some(link) = self.link.upgrade() {
                 #[cfg(test)]
                 {
-                    link.failed_attempts.lock()[self.lane as usize] += 1;
+                    link.failed_attempts.lock()[self.connection.lane as usize] += 1;
                 }
                 link.log_not_connected(labels.lane, &why);
             }
@@ -341,7 +334,7 @@ impl Keeper {
                 () = tokio::time::sleep(pause / 2 + Duration::from_micros(jitter)) => {
                     pause = (pause * 2).min(settings.reconnect_max);
                 }
-                () = self.knocked.notified() => pause = settings.reconnect_min,
+                () = self.connection.knocked.notified() => pause = settings.reconnect_min,
             }
         }
     }
@@ -350,13 +343,13 @@ impl Keeper {
     /// `Err` if it never stood: why, or nothing where the link is gone.
     async fn converse(&self, labels: &LinkLabels) -> Result<String, Option<String>> {
         let link = self.link.upgrade().ok_or(None)?;
-        let queue = Arc::clone(link.lane(self.lane));
+        let queue = &self.connection.queue;
         // Dropped with this conversation. The connection alone would keep an abandoned stream of packets
         // alive: it would take frames from the queue, and the peer would see a stream that stands.
         let mut reasons = Vec::new();
         let mut found = None;
         for (place, address) in link.places().into_iter().enumerate() {
-            match self.greet(&link, &queue, &address, place == 0, labels).await {
+            match self.greet(&link, &address, place == 0, labels).await {
                 Ok(stream) => {
                     found = Some((address, stream));
                     break;
@@ -368,13 +361,13 @@ impl Keeper {
             return Err(Some(reasons.join("; ")));
         };
 
-        let stands = Stands { link: &link, queue: &queue, shared: &self.shared };
+        let stands = Stands { link: &link, queue, shared: &self.shared };
         *link.greeted.lock() = Some(address.clone());
         link.refused.store(false, Ordering::Release);
         queue.open();
-        self.shared.metrics.link_up.get_or_create(labels).set(1);
         tracing::debug!(peer = %self.peer, lane = labels.lane, %address, "connected");
         link.log_connected(&address);
+        link.show(&self.shared, labels, self.connection.lane);
         link.report(&self.shared);
         let ended = async {
             loop {
@@ -393,6 +386,7 @@ impl Keeper {
             }
         };
         drop(stands);
+        link.show(&self.shared, labels, self.connection.lane);
         Ok(why)
     }
 
@@ -401,7 +395,6 @@ impl Keeper {
     async fn greet(
         &self,
         link: &Link,
-        queue: &Arc<Queue>,
         address: &str,
         likeliest: bool,
         labels: &LinkLabels,
@@ -430,7 +423,7 @@ impl Keeper {
                 link.tried(&self.shared, address, false);
             }
             let mut client = PeerClient::new(channel).max_encoding_message_size(PACKET_MAX_BYTES);
-            let packets = self.packets(queue, labels.clone()).take_until(ended);
+            let packets = self.packets(&link.lanes, labels.clone()).take_until(ended);
             let exchange = client.exchange(packets).await.inspect_err(|status| self.check_removal(status));
             let mut receipts = exchange.map_err(told)?.into_inner();
             let receipt = receipts.message().await.map_err(told)?;
@@ -469,25 +462,26 @@ impl Keeper {
     /// The hello, then whatever waits.
     fn packets(
         &self,
-        queue: &Arc<Queue>,
+        lanes: &Arc<Lanes>,
         labels: LinkLabels,
     ) -> impl futures::Stream<Item = wire::Packet> + Send + 'static {
-        let hello = self.shared.registry.hello(self.peer, wire_lane(self.lane));
-        let queue = Arc::clone(queue);
+        let hello = self.shared.registry.hello(self.peer, wire_lane(self.connection.lane));
+        let (lanes, connection) = (Arc::clone(lanes), Arc::clone(&self.connection));
         let shared = Arc::clone(&self.shared);
         futures::stream::unfold(Some(hello), move |hello| {
-            let (queue, shared, labels) = (Arc::clone(&queue), Arc::clone(&shared), labels.clone());
+            let (lanes, connection) = (Arc::clone(&lanes), Arc::clone(&connection));
+            let (shared, labels) = (Arc::clone(&shared), labels.clone());
             async move {
                 if hello.is_some() {
                     return Some((wire::Packet { hello, ..wire::Packet::default() }, None));
                 }
-                let mut packet = queue.pop(shared.settings.packet_bytes.get()).await;
+                let mut packet = connection.queue.pop(shared.settings.packet_bytes.get()).await;
                 packet.wire.synced_batch = shared.registry.synced_batch();
                 let metrics = &shared.metrics;
                 metrics.link_packets.get_or_create(&labels).inc();
                 metrics.link_frames.get_or_create(&labels).inc_by(packet.wire.frames.len() as u64);
                 metrics.link_sent.get_or_create(&labels).inc_by(packet.bytes as u64);
-                metrics.link_queue.get_or_create(&labels).set(queue.waiting() as i64);
+                metrics.link_queue.get_or_create(&labels).set(lanes.waiting(connection.lane) as i64);
                 Some((packet.wire, None))
             }
         })
@@ -497,7 +491,7 @@ impl Keeper {
 /// While it lives the lane stands; however the conversation ends, also by abort, it is closed and reported.
 struct Stands<'a> {
     link: &'a Arc<Link>,
-    queue: &'a Arc<Queue>,
+    queue: &'a Queue,
     shared: &'a Arc<Shared>,
 }
 

@@ -1,4 +1,4 @@
-//! What waits for one lane of one peer: frames in order, bounded in bytes.
+//! What waits for one connection to a peer: frames in order, bounded in bytes.
 
 use crate::peer::frames;
 use flotilla_proto::peer::v1 as wire;
@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
-/// Frames that wait. Open while the lane's connection stands; senders that wait for room when it closes are
+/// Frames that wait. Open while the connection stands; senders that wait for room when it closes are
 /// told so, and what was queued is forgotten.
 #[derive(Debug)]
 pub(super) struct Queue {

@@ -189,6 +189,35 @@ async fn frames_arrive_as_they_were_and_in_order_per_lane() {
     assert_eq!(answer, "1: hello");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn shards_share_several_data_connections_and_keep_their_order() {
+    let (one, two) = (end(1), end(2));
+    let (listener, address) = listen("127.0.0.1:0").await;
+    one.transport.learn(TWO, &address.to_string());
+    let (_unserved, own_address) = listen("127.0.0.1:0").await;
+    two.transport.learn(NodeId(1), &own_address.to_string());
+    one.start();
+    two.start();
+    let _serving = two.serve(listener);
+    eventually("up", || one.transport.state(TWO) == PeerState::Up).await;
+    let link = one.transport.link(TWO).unwrap();
+    let mut queues = std::collections::BTreeSet::new();
+    for call in 0..600 {
+        // Every fourth shard, as a leader has them in a cluster of four nodes.
+        let shard = ShardId(1024 + call % 12 * 4);
+        let frame = Frame { shard, ..frame(call.into(), Lane::Data, (call as usize % 7) * 1000) };
+        queues.insert(std::ptr::from_ref(link.lanes.queue_for(&frame)).addr());
+        one.transport.send(TWO, frame).await.unwrap();
+    }
+    assert_eq!(queues.len(), 4);
+    eventually("all arrived", || two.ear.frames.lock().len() == 600).await;
+    let mut last = BTreeMap::new();
+    for (_, frame) in two.ear.frames.lock().iter() {
+        assert!(last.insert(frame.shard, frame.call) < Some(frame.call), "{frame:?}");
+    }
+    assert_eq!(*one.ear.states.lock(), [(TWO, PeerState::Up)]);
+}
+
 /// A node that starts again connects to all others at once. They had tried in vain for a while, and would wait long
 /// before they try again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

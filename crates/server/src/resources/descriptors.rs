@@ -2,6 +2,7 @@
 //! the store.
 
 use crate::config::Config;
+use crate::peer::parallelism::{data_connections, threads};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The soft limit is raised to this where there is no hard limit: the default of `fs.nr_open`.
@@ -9,7 +10,7 @@ const RAISED_MAX: u64 = 1 << 20;
 /// For listeners, runtimes, exporters, the store's own files, and what RocksDB opens beyond its limit.
 const RESERVED: u64 = 128;
 const HTTP_CONNECTIONS: u64 = 256;
-/// Connections between two nodes, in each direction.
+/// Connections between two nodes, in each direction, with one data connection.
 const PER_PEER: u64 = 3;
 /// The least `store.files_open_max`.
 const DATABASE_MIN: u64 = 64;
@@ -52,7 +53,9 @@ pub(super) fn fit(config: &mut Config) -> u32 {
     let Some(limit) = raise_limit() else { return HTTP_CONNECTIONS as u32 };
     let inherited = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
     let nodes = config.nodes().len() as u64;
-    let reserved = RESERVED + inherited + PER_PEER * nodes + 4 * u64::from(config.store.background_jobs);
+    let data = data_connections(threads(config.peer.threads), config.peer.connections, nodes as usize) as u64;
+    let reserved =
+        RESERVED + inherited + (PER_PEER - 1 + data) * nodes + 4 * u64::from(config.store.background_jobs);
     let web = if config.listen.web.is_empty() { 0 } else { u64::from(config.limits.web_connections) };
     let kafka = if config.listen.kafka.is_empty() { 0 } else { u64::from(config.limits.kafka_connections) };
     let wanted = Shares {
