@@ -9,14 +9,14 @@ mod capacity;
 
 use crate::config::Config;
 use crate::telemetry::metrics::Metrics;
-use capacity::Capacity;
+use capacity::{Capacity, Share};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Monotonic, ShardId};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::Notify;
 
 /// A limit is reached. Nothing was queued.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub struct Overloaded {
 pub struct Admission {
     node: Capacity,
     limits: Limits,
-    gates: Mutex<HashMap<ShardId, Arc<Gate>>>,
+    gates: RwLock<HashMap<ShardId, Arc<Gate>>>,
     metrics: Metrics,
 }
 
@@ -54,7 +54,7 @@ pub struct Permit {
     bytes: usize,
     /// How long the request waited for it.
     pub(crate) waited: Duration,
-    node: OwnedSemaphorePermit,
+    node: Share,
     metrics: Metrics,
 }
 
@@ -69,8 +69,7 @@ impl Permit {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         // A request above the node's limit holds only the limit.
-        let held = bytes.min(self.node.num_permits());
-        let node = self.node.split(held).expect("at most the held amount is split off");
+        let node = self.node.split(bytes);
         Self { bytes, waited: self.waited, node, metrics: self.metrics.clone() }
     }
 }
@@ -124,8 +123,8 @@ pub(crate) struct PartitionPermit {
     gate: Arc<Gate>,
     number: u64,
     metrics: Metrics,
-    _bytes: OwnedSemaphorePermit,
-    _batch: OwnedSemaphorePermit,
+    _bytes: Share,
+    _batch: Share,
 }
 
 impl Drop for PartitionPermit {
@@ -146,7 +145,7 @@ impl Admission {
             retry: config.overloaded_retry,
         };
         let node = Capacity::new(config.produce_in_flight_bytes.0);
-        Self { node, limits, gates: Mutex::default(), metrics }
+        Self { node, limits, gates: RwLock::default(), metrics }
     }
 
     /// Waits for capacity for `bytes` on this node, for at most `timeout`.
@@ -162,7 +161,7 @@ impl Admission {
         self.permit(bytes, self.node.acquire(bytes).await)
     }
 
-    fn permit(&self, bytes: usize, node: OwnedSemaphorePermit) -> Permit {
+    fn permit(&self, bytes: usize, node: Share) -> Permit {
         self.metrics.produce_in_flight_bytes.inc_by(bytes as i64);
         Permit { bytes, waited: Duration::ZERO, node, metrics: self.metrics.clone() }
     }
@@ -215,8 +214,8 @@ impl Admission {
     fn partition_permit(
         &self,
         gate: Arc<Gate>,
-        bytes: OwnedSemaphorePermit,
-        batch: OwnedSemaphorePermit,
+        bytes: Share,
+        batch: Share,
         now: Monotonic,
     ) -> PartitionPermit {
         let number = gate.waiting.lock().add(now);
@@ -226,7 +225,7 @@ impl Admission {
 
     /// Forgets a partition that left this node.
     pub(crate) fn forget(&self, shard: ShardId) {
-        self.gates.lock().remove(&shard);
+        self.gates.write().remove(&shard);
     }
 
     /// The bytes in flight.
@@ -235,7 +234,10 @@ impl Admission {
     }
 
     fn gate(&self, shard: ShardId) -> Arc<Gate> {
-        let mut gates = self.gates.lock();
+        if let Some(gate) = self.gates.read().get(&shard) {
+            return gate.clone();
+        }
+        let mut gates = self.gates.write();
         let gate = gates.entry(shard).or_insert_with(|| {
             Arc::new(Gate {
                 bytes: Capacity::new(self.limits.shard_bytes),
@@ -262,7 +264,7 @@ impl Admission {
         timeout: Duration,
         bound: &'static str,
         what: &'static str,
-    ) -> Result<OwnedSemaphorePermit, Overloaded> {
+    ) -> Result<Share, Overloaded> {
         from.acquire_while_advancing(amount, self.limits.wait, timeout).await.ok_or_else(|| {
             self.metrics.shed(bound);
             let limit = from.limit;

@@ -13,8 +13,8 @@ use crate::telemetry::metrics::Metrics;
 use flotilla_types::{Offset, ShardId, TimestampMs};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 
 /// Converted batches may take this fraction of the limit, in addition to it.
 const CONVERTED_DIVISOR: usize = 4;
@@ -23,12 +23,29 @@ const CONVERTED_DIVISOR: usize = 4;
 #[derive(Debug)]
 pub struct Tail {
     shards: RwLock<HashMap<ShardId, Arc<Mutex<Recent>>>>,
-    /// The eviction order: one entry per batch, oldest first.
-    order: Mutex<VecDeque<ShardId>>,
+    /// Adds to `order` without a lock, because the appliers of all shards do so.
+    arrivals: mpsc::Sender<(ShardId, usize)>,
+    order: Mutex<Order>,
     bytes: AtomicUsize,
     limit: usize,
     pub(crate) converted: Converted,
     metrics: Metrics,
+}
+
+/// The eviction order: one entry per batch, oldest first.
+#[derive(Debug)]
+struct Order {
+    shards: VecDeque<ShardId>,
+    /// Shards and their numbers of new batches, which follow those in `shards`.
+    arrivals: mpsc::Receiver<(ShardId, usize)>,
+}
+
+impl Order {
+    fn current(&mut self) -> &mut VecDeque<ShardId> {
+        self.shards
+            .extend(self.arrivals.try_iter().flat_map(|(shard, count)| std::iter::repeat_n(shard, count)));
+        &mut self.shards
+    }
 }
 
 /// One partition's batches in offset order. They come from log entries, so they have no gaps.
@@ -49,9 +66,12 @@ pub struct Hit {
 impl Tail {
     /// An empty cache that evicts batches above `limit` bytes.
     pub fn new(limit: usize, metrics: Metrics) -> Self {
+        #[expect(clippy::disallowed_methods, reason = "bounded by the number of cached batches")]
+        let (arrivals, receiver) = mpsc::channel();
         Self {
             shards: RwLock::default(),
-            order: Mutex::default(),
+            arrivals,
+            order: Mutex::new(Order { shards: VecDeque::new(), arrivals: receiver }),
             bytes: AtomicUsize::new(0),
             limit,
             converted: Converted::new(limit / CONVERTED_DIVISOR),
@@ -75,17 +95,24 @@ impl Tail {
                 count += 1;
                 recent.batches.push_back(batch);
             }
+            // Under the shard's lock, so that an eviction cannot subtract these bytes first.
+            self.bytes.fetch_add(added, Ordering::Relaxed);
+            self.bytes.fetch_sub(gone, Ordering::Relaxed);
         }
-        self.order.lock().extend(std::iter::repeat_n(shard, count));
-        self.bytes.fetch_add(added, Ordering::Relaxed);
-        self.bytes.fetch_sub(gone, Ordering::Relaxed);
+        if count > 0 {
+            let _ = self.arrivals.send((shard, count));
+        }
         self.metrics.tail_bytes.set(self.bytes() as i64);
     }
 
-    /// Evicts batches. `stored_to` returns the offset below which the store can read a shard.
+    /// Evicts batches, unless another thread is doing so. `stored_to` returns the offset below which the store can read a shard.
     pub fn evict(&self, stored_to: impl Fn(ShardId) -> Offset) {
+        if self.bytes() <= self.limit {
+            return;
+        }
+        let Some(mut order) = self.order.try_lock() else { return };
         while self.bytes() > self.limit {
-            let Some(shard) = self.order.lock().pop_front() else { return };
+            let Some(shard) = order.current().pop_front() else { break };
             let Some(recent) = self.recent(shard) else { continue };
             let stored_to = stored_to(shard);
             let mut recent = recent.lock();
@@ -98,9 +125,8 @@ impl Tail {
                     self.metrics.tail_evicted.inc();
                 }
                 Some(_) => {
-                    drop(recent);
-                    self.order.lock().push_front(shard);
-                    return;
+                    order.shards.push_front(shard);
+                    break;
                 }
             }
         }
@@ -158,7 +184,7 @@ impl Tail {
         let gone = self.shards.write().remove(&shard);
         let weight = gone.map_or(0, |recent| recent.lock().weight());
         self.bytes.fetch_sub(weight, Ordering::Relaxed);
-        self.order.lock().retain(|other| *other != shard);
+        self.order.lock().current().retain(|other| *other != shard);
         self.metrics.tail_bytes.set(self.bytes() as i64);
     }
 
