@@ -189,9 +189,8 @@ pub struct Limits {
     /// Largest HTTP/2 window of one connection. Default 24MiB.
     pub connection_window_bytes: ByteSize,
     /// Bytes of requests that all connections together may have sent and the node has not read: what overload may cost in
-    /// memory before anything is refused. Windows follow from it: the first nine connections have the largest, later ones
-    /// less. Default 2GiB, of which an ordinary client, with one produce stream, can use a 24th part of its share. At least
-    /// 64KiB for each of `connections`.
+    /// memory before anything is refused. A connection's window grows from this budget while it limits the client, and
+    /// unused windows shrink when the budget runs low. Default 2GiB. At least 64KiB for each of `connections`.
     pub receive_bytes: ByteSize,
     /// Memory for the requests and unsent fetch responses of Kafka clients, half for each. Default 512MiB.
     pub kafka_buffer_bytes: ByteSize,

@@ -1,30 +1,86 @@
-//! Tracks the in-flight requests of a connection, to detect when it is idle.
+//! What the requests of one connection are doing. The idle timeout, keepalive pings and receive windows depend on it.
 
 use flotilla_types::{Clock, Monotonic};
-use http_body::{Frame, SizeHint};
+use h2::{FlowControl, StreamId};
 use parking_lot::Mutex;
-use std::pin::Pin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tonic::body::Body;
 
-/// The number of in-flight requests on a connection, and when the last one ended.
+/// Written by the tasks of a connection's requests, and read by the connection's task.
 #[derive(Debug)]
 pub(super) struct Activity {
     clock: Arc<dyn Clock>,
-    state: Mutex<(u32, Monotonic)>,
+    /// The bytes that handlers have read from all request bodies.
+    read_bytes: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    in_flight: u32,
+    /// When the last request ended.
+    ended_at: Monotonic,
+    /// When a request last started, or a handler last read from one.
+    read_at: Monotonic,
+    /// The request bodies that have not been dropped.
+    bodies: BTreeMap<u32, FlowControl>,
 }
 
 impl Activity {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let now = clock.monotonic();
-        Self { clock, state: Mutex::new((0, now)) }
+        let state = State { in_flight: 0, ended_at: now, read_at: now, bodies: BTreeMap::new() };
+        Self { clock, read_bytes: AtomicU64::new(0), state: Mutex::new(state) }
     }
 
+    pub fn now(&self) -> Monotonic {
+        self.clock.monotonic()
+    }
+
+    /// How long the connection has had no request in flight.
     pub fn idle(&self) -> Duration {
-        let (in_flight, since) = *self.state.lock();
-        if in_flight > 0 { Duration::ZERO } else { self.clock.monotonic().since(since) }
+        let state = self.state.lock();
+        if state.in_flight > 0 { Duration::ZERO } else { self.now().since(state.ended_at) }
+    }
+
+    /// How long the client has sent no request and no data.
+    pub fn silence(&self) -> Duration {
+        self.now().since(self.state.lock().read_at)
+    }
+
+    pub fn read_bytes(&self) -> u64 {
+        self.read_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that have been received and that no handler has read.
+    pub fn unread_bytes(&self) -> u64 {
+        self.state.lock().bodies.values().map(|body| body.used_capacity() as u64).sum()
+    }
+
+    /// Sends the WINDOW_UPDATE frames that are due after the stream window has shrunk. h2 checks for them only when
+    /// data is read, so a stream whose window has become negative would wait forever.
+    pub fn resume_bodies(&self) {
+        for body in self.state.lock().bodies.values_mut() {
+            body.release_capacity(0).ok();
+        }
+    }
+
+    pub fn add_body(&self, id: StreamId, body: FlowControl) {
+        let now = self.now();
+        let mut state = self.state.lock();
+        state.read_at = now;
+        state.bodies.insert(id.as_u32(), body);
+    }
+
+    pub fn record_read(&self, bytes: usize) {
+        self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.state.lock().read_at = self.now();
+    }
+
+    pub fn remove_body(&self, id: StreamId) {
+        self.state.lock().bodies.remove(&id.as_u32());
     }
 }
 
@@ -34,7 +90,7 @@ pub(super) struct InFlight(Arc<Activity>);
 
 impl InFlight {
     pub fn new(activity: &Arc<Activity>) -> Self {
-        activity.state.lock().0 += 1;
+        activity.state.lock().in_flight += 1;
         Self(Arc::clone(activity))
     }
 }
@@ -42,38 +98,7 @@ impl InFlight {
 impl Drop for InFlight {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
-        *state = (state.0 - 1, self.0.clock.monotonic());
-    }
-}
-
-/// A response body that keeps its request in flight until it is dropped.
-pub(super) struct TrackedBody {
-    body: Body,
-    _in_flight: InFlight,
-}
-
-impl TrackedBody {
-    pub fn new(body: Body, in_flight: InFlight) -> Self {
-        Self { body, _in_flight: in_flight }
-    }
-}
-
-impl http_body::Body for TrackedBody {
-    type Data = bytes::Bytes;
-    type Error = tonic::Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        state.in_flight -= 1;
+        state.ended_at = self.0.now();
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::limits::BATCH_MAX_BYTES;
 use flotilla_types::{Failure, Reason};
-use hyper::body::{Body, Frame, SizeHint};
+use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

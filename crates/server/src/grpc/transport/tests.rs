@@ -10,7 +10,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+mod sessions;
 mod tls;
+mod windows;
+mod wire;
 
 struct Running {
     address: SocketAddr,
@@ -121,23 +124,13 @@ async fn opened(address: SocketAddr) -> (TcpStream, u32) {
     (stream, u32::from_be_bytes([window[2], window[3], window[4], window[5]]))
 }
 
-#[tokio::test]
-async fn later_connections_may_send_less_ahead() {
-    let running = running(|s| (s.listener.connections, s.receive_bytes) = (10, Some(200 << 20))).await;
-    let (_first, much) = opened(running.address).await;
-    let (_second, less) = opened(running.address).await;
-    assert!(much > less && less > 100_000, "{much}, then {less}");
-    let open = running.metrics.receive_window.get_or_create(&LABEL).get();
-    assert!(open > i64::from(much + less) && open < 200 << 20, "{open}");
-}
-
 /// Never reads its request and never responds.
 async fn busy(request: http::Request<axum::body::Body>) {
     std::future::pending::<()>().await;
     drop(request);
 }
 
-/// The client pipelines single-record requests while the node reads none of them.
+/// A new client pipelines single-record requests while the node reads none of them. `windows` covers the maximum window.
 #[tokio::test]
 async fn small_requests_fill_a_streams_window_and_the_connection_stands() {
     const REQUEST_BYTES: u8 = 20;
@@ -148,7 +141,7 @@ async fn small_requests_fill_a_streams_window_and_the_connection_stands() {
     // POST http /, on stream 1; then DATA frames.
     let mut sent = vec![0, 0, 3, 1, 4, 0, 0, 0, 1, 0x83, 0x86, 0x84];
     let requests = window / u32::from(REQUEST_BYTES);
-    assert!(requests > 10_000, "{requests} requests");
+    assert!(requests > 1_000, "{requests} requests");
     for _ in 0..requests {
         sent.extend([0, 0, REQUEST_BYTES, 0, 0, 0, 0, 0, 1]);
         sent.extend([0; REQUEST_BYTES as usize]);
