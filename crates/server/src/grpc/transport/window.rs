@@ -178,7 +178,7 @@ impl<'a> Window<'a> {
             return false;
         }
         let (held, unread) = (self.grant.bytes(), self.activity.unread_bytes());
-        let stream = wanted.min(self.affordable(self.budget.limit().max(held), unread));
+        let stream = wanted.min(self.affordable(self.budget.limit(), unread));
         let target = self.target.max(stream * RATIO);
         // A small step is not worth a SETTINGS frame.
         let is_worthwhile = stream == wanted || stream > self.stream + self.stream / 4;
@@ -202,7 +202,8 @@ impl<'a> Window<'a> {
     fn shrink<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Bytes>) {
         self.release(connection);
         let used = self.review.restart(self.activity, self.horizon * UNUSED_HORIZONS);
-        let is_oversized = self.grant.bytes() / 2 > self.budget.limit();
+        // The last step takes effect on the grant only after the client has used up the larger connection window.
+        let is_oversized = self.credit() == self.target && self.grant.bytes() / 2 > self.budget.limit();
         if !self.budget.is_low() || (used >= self.stream / 2 && !is_oversized) {
             return;
         }

@@ -108,13 +108,14 @@ async fn a_window_is_returned_when_the_budget_is_low_or_the_connection_closes() 
 
 #[tokio::test(start_paused = true)]
 async fn busy_connections_that_arrive_later_get_a_similar_share() {
-    let round_trip = Duration::from_millis(200);
+    let round_trip = Duration::from_millis(100);
     let (mut node, _) = node(10, 8 * MIB);
     let mut calls = Vec::new();
     for _ in 0..8 {
         calls.push(node.connect(round_trip).await.call("/").await);
         join_all(calls.iter_mut().map(|call| call.send_for(SETTLE, CHUNK_BYTES))).await;
     }
+    join_all(calls.iter_mut().map(|call| call.send_for(3 * SETTLE, CHUNK_BYTES))).await;
     let before: Vec<usize> = calls.iter().map(|call| call.sent).collect();
     join_all(calls.iter_mut().map(|call| call.send_for(SETTLE, CHUNK_BYTES))).await;
     let sent: Vec<usize> = calls.iter().zip(before).map(|(call, before)| call.sent - before).collect();
