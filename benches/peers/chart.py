@@ -1,16 +1,16 @@
 """Draws the throughput of the compared servers as an SVG bar chart."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from html import escape
 
-from targets import Median
+# Returns the median of a server's figure in a workload and its noise marker, or None if the run does not have it.
+Median = Callable[[str, str, str], tuple[float, str] | None]
 
 # The workload and the title of each panel.
 PANELS = {
     "a12": "Batched produce, 1 KiB",
     "s12": "Batched produce, 100 bytes",
-    "k1000": "1,000 producers, one record in flight each",
     "d12": "Catch-up read",
 }
 COLUMNS = 2

@@ -10,7 +10,6 @@ import argparse, itertools, json, os, platform, re, socket, statistics, subproce
 sys.dont_write_bytecode = True
 import chart
 import jit
-import targets
 from cpus import Cpus, pinned
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -66,13 +65,11 @@ CPUS = Cpus.divide(shared=o.shared_cpus)
 # letter: title, figures of the table (key, title, digits), whether more is better
 RATE = [("msg_per_s", "records/s", 0), ("MB_per_s", "MB/s", 1)]
 TIMES = [("p50_ms", "p50 ms", 2), ("p99_ms", "p99 ms", 2), ("p999_ms", "p99.9 ms", 1)]
-UNBATCHED = RATE[:1] + TIMES[:2] + [("server_us_per_record", "node CPU µs", 0), ("client_us_per_record", "client CPU µs", 0)]
 WORKS = {
     "a1": ("Batched produce, 1 partition, 4,000 records in flight", RATE),
     "a12": ("Batched produce, 12 partitions, 1,000 records in flight each", RATE),
     "s1": ("Batched produce of 100 bytes, 1 partition, 4,000 records in flight", RATE),
     "s12": ("Batched produce of 100 bytes, 12 partitions, 1,000 records in flight each", RATE),
-    **{work: (f"{title}, one record in flight each", UNBATCHED) for work, title in targets.PRODUCERS.items()},
     "c": ("One record in flight", [("msg_per_s", "records/s", 0)] + TIMES[:2]),
     "b": ("Produce at 1,000 records/s, from scheduled send to acknowledgement", TIMES),
     "e": ("End to end at 1,000 records/s, from scheduled send to consumption", TIMES),
@@ -93,12 +90,6 @@ TABLES = [
       ("d1", "msg_per_s", "Catch-up read, 1 partition"), ("d12", "msg_per_s", "Catch-up read, 12 partitions")]),
     ("Small records", "Records/s with batched records of 100 bytes, and as many records in flight as above.",
      [("s1", "msg_per_s", "Produce, 1 partition"), ("s12", "msg_per_s", "Produce, 12 partitions")]),
-    ("Many producers", "Records/s. Each producer has its own connections and one record in flight, and sends to the partitions in turn.\n"
-     "Connecting is not measured.",
-     [(work, "msg_per_s", title) for work, title in targets.PRODUCERS.items()]),
-    ("Latency and CPU with many producers", "With 12 partitions. Latency is in milliseconds, p50 / p99, and CPU time in microseconds per record.",
-     [("k100", "p50_ms", "Latency, 100 producers"), ("k1000", "p50_ms", "Latency, 1,000 producers"),
-      ("k100", "server_us_per_record", "CPU of all nodes, 100 producers"), ("k100", "client_us_per_record", "CPU of the client, 100 producers")]),
     ("Latency", "Milliseconds, p50 / p99. Produce latency ends at the acknowledgement, and end-to-end latency at consumption.",
      [("c", "p50_ms", "Produce, one record in flight"), ("b", "p50_ms", "Produce, 1,000 records/s"),
       ("e", "p50_ms", "End to end, 1,000 records/s")]),
@@ -112,7 +103,7 @@ TABLES = [
 ]
 # letter: workers, records per second (0 = as many as they take)
 QUEUES: dict[str, tuple[int, int]] = {"h1": (1, 0), "h50": (50, 0), "i": (50, 1000)}
-# Servers with work queues. The probe's driver for Flotilla has none, so each release runs its own `flotilla bench`.
+# Servers with work queues. Each release of Flotilla runs its own `flotilla bench`.
 WITH_QUEUES = ("flotilla-rust", "flotilla-previous", "nats-always", "rabbit", "nats-default")
 # Records that all workers of a queue have at once.
 HELD = 2000
@@ -181,14 +172,6 @@ def load(server, mode, topic, parts=1, secs=None, count=0, kill="", urls=None, s
              "consume": ["consume", topic, "--records", count, *paced],
              "failover": ["failover", topic, *paced, "--rate", 200, "--kill-at", "4s", "--kill", kill]}[mode]
     return bench(server, *words)
-
-
-def producers_load(server: str, topic: str, parts: int, producers: int) -> list[str]:
-    """The command of one run with many producers."""
-    if server in OWN_CLIENT:
-        return bench(server, "produce", topic, "--producers", producers, "--rate", 0, "--window", 1, "--warm-up", "2s", "--duration", f"{S:g}s")
-    return probe(server, "-mode", "producers", "-topic", topic, "-parts", parts, "-secs", S, "-producers", producers,
-                 "-server-pids", script(server, "pids"))
 
 
 def queue_load(server: str, topic: str, work: str) -> list[str]:
@@ -280,7 +263,7 @@ def warm_up(server: str) -> None:
             report = json.loads(unmeasured(load(server, "tput", topic, 12, 5)))
             unmeasured(load(server, "consume", topic, 12, 5, count=report["acked"]))
             unmeasured(load(server, "tput", topic, 12, 2, size=100))
-            unmeasured(probe(server, "-mode", "producers", "-topic", topic, "-parts", 12, "-secs", 5))
+            unmeasured(probe(server, "-mode", "sync", "-topic", topic, "-parts", 12, "-secs", 5))
             unmeasured(load(server, "e2e", topic, 1, 5))
             script(server, "drop", topic, "12", check=False)
             share = compilers.share()
@@ -292,15 +275,11 @@ def warm_up(server: str) -> None:
 def one(server, work, round_, attempt):
     """One run of one work; topics are named by round and attempt, so that each begins empty."""
     tag, label = f"{work}-{round_}-{attempt}", f"{server}/{work}"
-    parts = 12 if work.endswith("12") or work.startswith("k") else 1
+    parts = 12 if work.endswith("12") else 1
     size = 100 if work.startswith("s") else 1024
     if work in ("a1", "a12", "s1", "s12"):
         script(server, "topic", tag, str(parts))
         run = measured(label, server, load(server, "tput", tag, parts, S, size=size))
-        script(server, "drop", tag, str(parts), check=False)
-    elif work in targets.PRODUCERS:
-        script(server, "topic", tag, str(parts))
-        run = measured(label, server, producers_load(server, tag, parts, int(work[1:])))
         script(server, "drop", tag, str(parts), check=False)
     elif work in ("d1", "d12"):
         read = load(server, "consume", tag, parts, 60, count=fill(server, tag, parts))
@@ -368,8 +347,6 @@ def failed(run):
 def does(server: str, work: str) -> bool:
     if server == "flotilla-send":
         return work in ("a1", "a12", "s1", "s12")
-    if work.startswith("k") and server in OWN_CLIENT:
-        return False  # the window of `flotilla bench` applies to each partition
     return work not in QUEUES or server in WITH_QUEUES
 
 
@@ -516,7 +493,6 @@ def page():
                 "| --- |" + " ---: |" * len(columns)]
         out += [f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, key) for work, key, _ in columns)} |"
                 for s in here if does(s, columns[0][0])]
-    out += targets.section(median)
     out += ["", "### Resource usage", "", "Measured while producing to 12 partitions. CPU is in seconds per million records. Memory and writes are the per-node maximum.", "",
             "| Server | CPU, all nodes | CPU, client | Peak memory, MB | Bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
     for s in here:

@@ -201,7 +201,7 @@ func (d *amqpDrv) Consume(ctx context.Context, topic string, parts int, fromEnd 
 }
 
 // Work acknowledges each record by itself. The protocol has no answer to that.
-func (d *amqpDrv) Work(ctx context.Context, topic string, parts, workers, held int, done func([]byte)) error {
+func (d *amqpDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
 	for w := 0; w < workers; w++ {
 		c, err := amqp.Dial("amqp://guest:guest@" + d.us[w%len(d.us)] + "/")
 		if err != nil {
@@ -222,6 +222,7 @@ func (d *amqpDrv) Work(ctx context.Context, topic string, parts, workers, held i
 			}
 			go func() {
 				for m := range ms {
+					delivered(m.Body)
 					if m.Ack(false) == nil {
 						done(m.Body)
 					}

@@ -42,13 +42,14 @@ var (
 	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
 	isQueue  = flag.Bool("queue", false, "create a work queue for -mode queue, which deletes acknowledged records (nats)")
 	replicas = flag.Int("replicas", 3, "replicas for -mode create")
-	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | producers | tput | consume | e2e | queue | failover")
+	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover")
 	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = unlimited")
 	secs     = flag.Float64("secs", 30, "seconds to run")
 	size     = flag.Int("size", 1024, "payload bytes")
 	window   = flag.Int("window", 1000, "records in flight per partition (tput, queue)")
 	workers  = flag.Int("workers", 1, "number of workers, each with its own connection (queue)")
 	held     = flag.Int("held", 100, "maximum unacknowledged records per worker (queue)")
+	until    = flag.String("until", "ack", "end of a record's latency: delivery to a worker, or its ack (queue)")
 	count    = flag.Int64("count", 0, "records after which the run ends early (tput, consume)")
 	killAt   = flag.Float64("kill-at", 5, "seconds into failover at which -kill-cmd runs")
 	killCmd  = flag.String("kill-cmd", "", "shell command that kills the leader")
@@ -89,6 +90,17 @@ func payload() []byte {
 	b := make([]byte, *size)
 	rand.New(rand.NewSource(1)).Read(b) // incompressible
 	return b
+}
+
+// prepare sends a record to every partition, which waits for its leader and opens the connection to it.
+func prepare(p Producer, value []byte) {
+	results := make(chan error, *parts)
+	for part := range *parts {
+		p.Send(part, value, func(err error) { results <- err })
+	}
+	for range *parts {
+		die(<-results)
+	}
 }
 
 func main() {
@@ -141,8 +153,6 @@ func main() {
 		runRate(d, out, *mode == "failover")
 	case "sync":
 		runSync(d, out)
-	case "producers":
-		runProducers(d, out)
 	case "tput":
 		runTput(d, out)
 	case "consume":

@@ -177,7 +177,7 @@ func (d *natsDrv) Consume(ctx context.Context, topic string, parts int, fromEnd 
 }
 
 // Work shares one consumer with explicit acknowledgements, each of which the server confirms.
-func (d *natsDrv) Work(ctx context.Context, topic string, parts, workers, held int, done func([]byte)) error {
+func (d *natsDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
 	cfg := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: workers * held}
 	for w := 0; w < workers; w++ {
 		nc, js, err := d.conn()
@@ -197,7 +197,7 @@ func (d *natsDrv) Work(ctx context.Context, topic string, parts, workers, held i
 					done(m.Data())
 				}
 			}
-			if _, err = c.Consume(func(m jetstream.Msg) { go ack(m) }, jetstream.PullMaxMessages(held)); err != nil {
+			if _, err = c.Consume(func(m jetstream.Msg) { delivered(m.Data()); go ack(m) }, jetstream.PullMaxMessages(held)); err != nil {
 				return err
 			}
 		}

@@ -11,17 +11,20 @@ import (
 
 // A Queue gives each record to one worker at a time, until one has acknowledged it.
 type Queue interface {
-	// Work starts the workers and returns once they wait for records; they end with ctx. done is called for each
-	// record whose acknowledgement the server has confirmed; where it confirms none, once that is sent.
-	Work(ctx context.Context, topic string, parts, workers, held int, done func([]byte)) error
+	// Work starts the workers and returns once they wait for records; they end with ctx. delivered is called when a
+	// worker has a record, and done when the server has confirmed its acknowledgement or, if it confirms none, once that is sent.
+	Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error
 }
 
 // runQueue sends records to workers: at a rate, or with -window records of a partition between send and
-// acknowledgement. Latency is from due to acknowledged by a worker.
+// acknowledgement. Latency is measured from the scheduled send time to the event that -until names.
 func runQueue(d Driver, out map[string]any) {
 	q, ok := d.(Queue)
 	if !ok {
 		die(fmt.Errorf("this driver does not support -mode queue"))
+	}
+	if *until != "delivery" && *until != "ack" {
+		die(fmt.Errorf("-until is %q, expected delivery or ack", *until))
 	}
 	p, err := d.Producer(*topic, *parts, *rate == 0)
 	die(err)
@@ -39,13 +42,19 @@ func runQueue(d Driver, out map[string]any) {
 		default: // at a rate nobody waits for a place
 		}
 	}
-	die(q.Work(ctx, *topic, *parts, *workers, *held, func(b []byte) {
-		if len(b) < 16 || binary.BigEndian.Uint64(b[8:]) != tag {
+	// observe reports whether this run has sent the record.
+	observe := func(event string, b []byte) bool {
+		isOurs := len(b) >= 16 && binary.BigEndian.Uint64(b[8:]) == tag
+		if isOurs && event == *until {
+			h.add(time.Since(epoch) - time.Duration(binary.BigEndian.Uint64(b)))
+		}
+		return isOurs
+	}
+	die(q.Work(ctx, *topic, *parts, *workers, *held, func(b []byte) { observe("delivery", b) }, func(b []byte) {
+		if !observe("ack", b) {
 			return
 		}
-		now := time.Since(epoch)
-		h.add(now - time.Duration(binary.BigEndian.Uint64(b)))
-		last.Store(int64(now))
+		last.Store(int64(time.Since(epoch)))
 		acked.Add(1)
 		free()
 	}))

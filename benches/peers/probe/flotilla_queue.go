@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	pb "peerprobe/contract"
+)
+
+type receiveStream = grpc.BidiStreamingClient[pb.ReceiveRequest, pb.ReceiveResponse]
+
+// Work opens one Queue.Receive stream per worker and partition. It does not follow leader changes.
+func (d *flotillaDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
+	for range workers {
+		r, member := d.routes(topic), newUUID()
+		context.AfterFunc(ctx, r.close)
+		for part := range parts {
+			open := &pb.ReceiveRequest_Open{GroupId: "workers", MemberId: member, ReportGroup: true,
+				Partitions: []*pb.TopicPartition{{Topic: topic, Partition: int32(part)}}, Credit: &pb.Credit{Records: int64(held)}}
+			var stream receiveStream
+			opening, cancel := context.WithTimeout(ctx, answerWait)
+			err := r.at(opening, part, func(_ context.Context, cc *grpc.ClientConn, _ *pb.Leader) (err error) {
+				if stream, err = pb.NewQueueClient(cc).Receive(ctx); err != nil {
+					return err
+				}
+				if err = stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Open_{Open: open}}); err != nil {
+					return err
+				}
+				_, err = stream.Recv() // the group's state
+				return err
+			})
+			cancel()
+			if err != nil {
+				return err
+			}
+			go func() {
+				if err := acknowledgeAll(stream, held, delivered, done); ctx.Err() == nil {
+					die(err)
+				}
+			}()
+		}
+	}
+	return nil
+}
+
+// acknowledgeAll settles the deliveries until the stream fails.
+func acknowledgeAll(stream receiveStream, held int, delivered, done func([]byte)) error {
+	var unconfirmed [][]byte
+	usedCredit := 0
+	for {
+		response, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		settle := &pb.SettleRequest{GroupId: "workers"}
+		for _, delivery := range response.GetDeliveries().GetDeliveries() {
+			delivered(delivery.Record.Value)
+			unconfirmed = append(unconfirmed, delivery.Record.Value)
+			settle.Settlements = append(settle.Settlements,
+				&pb.SettleRequest_Settlement{DeliveryId: delivery.DeliveryId, Outcome: pb.SettleRequest_OUTCOME_ACK})
+		}
+		// The next Recv reports a failed Send.
+		if len(settle.Settlements) > 0 {
+			stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Settle{Settle: settle}})
+		}
+		for _, result := range response.GetSettled().GetResults() {
+			if result.Error != nil {
+				return fmt.Errorf("settle: %v: %s", result.Error.Reason, result.Error.Message)
+			}
+			done(unconfirmed[0])
+			unconfirmed = unconfirmed[1:]
+			usedCredit++
+		}
+		if usedCredit > held/2 {
+			stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Credit{Credit: &pb.Credit{Records: int64(usedCredit)}}})
+			usedCredit = 0
+		}
+	}
+}
+
+func newUUID() string {
+	var b [16]byte
+	rand.Read(b[:])
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}

@@ -1,0 +1,1 @@
+"""The parts of benches/speed, which measures its subjects in alternating slices of time."""

@@ -1,0 +1,161 @@
+"""Three nodes of one build, with an emulated network and disk."""
+
+import http.client
+import itertools
+import json
+import shutil
+import subprocess
+import uuid
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from . import tools
+from .processes import BenchmarkError, Placement, Run, free_address, output_of, wait_until
+
+NODES = range(3)
+CONFIG = """\
+node_id = {node_id}
+cluster_id = "{cluster_id}"
+data_dir = "{data}"
+initial_nodes = [{initial_nodes}]
+listen = {{ client = "{client}", peer = "{peer}", http = "{http}", kafka = "{kafka}", web = "" }}
+kafka.advertise = "{advertised_kafka}"
+broker.disk = {{ soft_free_percent = 0, soft_free_bytes = 0, hard_free_percent = 0, hard_free_bytes = 0 }}
+store.ballast_max_bytes = 0
+"""
+
+
+@dataclass(frozen=True)
+class Build:
+    name: str
+    directory: Path
+    settings: list[str] = field(default_factory=list)
+    environment: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Conditions:
+    """Network delays are round-trip times. A delay of 0 has the proxy and its CPU cost, and None has no proxy."""
+
+    client_delay_ms: float | None = None
+    peer_delay_ms: float | None = None
+    fsync_delay_ms: float | None = None
+    # Per node.
+    idle_connections: int | None = None
+
+
+class Cluster:
+    def __init__(self, run: Run, build: Build, conditions: Conditions, placement: Placement) -> None:
+        self.run, self.build, self.placement = run, build, placement
+        cluster_id = uuid.uuid4()
+        self.directory = run.directory / str(cluster_id)
+        self.directory.mkdir()
+        self.topic_numbers = itertools.count()
+        client, peer, kafka, self.http = ([free_address() for _ in NODES] for _ in range(4))
+        proxied = tools.delayed(run, client + kafka, conditions.client_delay_ms)
+        self.addresses, self.kafka_addresses = proxied[: len(NODES)], proxied[len(NODES) :]
+        peers = tools.delayed(run, peer, conditions.peer_delay_ms)
+        initial_nodes = ", ".join(
+            f'{{ node_id = {n + 1}, peer = "{peers[n]}", client = "{self.addresses[n]}" }}' for n in NODES
+        )
+        for n in NODES:
+            config = CONFIG.format(
+                node_id=n + 1,
+                cluster_id=cluster_id,
+                data=self._path(n, "data"),
+                initial_nodes=initial_nodes,
+                client=client[n],
+                peer=peer[n],
+                http=self.http[n],
+                kafka=kafka[n],
+                advertised_kafka=self.kafka_addresses[n],
+            )
+            self._path(n, "toml").write_text(config)
+
+        self.environment = dict(build.environment)
+        if conditions.fsync_delay_ms:
+            preloaded = f"{tools.slow_fsync_library()} {self.environment.get('LD_PRELOAD', '')}"
+            self.environment |= {"LD_PRELOAD": preloaded, "SLOW_FSYNC_US": str(round(conditions.fsync_delay_ms * 1000))}
+        self.processes = [self._start(n, "--init=all") for n in NODES]
+        wait_until(self._is_ready, f"the nodes of {build.name}")
+        if conditions.fsync_delay_ms and tools.slow_fsync_library().name not in Path(f"/proc/{self.pids[0]}/maps").read_text():
+            raise BenchmarkError(f"cannot delay the fsyncs of {build.name}, which is linked statically")
+        if conditions.idle_connections:
+            tools.Load(run, "idle", conditions.idle_connections * len(NODES), client, "anywhere")
+
+    @property
+    def pids(self) -> list[int]:
+        return [process.pid for process in self.processes]
+
+    def flotilla(self, *words: object, placement: Placement = "anywhere") -> Any:
+        """The JSON output of a command of this build's CLI."""
+        return json.loads(output_of(self._command(*words, "-o", "json"), placement))
+
+    def bench(self, *words: object, placement: Placement = "anywhere") -> Mapping[str, Any]:
+        """The report of `flotilla bench` at its maximum rate."""
+        report: dict[str, Any] = self.flotilla("bench", *words, "--rate", 0, placement=placement)
+        if report["failed"] or report["unknown"]:
+            raise BenchmarkError(f"{self.build.name} rejected or lost records: {report}")
+        return report
+
+    def create_topic(self, partitions: int) -> str:
+        topic = f"load-{next(self.topic_numbers)}"
+        self.flotilla("topic", "create", topic, "--partitions", partitions, "--replication-factor", len(NODES))
+        wait_until(lambda: all(self._leader_ids(topic)), f"the leaders of {topic}")
+        return topic
+
+    @contextmanager
+    def temporary_topic(self, partitions: int) -> Iterator[str]:
+        """Limits the disk usage of batched workloads."""
+        topic = self.create_topic(partitions)
+        yield topic
+        output_of(self._command("topic", "delete", topic, "--yes"))
+
+    def load(self, topic: str, producers: int, placement: Placement) -> tools.Load:
+        leaders = [f"{self.addresses[node_id - 1]}/{topic}" for node_id in self._leader_ids(topic)]
+        return tools.Load(self.run, "flotilla", producers, leaders, placement)
+
+    def metric(self, name: str, label: str = "") -> float:
+        """The sum over all nodes of the series that have `label`; 0 if the build lacks the metric."""
+        lines = (line for n in NODES for line in self._get(n, "/metrics")[1].splitlines())
+        return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")) and label in line)
+
+    def replace_disk(self, n: int) -> None:
+        """Restarts a node without its data, and waits until it has healed."""
+        self.processes[n].kill()
+        self.processes[n].wait()
+        shutil.rmtree(self._path(n, "data"))
+        self.processes[n] = self._start(n)
+        wait_until(self._is_ready, f"a node of {self.build.name} to heal")
+
+    def _command(self, *words: object) -> list[object]:
+        return [self.build.directory / "flotilla", "--endpoints", ",".join(self.addresses), "--no-progress", *words]
+
+    def _path(self, n: int, suffix: str) -> Path:
+        return self.directory / f"node-{n + 1}.{suffix}"
+
+    def _start(self, n: int, *flags: str) -> subprocess.Popen[str]:
+        settings = (word for setting in self.build.settings for word in ("--set", setting))
+        command = [self.build.directory / "flotilla-server", "--config", self._path(n, "toml"), *settings, *flags]
+        return self.run.start(command, self.placement, self.environment, self._path(n, "log"))
+
+    def _is_ready(self) -> bool:
+        for n, process in enumerate(self.processes):
+            if process.poll() is not None:
+                raise BenchmarkError(f"node {n + 1} of {self.build.name} exited:\n{self._path(n, 'log').read_text()[-2000:]}")
+        try:
+            return all(self._get(n, "/readyz")[0] == 200 for n in NODES)
+        except OSError:
+            return False
+
+    def _get(self, n: int, path: str) -> tuple[int, str]:
+        with closing(http.client.HTTPConnection(self.http[n], timeout=60)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def _leader_ids(self, topic: str) -> list[int]:
+        return [state["leader_node_id"] for state in self.flotilla("topic", "describe", topic, "--partitions")]

@@ -1,0 +1,3 @@
+module speedtools
+
+go 1.26.0
