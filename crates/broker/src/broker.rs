@@ -16,6 +16,7 @@ pub use api::{
 
 use crate::access::quotas::Quotas;
 use crate::admin::Admin;
+use crate::archive::Archiver;
 use crate::browse::Browser;
 use crate::compaction::Compactor;
 use crate::compaction::chunks::ChunkReplicator;
@@ -24,6 +25,7 @@ use crate::core::admission::Admission;
 use crate::core::clock::ClusterClock;
 use crate::core::disk::Disk;
 use crate::core::followers::LagClock;
+use crate::core::objects::Objects;
 use crate::core::pool::Pool;
 use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
 use crate::fetch::Reader;
@@ -82,6 +84,8 @@ pub struct Parts {
     pub is_exposed: bool,
     /// The largest batch that this node accepts for any topic: `limits.message_bytes`.
     pub max_batch_bytes: usize,
+    /// The bucket of `archive.url`.
+    pub bucket: Option<Arc<dyn flotilla_store::Bucket>>,
 }
 
 /// One node's broker. Its methods for protocols and the server are defined in `broker/api`.
@@ -98,6 +102,7 @@ pub struct Broker {
     pub(crate) repairer: Arc<Repairer>,
     pub(crate) chunks: Arc<ChunkReplicator>,
     pub(crate) compactor: Arc<Compactor>,
+    pub(crate) archiver: Arc<Archiver>,
     pub(crate) gateway: Arc<Gateway>,
     monitor: Monitor,
     browser: Browser,
@@ -161,6 +166,7 @@ impl Broker {
             tasks.spawn_on(broker.repairer.clone().run(), on);
             tasks.spawn_on(broker.chunks.clone().run(), on);
             tasks.spawn_on(broker.compactor.clone().run(), on);
+            tasks.spawn_on(broker.archiver.clone().run(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();
@@ -198,6 +204,7 @@ impl Broker {
             requires_auth,
             is_exposed,
             max_batch_bytes,
+            bucket,
         } = parts;
         let metrics = observer.metrics.clone();
         let pool = if work_in_place {
@@ -215,6 +222,7 @@ impl Broker {
             traffic: TrafficRecorder::new(metrics.clone(), cluster_clock.monotonic()),
             tracer: observer.tracer(),
             notices: Arc::clone(&observer.notices),
+            objects: bucket.map(|bucket| Objects::new(bucket, info.cluster)),
             config,
             info,
             transport,
@@ -282,6 +290,7 @@ impl Broker {
         });
         let chunks = Arc::new(ChunkReplicator::new(core.clone()));
         let compactor = Arc::new(Compactor::new(core.clone(), reader.clone(), chunks.clone()));
+        let archiver = Arc::new(Archiver::new(reader.clone(), membership.clone()));
         let repairer = Arc::new(Repairer::new(core.clone()));
         let browser = Browser::new(reader.clone(), schemas.cache.clone());
         let gateway = Arc::new(Gateway::new(writer.clone(), reader.clone(), queues.clone()));
@@ -299,6 +308,7 @@ impl Broker {
             repairer,
             chunks,
             compactor,
+            archiver,
             gateway,
             monitor,
             browser,

@@ -1,9 +1,11 @@
 //! Settings of a node's request path and housekeeping: the `[broker]` table.
 
+mod archive;
 mod compaction;
 mod moves;
 mod transactions;
 
+pub use archive::ArchiveConfig;
 pub use compaction::CompactionConfig;
 pub use moves::{BalancerConfig, MovesConfig};
 pub use transactions::TransactionsConfig;
@@ -136,6 +138,9 @@ pub struct Config {
     /// Whether damaged replicas are rebuilt. Not a setting of this table: the server copies `heal.automatic`.
     #[serde(skip)]
     pub rebuild_damaged: bool,
+    /// Not a setting of this table: the server copies it from `[archive]`.
+    #[serde(skip)]
+    pub archive: ArchiveConfig,
 }
 
 /// The `[broker.scrub]` table.
@@ -286,6 +291,7 @@ impl Default for Config {
             compaction: CompactionConfig::default(),
             scrub: ScrubConfig::default(),
             rebuild_damaged: true,
+            archive: ArchiveConfig::default(),
         }
     }
 }

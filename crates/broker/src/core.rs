@@ -19,6 +19,7 @@ mod leaders;
 mod level;
 mod locate;
 pub(crate) mod notices;
+pub(crate) mod objects;
 mod paging;
 mod permit;
 pub(crate) mod pool;
@@ -123,6 +124,8 @@ pub(crate) struct Core {
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
     /// The `replicas_max` that each node has last reported.
     pub(crate) replica_limits: Mutex<BTreeMap<NodeId, u32>>,
+    /// This cluster's part of the bucket, if `archive.url` is set.
+    pub(crate) objects: Option<objects::Objects>,
     pub(crate) trims: Trims,
     pub(crate) watermarks: Watermarks,
     /// Whether callers must say who they are.

@@ -19,6 +19,7 @@ pub mod offsets;
 mod raft_log;
 pub(crate) mod range;
 mod read;
+mod remote;
 mod request;
 mod source;
 pub mod tail;
@@ -109,6 +110,7 @@ pub(crate) struct Reader {
     pub deliveries: Arc<Deliveries>,
     pub ahead: Arc<Ahead>,
     source: Arc<dyn BatchSource>,
+    remote: remote::Cache,
 }
 
 impl Deref for Reader {
@@ -121,7 +123,14 @@ impl Deref for Reader {
 
 impl Reader {
     pub fn new(core: Arc<Core>, tail: Arc<Tail>, deliveries: Arc<Deliveries>) -> Self {
-        Self { core, tail, deliveries, ahead: Arc::default(), source: Arc::new(raft_log::RaftLog) }
+        Self {
+            core,
+            tail,
+            deliveries,
+            ahead: Arc::default(),
+            source: Arc::new(raft_log::RaftLog),
+            remote: remote::Cache::default(),
+        }
     }
 
     pub async fn fetch(&self, context: &Context, request: Request) -> Result<Vec<FetchedPartition>, Error> {

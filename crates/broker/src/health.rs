@@ -2,6 +2,7 @@
 
 mod access;
 mod addresses;
+mod archive;
 mod backlog;
 mod clock;
 mod damage;
@@ -49,7 +50,7 @@ pub struct Kind {
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
-    /// `retention`, `redundancy`, `limits`, `links`, `backlog`.
+    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -161,6 +162,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         partial(backlog::check_backlog(routes, reports, |group, topic| {
             admin.may_see_reader(viewer, group, topic)
         })),
+        archive::check_archive(admin, routes, reports, admin.sees_all(viewer)),
     ])
 }
 
@@ -522,6 +524,8 @@ mod tests {
             logs_ahead: Vec::new(),
             past_retention: Vec::new(),
             unconfirmed_retention: None,
+            archive_url: None,
+            archive_problems: BTreeMap::new(),
             version: String::new(),
             incomplete: BTreeSet::new(),
             disk_resume_free: None,

@@ -22,6 +22,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod archive;
 pub mod broker;
 pub mod browse;
 pub mod compaction;

@@ -128,6 +128,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
         match find_due(&queues.reader, &shard, &topic.resolved, &mut memory).await {
+            Ok(_) if topic.is_restoring => drop(queues.expired.lock().remove(&placed.shard)),
             Ok(Some(records)) => due.push((topic, shard.clone(), records)),
             Ok(None) => maintain(&queues.reader, &shard, &topic.resolved),
             Err(error) => {
@@ -283,7 +284,12 @@ async fn start_by_time(
             .map(|partition| chunks::by_time(partition.chunks().iter(), partition.time_resets(), since))
             .unwrap_or_default()
     });
-    if expired.is_exact {
+    // A search in a remote chunk would make retention depend on the bucket, so those expire as a whole.
+    let is_remote_next = shard.read(|state| {
+        let (chunks, next) = (state.partition()?.chunks(), expired.end.max(standing.log_start));
+        chunks.iter_from(next).next().map(|chunk| chunks.is_remote(chunk) && next < standing.entries_start)
+    });
+    if expired.is_exact || is_remote_next == Some(true) {
         return Ok(expired.end);
     }
     match reader.offset_at(shard.id(), since).await {
@@ -349,7 +355,10 @@ async fn start_by_size(
         // After a concurrent seal, some batches would count both in the log and in a chunk.
         let partition = state.partition().filter(|partition| partition.entries_start() == from);
         partition.map_or(Offset(0), |partition| {
-            chunks::by_size(partition.chunks().iter(), keep.saturating_sub(kept.bytes))
+            chunks::by_size(
+                partition.chunks().iter().filter(|chunk| chunk.end <= from),
+                keep.saturating_sub(kept.bytes),
+            )
         })
     }))
 }
@@ -400,7 +409,7 @@ pub(crate) fn standing(state: &flotilla_machine::Shard) -> Standing {
         entries_start: partition.entries_start(),
         next_offset: partition.next_offset(),
         last_append: partition.last_append_time(),
-        bytes: partition.bytes(),
+        bytes: partition.bytes().saturating_add(partition.chunks().remote_bytes()),
         checkpoint: partition.checkpoints().next_back().map(|c| (c.next_offset, c.time)),
     })
 }

@@ -15,3 +15,6 @@ pub use table::{Changes, Healing, Node, PartitionRoute, Routes, TopicRoute};
 
 #[cfg(test)]
 mod tests;
+
+/// The controller setting of a restored cluster that is not finished. The topics with lower ids come from the archive.
+pub(crate) const RESTORED_BELOW: &str = "archive.restored_below";

@@ -62,6 +62,8 @@ pub enum Command {
     EndTransaction(Marker),
     /// Partition: change the list of chunks.
     Seal(Seal),
+    /// Partition: like `Seal`, but the added chunks are in the archive and have all committed records of their range.
+    SealRemote(Seal),
     /// Partition: turn ranges that a forced recovery has lost into gaps. Removes the chunks that end in a range, and moves
     /// `entries_start` to the end of the range that contains it.
     DropChunks {
@@ -201,6 +203,7 @@ mod kind {
     pub const TRIM_KEEPING_IDS: u8 = 14;
     /// The number of batches as a `u16`, then the kind and the fields of each append.
     pub const APPEND_ROUND: u8 = 15;
+    pub const SEAL_REMOTE: u8 = 16;
 
     /// Whether the command appends one batch.
     pub const fn is_append(kind: u8) -> bool {
@@ -261,6 +264,10 @@ impl Command {
                 out.push(kind::SEAL);
                 seal.put(out);
             }
+            Self::SealRemote(seal) => {
+                out.push(kind::SEAL_REMOTE);
+                seal.put(out);
+            }
             Self::DropChunks { ranges, now } => {
                 out.push(kind::DROP_CHUNKS);
                 ranges.put(out);
@@ -297,6 +304,7 @@ impl Command {
             kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },
             kind::CONFIGURE => Self::Configure(Field::take(reader)?),
             kind::SEAL => Self::Seal(Field::take(reader)?),
+            kind::SEAL_REMOTE => Self::SealRemote(Field::take(reader)?),
             kind::DROP_CHUNKS => Self::DropChunks { ranges: Field::take(reader)?, now: Field::take(reader)? },
             _ => Self::take_of_a_shard(kind, reader)?.ok_or(Malformed::Unknown { version, kind })?,
         };

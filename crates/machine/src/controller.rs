@@ -16,6 +16,7 @@ mod placement;
 mod recovery;
 mod replica_set;
 mod replica_sets;
+mod restore;
 pub mod schemas;
 mod settings;
 mod stores;
@@ -34,6 +35,7 @@ pub use placement::{PlacedPartition, Replica};
 pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
+pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
@@ -309,6 +311,11 @@ impl Controller {
                 let new = NewTopic { name, config, labels, placement, now: *now, request: *request };
                 topics.create(at, &new, nodes, &mut head.next_shard, changes)
             }
+            Command::RestoreTopic { name, config, labels, placement, now, request, source } => {
+                schemas.check_topic(config)?;
+                let new = NewTopic { name, config, labels, placement, now: *now, request: *request };
+                self.restore_topic(at, &new, source, changes)
+            }
             Command::UpdateTopic { topic, config, labels } => {
                 schemas.check_topic(config)?;
                 topics.update(*topic, config, labels, changes)
@@ -319,6 +326,7 @@ impl Controller {
             }
             Command::DeleteTopic { topic } => topics.delete(at, *topic, changes).inspect(|outcome| {
                 if let Outcome::TopicDeleted { shards, .. } = outcome {
+                    settings.remove(&topic_restore_setting(*topic), changes);
                     replica_sets.delete(shards, changes);
                     moves.delete(shards, changes);
                 }

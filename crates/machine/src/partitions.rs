@@ -34,6 +34,7 @@ use crate::row::{self, Row, RowKind};
 use crate::shard::Ruled;
 use bytes::Bytes;
 use checkpoints::Checkpoints;
+use chunks::Tier;
 use flotilla_types::{ChangeSet, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, planted};
 use timestamps::MaxTimestamp;
 
@@ -147,9 +148,9 @@ impl Partition {
         &self.time_resets
     }
 
-    /// The size of the log and the chunks.
+    /// The size of the log and the local chunks.
     pub fn bytes(&self) -> u64 {
-        self.log_bytes().saturating_add(self.chunks.bytes())
+        self.log_bytes().saturating_add(self.chunks.local_bytes())
     }
 
     /// Bytes of bodies in the log from the last purge point on, refused and repeated ones included.
@@ -205,7 +206,8 @@ impl Partition {
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
             Command::EndTransaction(marker) => Ok(self.end_transaction(at, marker)),
-            Command::Seal(seal) => Ok(self.seal(at.term, seal)),
+            Command::Seal(seal) => Ok(self.seal(at.term, seal, Tier::Local)),
+            Command::SealRemote(seal) => Ok(self.seal(at.term, seal, Tier::Remote)),
             Command::DropChunks { ranges, now } => Ok(self.drop_chunks(ranges, *now)),
             Command::Queue(command) => Ok(self.apply_to_queues(at, command)),
             Command::Audit { .. } | Command::Controller(_) | Command::Group(_) | Command::Transaction(_) => {
@@ -431,7 +433,7 @@ impl Partition {
 
     fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
         let Head { log_time: now, log_start, next_offset, .. } = self.head;
-        let is_compacted = self.entries_start() > log_start;
+        let is_compacted = self.compacted_end() > log_start;
         queue::Step { at: at.index, now, log_start, next_offset, is_compacted, changes }
     }
 
@@ -565,6 +567,7 @@ impl Partition {
         self.producers.continuous_rows(out);
         self.chunks.rows(out);
         self.message_ids.start_row(out);
+        self.chunks.remote_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -591,7 +594,7 @@ impl Partition {
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             RowKind::MaxTimestamp => self.max_timestamp.load(row),
-            RowKind::SealPosition | RowKind::Chunk => self.chunks.load(row),
+            RowKind::SealPosition | RowKind::Chunk | RowKind::RemoteChunk => self.chunks.load(row),
             _ => Err(row.misplaced()),
         }
     }

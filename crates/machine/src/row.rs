@@ -72,6 +72,7 @@
 //! | 115 seal position | | first offset that is read from the log, end of the chunks, highest chunk id | by `Seal` and `DropChunks` |
 //! | 116 chunk | end offset | id, range, times, size, record count, hash | by `Seal`, until it is replaced, trimmed or dropped |
 //! | 117 start of message ids | | first offset whose ids count, which is below the log start | by `TrimKeepingIds`, until another kind of trim |
+//! | 118 remote chunk | end offset | as row 116 | by `SealRemote`, until it is replaced or trimmed |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -150,10 +151,11 @@ pub enum RowKind {
     SealPosition = 115,
     Chunk = 116,
     MessageIdsStart = 117,
+    RemoteChunk = 118,
 }
 
 impl RowKind {
-    const ALL: [Self; 68] = [
+    const ALL: [Self; 69] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -222,6 +224,7 @@ impl RowKind {
         Self::SealPosition,
         Self::Chunk,
         Self::MessageIdsStart,
+        Self::RemoteChunk,
     ];
 }
 

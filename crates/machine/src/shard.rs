@@ -2,7 +2,7 @@
 
 use crate::chain::{Chain, Mark};
 use crate::command::Command;
-use crate::controller::{Controller, SKIPPED_INDEXES};
+use crate::controller::{Controller, RestoredCluster, SKIPPED_INDEXES};
 use crate::coordinator::Coordinator;
 use crate::outcome::{Applied, Broken, Outcome, PurgeTo};
 use crate::partitions::Partition;
@@ -144,6 +144,25 @@ impl Shard {
         controller.recover(at.index, survivor, lost).map_err(|refusal| Broken::new(refusal.to_string()))?;
         self.chain.extend(at, None, &mut ChangeSet::default());
         Ok(at)
+    }
+
+    /// Turns the controller's state into that of a new cluster, like [`Shard::recover_controller`].
+    pub fn restore_controller(&mut self, term: Term, cluster: &RestoredCluster) -> Result<LogId, Broken> {
+        let (Rules::Controller(controller), Some(last)) = (&mut self.rules, self.chain.last()) else {
+            return Err(Broken::new("the backup has no state of the controller"));
+        };
+        let at = LogId { term, index: LogIndex(last.index.get().saturating_add(SKIPPED_INDEXES)) };
+        controller.restore(at.index, cluster).map_err(|refusal| Broken::new(refusal.to_string()))?;
+        self.chain.extend(at, None, &mut ChangeSet::default());
+        Ok(at)
+    }
+
+    /// The checkpoint from which a backup starts. `None` if it starts with the first entry.
+    pub fn base_checkpoint(&self) -> Option<LogIndex> {
+        match &self.rules {
+            Rules::Partition(partition) => partition.base_checkpoint().map(|checkpoint| checkpoint.index),
+            Rules::Controller(_) | Rules::Coordinator(_) => self.purge_to().map(|purge| purge.index),
+        }
     }
 
     fn guarded(

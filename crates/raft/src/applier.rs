@@ -232,6 +232,7 @@ impl RaftStateMachine<Types> for Applier {
         while let Some(chunk) = chunks.next().await {
             let mut entries = chunk.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter();
             while entries.len() > 0 {
+                self.replica.apply_gate.wait_until_open().await;
                 let (batch, progress) = self.apply_some(&mut entries)?;
                 self.replica.adopt_level();
                 self.finish(batch, progress).await;
@@ -259,6 +260,7 @@ impl RaftStateMachine<Types> for Applier {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> Result<(), io::Error> {
         let replica = &self.replica;
+        replica.apply_gate.wait_until_open().await;
         let checkpoint = Checkpoint::decode(snapshot.clone()).map_err(io::Error::other)?;
         let loaded = machine::Shard::load(replica.kind, &checkpoint.rows)
             .map_err(|broken| self.broken(format!("snapshot at {}: {broken}", checkpoint.at)))?;

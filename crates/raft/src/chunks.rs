@@ -19,7 +19,7 @@ impl Shard {
         }
     }
 
-    /// The chunks of the applied list that this replica does not hold, in offset order.
+    /// The local chunks of the applied list that this replica does not hold, in offset order.
     pub fn missing_chunks(&self) -> Vec<Chunk> {
         self.read(|state| {
             state.partition().map(|partition| self.replica.missing_chunks(partition)).unwrap_or_default()
@@ -48,6 +48,6 @@ impl Replica {
 
     fn missing_chunks(&self, partition: &Partition) -> Vec<Chunk> {
         let held = self.held_chunks.lock();
-        partition.chunks().iter().filter(|chunk| !held.contains(&chunk.id)).copied().collect()
+        partition.chunks().local().filter(|chunk| !held.contains(&chunk.id)).copied().collect()
     }
 }

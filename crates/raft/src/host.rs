@@ -38,6 +38,7 @@ pub struct Host {
     pub(crate) links: Arc<Links>,
     pub(crate) runtime: Handle,
     pub(crate) intake: Intake,
+    pub(crate) apply_gate: Arc<crate::cut::ApplyGate>,
     pub(crate) known: watch::Sender<Arc<KnownLeaders>>,
     /// Notified when the liveness table has news for the peers.
     pub(crate) news: Notify,
@@ -98,6 +99,7 @@ impl Host {
             random,
             stopping: AtomicBool::new(false),
             campaigns: Semaphore::new(CAMPAIGNS_AT_ONCE),
+            apply_gate: Arc::default(),
             is_full: AtomicBool::new(false),
             raft_config,
             limits,
@@ -208,8 +210,12 @@ impl Host {
         let log =
             LogStore::open((id, generation), store, health.clone(), spans, &self.limits).map_err(broken)?;
         let is_empty = log.last().is_none();
-        let parts =
-            Parts { store: self.store.clone(), observer: self.observer.clone(), clock: self.clock.clone() };
+        let parts = Parts {
+            store: self.store.clone(),
+            observer: self.observer.clone(),
+            clock: self.clock.clone(),
+            apply_gate: self.apply_gate.clone(),
+        };
         let replica = Arc::new(Replica::load(id, kind, parts, health.clone(), log.clone()).map_err(broken)?);
         // An older build may have applied the command that raised the level.
         replica.adopt_level();

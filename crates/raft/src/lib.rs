@@ -42,6 +42,7 @@ mod chunks;
 pub mod config;
 #[cfg(test)]
 mod conformance;
+pub mod cut;
 mod divergence;
 mod encoding;
 pub mod error;
@@ -68,6 +69,7 @@ mod recent;
 mod recovery;
 mod replica;
 mod restart;
+pub mod seed;
 pub mod shard;
 mod spans;
 pub mod status;

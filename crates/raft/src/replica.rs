@@ -1,5 +1,6 @@
 //! A shard's applied state on this node: written by the applier, read by everything else.
 
+use crate::cut::ApplyGate;
 use crate::encoding::{Checkpoint, decode_stored_membership};
 use crate::health::Health;
 use crate::log_store::{LogStore, blocking};
@@ -23,6 +24,7 @@ pub(crate) struct Replica {
     pub observer: Arc<dyn Observer>,
     pub health: Arc<Health>,
     pub log: LogStore,
+    pub apply_gate: Arc<ApplyGate>,
     pub machine: Mutex<machine::Shard>,
     pub membership: Mutex<StoredMembership>,
     pub progress: watch::Sender<Progress>,
@@ -60,6 +62,7 @@ pub(crate) struct Parts {
     pub store: Arc<dyn Store>,
     pub observer: Arc<dyn Observer>,
     pub clock: Arc<dyn Clock>,
+    pub apply_gate: Arc<ApplyGate>,
 }
 
 impl Replica {
@@ -71,7 +74,7 @@ impl Replica {
         health: Arc<Health>,
         log: LogStore,
     ) -> Result<Self, String> {
-        let Parts { store, observer, clock } = parts;
+        let Parts { store, observer, clock, apply_gate } = parts;
         let rows = store.state(shard).map_err(|error| health.read_failed(&error))?;
         let machine = machine::Shard::load(kind, &rows).map_err(|broken| broken.to_string())?;
         let applied = store.shard_marks(shard).map_err(|error| health.read_failed(&error))?.applied;
@@ -101,6 +104,7 @@ impl Replica {
             observer,
             health,
             log,
+            apply_gate,
             stored_to: AtomicU64::new(progress.high_watermark.0),
             progress: watch::Sender::new(progress),
             purge_wanted: Mutex::new(machine.purge_to()),
@@ -153,7 +157,7 @@ impl Replica {
         }
         let purge = *wanted;
         drop(wanted);
-        purge.filter(|purge| self.may_purge(*purge))
+        purge.filter(|purge| !self.apply_gate.is_pinned() && self.may_purge(*purge))
     }
 
     /// The audit that a leader should propose now. Returned once per index.
@@ -222,6 +226,7 @@ pub(crate) fn progress_of(machine: &machine::Shard) -> Progress {
         progress.last_stable = partition.last_stable_offset();
         progress.log_start = partition.log_start();
         progress.entries_start = partition.entries_start();
+        progress.compacted_end = partition.compacted_end();
     }
     progress
 }

@@ -44,6 +44,8 @@ pub struct Progress {
     pub log_start: Offset,
     /// The first offset that is read from the log. Earlier records are in chunks.
     pub entries_start: Offset,
+    /// Compaction may have removed records below this offset.
+    pub compacted_end: Offset,
     /// The hash chain after the last entry.
     pub chain: u128,
 }

@@ -29,6 +29,7 @@
 pub mod aside;
 #[cfg(feature = "rocks")]
 mod ballast;
+pub mod bucket;
 #[cfg(feature = "rocks")]
 mod checks;
 pub mod chunks;
@@ -88,6 +89,7 @@ mod wal;
 mod watchdog;
 pub mod write;
 
+pub use bucket::{Bucket, BucketError, MemoryBucket, PutMode};
 pub use chunks::{ChunkCopy, ChunkError, ChunkReader, ChunkWriter, Chunks};
 pub use config::Config;
 pub use error::{OpenError, ReadError, WriteError};

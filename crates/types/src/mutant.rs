@@ -81,6 +81,7 @@ mutants! {
     RecoveryReusesIds = "recovery_reuses_ids": "a recovered controller issues ids that its lost replicas may have issued",
     RecoveryIgnoresMarkers = "recovery_ignores_markers": "a forced recovery aborts a transaction that a survivor has committed",
     RecoveryKeepsOffsets = "recovery_keeps_offsets": "a group's offset stays beyond the end of a recovered partition",
+    CutWithoutHold = "cut_without_hold": "the nodes record their positions for a restore point at different times",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

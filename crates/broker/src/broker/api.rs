@@ -96,6 +96,7 @@ macro_rules! listed_by {
 }
 
 mod access;
+mod archive;
 mod browse;
 mod cluster;
 mod compaction;

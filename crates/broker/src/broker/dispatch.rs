@@ -71,6 +71,7 @@ impl Broker {
             .or_else(|| message.route(recovery::HANDLERS, &*self.recovery))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
             .or_else(|| message.route(chunks::HANDLERS, &*self.chunks))
+            .or_else(|| message.route(crate::archive::HANDLERS, &*self.archiver))
             .or_else(|| message.route(compaction::HANDLERS, &*self.compactor))
             .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
             .or_else(|| message.route(browse::HANDLERS, &self.browser))

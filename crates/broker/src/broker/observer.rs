@@ -115,6 +115,7 @@ impl Observer for BrokerObserver {
                 entry.command,
                 Some(
                     Command::Seal(_)
+                        | Command::SealRemote(_)
                         | Command::DropChunks { .. }
                         | Command::Trim { .. }
                         | Command::TrimKeepingIds { .. }

@@ -124,7 +124,7 @@ async fn open_range(
         .any(|point| matches!(point, Point::At(offset) if *offset < visible.start.get()));
     let max_bytes = READ_MAX_BYTES.min(BUFFER_BYTES / query.partitions.len());
     let compacted_to =
-        if progress.entries_start > progress.log_start { progress.entries_start } else { Offset(0) };
+        if progress.compacted_end > progress.log_start { progress.compacted_end } else { Offset(0) };
     let extent =
         Extent { visible, selected, high_watermark: progress.high_watermark, compacted_to, is_trimmed };
     Ok((extent, RangeReader { shard, isolation, is_backward, unread, max_bytes, window: 1 }, time))

@@ -128,7 +128,7 @@ impl ChunkReplicator {
 }
 
 fn has_sealed(shard: &Shard) -> bool {
-    shard.read(|state| state.partition().is_some_and(|partition| partition.chunks().last_id().is_some()))
+    shard.read(|state| state.partition().is_some_and(|partition| partition.chunks().local().next().is_some()))
 }
 
 /// Accesses chunk files on the pool. It waits if the queue is full, because an error would discard a partial copy.

@@ -28,7 +28,7 @@ pub(super) enum Scope {
 
 impl Goal {
     pub fn is_reached(self, partition: &Partition) -> bool {
-        partition.sealed_to() >= self.end
+        partition.dirty_start() >= self.end
             && !partition
                 .chunks()
                 .iter()

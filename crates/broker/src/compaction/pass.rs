@@ -140,7 +140,9 @@ impl Guard<'_> {
                 Ok((batches, next)) if next > from => return Ok((batches, next)),
                 // A trim has overtaken the read, or the batch is not readable yet.
                 Ok(_) => {}
-                Err(overloaded @ fetch::Error::Overloaded(_)) => error = overloaded,
+                Err(retriable @ (fetch::Error::Overloaded(_) | fetch::Error::Downloading { .. })) => {
+                    error = retriable
+                }
                 Err(other) => return Err(other.into()),
             }
             tokio::time::sleep(READ_BACKOFF).await;
@@ -154,7 +156,7 @@ impl Pass<'_> {
         let guard = self.guard;
         let chunk_bytes = guard.compactor.core.config.compaction.chunk_bytes.0;
         let end = self.map_keys(end).await?;
-        let chunks: Vec<Chunk> = guard.led.read(|partition| partition.chunks().iter().copied().collect());
+        let chunks: Vec<Chunk> = guard.led.read(|partition| partition.chunks().local().copied().collect());
         let mut rest = chunks.as_slice();
         while !rest.is_empty() {
             let (group, later) = rest.split_at(joinable(rest, chunk_bytes));
@@ -168,7 +170,33 @@ impl Pass<'_> {
             }
             rest = later;
         }
-        self.seal_log(end, chunk_bytes).await
+        if self.replace_remote(end).await? { self.seal_log(end, chunk_bytes).await } else { Ok(()) }
+    }
+
+    /// Replaces the remote chunks below `end`, which are from before the topic was compacted, by local ones. Returns
+    /// whether none remains.
+    async fn replace_remote(&mut self, end: Offset) -> Result<bool, Error> {
+        while let Some(chunk) = self.guard.led.read(|partition| partition.chunks().remote().next().copied()) {
+            if chunk.end > end {
+                return Ok(false);
+            }
+            let log_start = self.guard.led.read(Partition::log_start);
+            self.rewriter.lock().filter.log_start = log_start;
+            let mut from = chunk.start.max(log_start);
+            self.step(move |rewriter| rewriter.start_output(from)).await?;
+            while from < chunk.end {
+                let (batches, next) = self.guard.read_log(from, chunk.end).await?;
+                let now = self.guard.now();
+                self.step(move |rewriter| {
+                    batches.iter().try_for_each(|batch| rewriter.write(batch, now, CHUNK_MAX_BYTES))
+                })
+                .await?;
+                from = next;
+            }
+            self.step(move |rewriter| rewriter.finish_output(chunk.end)).await?;
+            self.seal(&[chunk]).await?;
+        }
+        Ok(true)
     }
 
     /// Maps the keys of the unsealed records below `end`. Returns the end of the mapped range, which is lower if the map is
@@ -176,7 +204,10 @@ impl Pass<'_> {
     async fn map_keys(&self, end: Offset) -> Result<Offset, Error> {
         let core = &self.guard.compactor.core;
         let (keys_max, seed) = (core.config.compaction.map_bytes.0 / BYTES_PER_KEY, core.random.bits());
-        let mut from = self.guard.led.read(Partition::sealed_to);
+        let mut from = self.guard.led.read(Partition::dirty_start);
+        // A remote chunk is replaced as a whole, so the map must fit the first one.
+        let first_remote = self.guard.led.read(|partition| partition.chunks().remote().next().copied());
+        let keys_max = keys_max.max(first_remote.map_or(0, |chunk| chunk.records));
         while from < end {
             let (batches, next) = self.guard.read_log(from, end).await?;
             let step = self.step(move |rewriter| {
@@ -278,13 +309,15 @@ impl Pass<'_> {
         let sealed_to = end.max(guard.led.read(Partition::sealed_to));
         let remove = replaced.iter().map(|chunk| chunk.id).collect();
         let now = guard.now();
-        if replaced.is_empty() {
+        let (entries_start, dirty_start) =
+            guard.led.read(|partition| (partition.entries_start(), partition.dirty_start()));
+        if end > dirty_start {
             // The log has served the deleted values while the files were written and copied.
             for chunk in &mut add {
                 chunk.oldest_tombstone = chunk.oldest_tombstone.map(|written_at| written_at.max(now));
             }
         }
-        let seal = Seal { remove, add, sealed_to, entries_start: sealed_to, now };
+        let seal = Seal { remove, add, sealed_to, entries_start: end.max(entries_start), now };
         let outcome = guard.commit("seal", Command::Seal(seal)).await?;
         if let Outcome::SealRefused(refusal) = outcome {
             self.rewriter.lock().finished = proposed;

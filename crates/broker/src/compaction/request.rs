@@ -140,10 +140,10 @@ impl Compactor {
         let goal = requested.map_or(limit, |goal| goal.within(limit));
         let status = led.read(|partition| CompactionStatus {
             is_done: goal.is_reached(partition),
-            compacted_to: partition.sealed_to(),
+            compacted_to: partition.dirty_start(),
             end_offset: partition.next_offset(),
-            chunks: partition.chunks().len() as u32,
-            compacted_bytes: partition.chunks().bytes(),
+            chunks: partition.chunks().local().count() as u32,
+            compacted_bytes: partition.chunks().local_bytes(),
         });
         if status.is_done {
             return Ok(Progress { goal, status });

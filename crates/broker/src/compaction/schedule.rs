@@ -124,13 +124,13 @@ impl Compactor {
         if !led.read(|partition| tombstones.is_reached(partition)) {
             return Some("tombstones");
         }
-        let (start, stable) = led.read(|partition| (partition.sealed_to(), partition.last_stable_offset()));
+        let (start, stable) = led.read(|partition| (partition.dirty_start(), partition.last_stable_offset()));
         if start >= stable {
             return None;
         }
         let oldest = self.oldest_dirty_time(target, led, start).await;
         let is_late = oldest <= self.time_ago(led.max_lag);
-        let threshold = led.read(|partition| partition.chunks().bytes()).max(config.min_dirty_bytes.0);
+        let threshold = led.read(|partition| partition.chunks().local_bytes()).max(config.min_dirty_bytes.0);
         let is_dirty = |end: Offset| led.read(|partition| dirty_bytes_below(partition, end)) >= threshold;
         if !is_late && !is_dirty(stable) {
             return None;
@@ -202,5 +202,6 @@ pub(super) fn dirty_bytes_below(partition: &Partition, end: Offset) -> u64 {
     let purged = partition.purge_to().map_or(0, |purge| purge.index_rows_below.get());
     let logged = partition.next_offset().get().saturating_sub(purged).max(1);
     let dirty = end.get().saturating_sub(partition.sealed_to().get());
-    (u128::from(partition.log_bytes()) * u128::from(dirty) / u128::from(logged)) as u64
+    let in_log = (u128::from(partition.log_bytes()) * u128::from(dirty) / u128::from(logged)) as u64;
+    in_log.saturating_add(partition.chunks().remote_bytes())
 }

@@ -46,6 +46,10 @@ pub(crate) struct Notices {
     pub cut_links: Mutex<BTreeSet<NodeId>>,
     /// The replicas that have not been in sync since the start. `None` until that is known.
     pub catching_up: Mutex<Option<usize>>,
+    /// Why this node cannot archive or restore a shard.
+    pub archive_problems: Mutex<BTreeMap<ShardId, String>>,
+    /// The first replicas of restored topics on this node. Only a complete one may start.
+    pub seeds: Mutex<BTreeMap<ShardId, Seeding>>,
 }
 
 impl Notices {
@@ -59,6 +63,15 @@ impl Notices {
     pub fn broken_cause(&self, shard: ShardId) -> Option<BrokenCause> {
         self.broken.lock().get(&shard).map(|(cause, _)| *cause)
     }
+}
+
+/// How far the first replica of a restored partition is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Seeding {
+    Waiting,
+    /// Its rows are being written, so they must not be deleted now.
+    Running,
+    Complete,
 }
 
 /// The highest usage of one limit on a node.

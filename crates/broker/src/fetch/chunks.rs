@@ -7,8 +7,8 @@ use super::source::{ReadRequest, Stored, ensure_running};
 use super::{Error, FetchedBatch, Reader};
 use crate::routes::RouteError;
 use flotilla_raft::Shard;
-use flotilla_store::{ChunkError, ChunkReader};
-use flotilla_types::chunk::Seek;
+use flotilla_store::ChunkError;
+use flotilla_types::chunk::{SealedBatch, Seek};
 use flotilla_types::{Chunk, Offset, TimestampMs};
 
 /// The limit on the attempts of a read that seals keep overtaking. After that the client retries.
@@ -29,7 +29,8 @@ pub(super) fn sealed_end(shard: &Shard) -> Offset {
 pub(super) fn max_timestamp(shard: &Shard) -> Option<(Offset, TimestampMs)> {
     shard.read(|state| {
         let partition = state.partition()?;
-        let highest = partition.chunks().iter().filter_map(|chunk| chunk.max_timestamp).max()?;
+        let sealed = partition.chunks().iter().take_while(|chunk| chunk.end <= partition.entries_start());
+        let highest = sealed.filter_map(|chunk| chunk.max_timestamp).max()?;
         Some((partition.entries_start(), highest))
     })
 }
@@ -80,6 +81,12 @@ impl Reader {
         request: ReadRequest,
         seek: Seek,
     ) -> Result<Option<Stored>, Error> {
+        if shard.read(|state| state.partition().is_some_and(|partition| is_remote(partition, &chunk))) {
+            return match self.read_remote(chunk, request, seek).await {
+                Err(_) if !is_listed(shard, &chunk) => Ok(None),
+                result => result.map(Some),
+            };
+        }
         let files = self.serving().map_err(RouteError::Quarantined)?.store.chunks();
         let work = move || collect(files.read(request.shard, &chunk, seek)?, request, chunk.end);
         let result = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
@@ -123,12 +130,20 @@ fn can_match(chunk: &Chunk, seek: Seek) -> bool {
         }
 }
 
+fn is_remote(partition: &flotilla_machine::partitions::Partition, chunk: &Chunk) -> bool {
+    partition.chunks().get(chunk.id).is_some_and(|listed| partition.chunks().is_remote(listed))
+}
+
 fn is_listed(shard: &Shard, chunk: &Chunk) -> bool {
     shard.read(|state| state.partition().is_some_and(|partition| partition.chunks().get(chunk.id).is_some()))
 }
 
-/// Takes batches within the request's limits from a chunk that ends at `end`. Blocks on the disk.
-fn collect(reader: ChunkReader, request: ReadRequest, end: Offset) -> Result<Stored, ChunkError> {
+/// Takes batches within the request's limits from `reader`, which has all batches up to `end`.
+pub(super) fn collect<E>(
+    reader: impl Iterator<Item = Result<SealedBatch, E>>,
+    request: ReadRequest,
+    end: Offset,
+) -> Result<Stored, E> {
     let (mut stored, mut bytes) = (Stored { sparse_end: end, ..Stored::default() }, 0);
     for sealed in reader {
         let batch = sealed?.batch;

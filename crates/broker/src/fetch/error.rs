@@ -75,6 +75,22 @@ pub enum Error {
         /// The store's error.
         why: String,
     },
+    /// The archive is unavailable, or the object of a remote chunk is missing or corrupt.
+    #[error("offsets {start} to {end} cannot be read from the archive: {why}")]
+    Archive {
+        /// The chunk's first offset.
+        start: Offset,
+        /// The offset after the chunk.
+        end: Offset,
+        /// The bucket's error, which names the object.
+        why: String,
+    },
+    /// A read from the archive continues in the background.
+    #[error("offset {at} is being downloaded from the archive")]
+    Downloading {
+        /// The requested offset.
+        at: Offset,
+    },
     /// The store could not read.
     #[error(transparent)]
     Store(#[from] ReadError),
@@ -102,10 +118,10 @@ impl Describe for Error {
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(50))
             }
             Self::TooManyPartitions { .. } => Failure::new(Reason::InvalidArgument, message),
-            Self::Overloaded(_) => {
+            Self::Overloaded(_) | Self::Downloading { .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(Duration::from_millis(100))
             }
-            Self::Corrupt { .. } | Self::Chunk { .. } | Self::Store(_) => {
+            Self::Corrupt { .. } | Self::Chunk { .. } | Self::Archive { .. } | Self::Store(_) => {
                 Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
             }
         }

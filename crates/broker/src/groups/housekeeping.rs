@@ -38,6 +38,12 @@ impl GroupCoordinator {
     /// Groups that were empty for longer than offsets are kept go, and offsets of topics that no member of their group
     /// has subscribed to for as long.
     pub(crate) async fn expire_offsets(&self) {
+        if self
+            .read_controller(|controller| controller.settings().contains_key(crate::routes::RESTORED_BELOW))
+            == Ok(true)
+        {
+            return;
+        }
         let retention_ms = self.config.groups.offsets_expiry.as_millis() as u64;
         for id in self.local.memory.led() {
             let Some(shard) = self.led_coordinator(id) else { continue };

@@ -206,6 +206,7 @@ mod tests {
         let config = TopicSettings::default();
         let name = |number: usize| TopicName::new(&format!("t{number:05}")).unwrap();
         let route = |number: usize| TopicRoute {
+            is_restoring: false,
             name: name(number),
             id: TopicId(number as u64),
             config: config.clone(),

@@ -7,15 +7,18 @@
 use super::MembershipManager;
 use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
+use crate::core::notices::Seeding;
 use crate::fetch::tail::Tail;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups;
-use flotilla_machine::controller::{Command as ControllerCommand, Controller, NodeSpec, ShardFate};
+use flotilla_machine::controller::{
+    Command as ControllerCommand, Controller, NodeSpec, ShardFate, topic_restore_setting,
+};
 use flotilla_machine::partitions::{Partition, Settings};
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Error, Host, Shard};
 use flotilla_store::ReplicaRecord;
-use flotilla_types::{Generation, Monotonic, Mutant, NodeId, ReplicaId, ShardId, StoreId, planted};
+use flotilla_types::{Generation, Monotonic, Mutant, NodeId, ReplicaId, ShardId, StoreId, TopicId, planted};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +93,14 @@ impl Reconciler {
                 .filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))
                 .map(|c| wanted(c, own))
         });
-        let Some(wanted) = known else { return };
+        let Some(mut wanted) = known else { return };
+        let unseeded =
+            controller.read(|s| s.controller().map(|c| restored_replicas(c, own))).unwrap_or_default();
+        for shard in unseeded.keys().filter(|shard| serving.host.shard(**shard).is_none()) {
+            if self.core.notices.seeds.lock().get(shard) != Some(&Seeding::Complete) {
+                wanted.remove(shard);
+            }
+        }
         self.start_missing(&serving.host, &wanted).await;
         self.remove_unwanted(&serving.host, &controller, &wanted).await;
         self.configure_led(&serving.host, &wanted);
@@ -143,6 +153,7 @@ impl Reconciler {
             }
             let fate = controller.read(|s| s.controller().map_or(ShardFate::Unknown, |c| c.fate(shard)));
             let tombstone = match fate {
+                _ if self.core.notices.seeds.lock().get(&shard) == Some(&Seeding::Running) => continue,
                 ShardFate::Deleted => None,
                 ShardFate::Placed => match self.removed_generation(host, controller, shard) {
                     Some(generation) => Some(generation),
@@ -298,6 +309,33 @@ fn wanted(controller: &Controller, node: NodeId) -> BTreeMap<ShardId, Wanted> {
         Some((shard, Wanted { generation, founders }))
     });
     wanted.collect()
+}
+
+/// The first replicas of restored topics that a node must run, with their topic and partition number. They start from the
+/// archive, not empty.
+pub(crate) fn restored_replicas(
+    controller: &Controller,
+    node: NodeId,
+) -> BTreeMap<ShardId, (TopicId, usize)> {
+    let mut replicas = BTreeMap::new();
+    if !controller
+        .settings()
+        .keys()
+        .any(|name| name.starts_with(flotilla_machine::controller::TOPIC_RESTORE_PREFIX))
+    {
+        return replicas;
+    }
+    let wanted = wanted(controller, node);
+    for topic in controller.topics().values() {
+        if controller.settings().contains_key(&topic_restore_setting(topic.id)) {
+            for (number, placed) in topic.partitions.iter().enumerate() {
+                if wanted.get(&placed.shard).is_some_and(|wanted| wanted.generation == Generation::FIRST) {
+                    replicas.insert(placed.shard, (topic.id, number));
+                }
+            }
+        }
+    }
+    replicas
 }
 
 fn comma_separated(ids: impl Iterator<Item = impl ToString>) -> String {

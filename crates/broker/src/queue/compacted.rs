@@ -19,11 +19,11 @@ impl QueueManager {
         for (partition, placed) in route.partitions.iter().enumerate() {
             let Some(shard) = self.shard(placed.shard) else { continue };
             let progress = shard.progress();
-            if progress.entries_start > progress.log_start {
+            if progress.compacted_end > progress.log_start {
                 return Err(Error::HasChunks {
                     topic: topic.clone(),
                     partition,
-                    end: progress.entries_start,
+                    end: progress.compacted_end,
                 });
             }
         }

@@ -129,7 +129,7 @@ pub(super) fn offsets_beyond<'a>(
 }
 
 /// A coordinator remembers the outcome of an id's last transaction only.
-fn decision(coordinator: &Coordinator, key: &TransactionKey) -> Option<bool> {
+pub(crate) fn decision(coordinator: &Coordinator, key: &TransactionKey) -> Option<bool> {
     let known = coordinator.transactions().get(&key.id)?;
     known.state().decided().filter(|_| known.producer() == key.producer && known.epoch() == key.epoch.next())
 }
@@ -269,7 +269,7 @@ impl RecoveryManager {
             state
                 .partition()
                 .into_iter()
-                .flat_map(|partition| partition.chunks().iter())
+                .flat_map(|partition| partition.chunks().local())
                 .copied()
                 .filter(is_near)
                 .collect()

@@ -23,7 +23,7 @@ declare_request! {
     wire: Wire::new("ListChunks", "ChunkPage"),
     handle: |request, recovery: &RecoveryManager| -> Vec<Chunk> {
         let state = recovery.replay(&*recovery.running_shard(request.shard)?)?.state;
-        Ok(state.partition().map(|partition| page(partition.chunks().iter_from(request.from))).unwrap_or_default())
+        Ok(state.partition().map(|partition| page(partition.chunks().local_from(request.from))).unwrap_or_default())
     }
 }
 

@@ -155,7 +155,7 @@ impl Repairer {
     }
 
     fn chunk_from(&self, shard: ShardId, from: Offset) -> Option<Chunk> {
-        self.shard(shard)?.read(|state| state.partition()?.chunks().iter_from(from).next().copied())
+        self.shard(shard)?.read(|state| state.partition()?.chunks().local_from(from).next().copied())
     }
 
     fn chunk_position(&self, shard: ShardId, next: Offset) -> Option<Position> {

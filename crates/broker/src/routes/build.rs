@@ -1,10 +1,14 @@
 //! Makes the table anew whenever intent or a leader changes, sharing what stayed the same.
 
-use super::{DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, Routes, TopicRoute};
-use flotilla_machine::controller::{Controller, Member, MemberState, NodeState, ReplicaSet, Topic};
+use super::{
+    DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, RESTORED_BELOW, Routes, TopicRoute,
+};
+use flotilla_machine::controller::{
+    Controller, Member, MemberState, NodeState, ReplicaSet, TOPIC_RESTORE_PREFIX, Topic,
+};
 use flotilla_raft::KnownLeaders;
 use flotilla_types::{LogIndex, NodeId, ShardId, TopicName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What a table is made of besides intent.
@@ -38,8 +42,14 @@ impl Routes {
         let topic_defaults: BTreeMap<_, _> = settings
             .filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT_PREFIX)?.to_owned(), value.clone())))
             .collect();
+        let restored_below =
+            controller.settings().get(RESTORED_BELOW).and_then(|index| index.parse().ok()).unwrap_or(0);
+        let restoring =
+            controller.settings().keys().filter_map(|name| name.strip_prefix(TOPIC_RESTORE_PREFIX));
+        let restoring: BTreeSet<u64> = restoring.filter_map(|id| id.parse().ok()).collect();
         let topics = controller.topics().iter().map(|(name, topic)| {
-            let new = route(name, topic, source.leaders, &topic_defaults);
+            let is_restoring = topic.id.get() < restored_below || restoring.contains(&topic.id.get());
+            let new = TopicRoute { is_restoring, ..route(name, topic, source.leaders, &topic_defaults) };
             let old = before.topics.get(name).filter(|old| ***old == new);
             (name.clone(), old.cloned().unwrap_or_else(|| Arc::new(new)))
         });
@@ -121,6 +131,7 @@ fn route(
         kafka,
         labels: topic.labels.clone(),
         created_at: topic.created_at,
+        is_restoring: false,
         partitions: partitions.collect(),
     }
 }

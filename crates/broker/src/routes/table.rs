@@ -93,6 +93,8 @@ pub struct TopicRoute {
     pub labels: BTreeMap<String, String>,
     /// When it was made.
     pub created_at: TimestampMs,
+    /// Whether it was restored and is read-only. Until the restore is finished, nothing deletes or delivers its records.
+    pub is_restoring: bool,
     /// By number.
     pub partitions: Vec<PartitionRoute>,
 }

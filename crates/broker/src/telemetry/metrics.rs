@@ -268,6 +268,22 @@ flotilla_types::metrics! {
         register("flotilla_retention_waiting_partitions", "Partitions led by this node whose retention waits for the controller to confirm the topic's settings");
     compaction_failing_partitions: Gauge =
         register("flotilla_compaction_failing_partitions", "Partitions led by this node that need compaction and whose last pass failed");
+    archive_uploaded_bytes: Counter =
+        register_with_unit("flotilla_archive_uploaded", "Bytes of chunks and backups that this node uploaded", Unit::Bytes);
+    archive_downloaded_bytes: Counter =
+        register_with_unit("flotilla_archive_downloaded", "Bytes that this node downloaded for remote reads", Unit::Bytes);
+    archive_errors: Counter = register("flotilla_archive_errors", "Uploads, remote reads, rounds and sweeps that failed");
+    archive_unsealed_bytes: Gauge = register_with_unit(
+        "flotilla_archive_unsealed", "Estimated bytes of the partitions led here that are not in remote chunks", Unit::Bytes);
+    archive_remote_bytes: Gauge =
+        register_with_unit("flotilla_archive_remote", "Size of the remote chunks of the partitions led here", Unit::Bytes);
+    archive_point_age_seconds: Gauge = register_with_unit(
+        "flotilla_archive_point_age", "Age of the last complete restore point, or of the archive if it has none", Unit::Seconds);
+    archive_interval_seconds: Gauge =
+        register_with_unit("flotilla_archive_interval", "Interval between restore points; 0 without an archive", Unit::Seconds);
+    archive_hold_seconds: Seconds =
+        register_with_unit("flotilla_archive_hold", "How long this node applied no entries for a restore point", Unit::Seconds);
+    archive_deleted_objects: Counter = register("flotilla_archive_deleted_objects", "Expired objects that this node deleted");
     missing_chunks: Gauge =
         register("flotilla_missing_chunks", "Listed chunks that are missing or damaged on this node");
     chunk_copied_bytes: Counter =

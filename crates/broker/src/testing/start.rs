@@ -24,14 +24,26 @@ pub struct Setup {
     pub forward: Arc<dyn Forward>,
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
+    pub bucket: Option<Arc<dyn flotilla_store::Bucket>>,
 }
 
 impl Setup {
     /// Starts a node that does not require authentication and runs blocking work on the calling thread.
     #[crate::boxed]
     pub async fn start(self) -> Result<(Arc<Host>, Arc<Broker>), flotilla_raft::Error> {
-        let Self { config, raft, nodes, store, registration, observer, transport, forward, clock, random } =
-            self;
+        let Self {
+            config,
+            raft,
+            nodes,
+            store,
+            registration,
+            observer,
+            transport,
+            forward,
+            clock,
+            random,
+            bucket,
+        } = self;
         let Identity { cluster, node: id, .. } = *store.identity();
         let host = Host::start(
             raft,
@@ -62,6 +74,7 @@ impl Setup {
             requires_auth: false,
             is_exposed: false,
             max_batch_bytes: usize::MAX,
+            bucket,
         };
         Ok((host, Broker::start(config, parts).await?))
     }

@@ -68,6 +68,16 @@ pub enum Command {
         /// Random, chosen by the proposer: a repeat of the same request gets the same answer. 0 = none.
         request: u128,
     },
+    /// Like `CreateTopic`, and stores `source` in the [setting](super::topic_restore_setting) of the new topic.
+    RestoreTopic {
+        name: TopicName,
+        config: TopicSettings,
+        labels: BTreeMap<String, String>,
+        placement: Vec<Vec<NodeId>>,
+        now: TimestampMs,
+        request: u128,
+        source: String,
+    },
     /// Replaces a topic's settings and labels.
     UpdateTopic { topic: TopicId, config: TopicSettings, labels: BTreeMap<String, String> },
     /// Adds partitions at the end.
@@ -218,6 +228,7 @@ mod kind {
     pub const ALTER_QUOTA: u8 = 128;
     pub const SET_PASSWORD: u8 = 129;
     pub const CHANGE_KAFKA_RULE: u8 = 130;
+    pub const RESTORE_TOPIC: u8 = 131;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -256,6 +267,9 @@ impl Command {
             Self::RetireNode { node } => put!(out, kind::RETIRE_NODE, node),
             Self::CreateTopic { name, config, labels, placement, now, request } => {
                 put!(out, kind::CREATE_TOPIC, name, config, labels, placement, now, request);
+            }
+            Self::RestoreTopic { name, config, labels, placement, now, request, source } => {
+                put!(out, kind::RESTORE_TOPIC, name, config, labels, placement, now, request, source);
             }
             Self::UpdateTopic { topic, config, labels } => {
                 put!(out, kind::UPDATE_TOPIC, topic, config, labels);
@@ -320,6 +334,9 @@ impl Command {
             kind::RETIRE_NODE => take!(r, RetireNode { node }),
             kind::CREATE_TOPIC => {
                 take!(r, CreateTopic { name, config, labels, placement, now, request })
+            }
+            kind::RESTORE_TOPIC => {
+                take!(r, RestoreTopic { name, config, labels, placement, now, request, source })
             }
             kind::PLACE_COORDINATORS => take!(r, PlaceCoordinators { placement, now }),
             kind::UPDATE_TOPIC => take!(r, UpdateTopic { topic, config, labels }),

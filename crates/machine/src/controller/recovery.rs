@@ -75,7 +75,7 @@ impl Controller {
         Ok(())
     }
 
-    fn skip_ids(&mut self, at: LogIndex, changes: &mut ChangeSet) {
+    pub(super) fn skip_ids(&mut self, at: LogIndex, changes: &mut ChangeSet) {
         self.head.next_shard = ShardId(self.head.next_shard.get().saturating_add(SKIPPED_SHARDS));
         self.head.next_producer = ProducerId(self.head.next_producer.get().saturating_add(SKIPPED_PRODUCERS));
         let placed =

@@ -32,20 +32,30 @@ impl Settings {
             return Ok(Outcome::SettingSet);
         }
         let Some(value) = value else {
-            self.0.remove(name);
-            row::delete(changes, RowKind::Setting, name.as_bytes());
+            self.remove(name, changes);
             return Ok(Outcome::SettingSet);
         };
-        if value.len() > VALUE_MAX {
-            return Err(Refusal::LimitReached { what: "bytes of a setting", limit: VALUE_MAX as u64 });
-        }
-        if before.is_none() && self.0.len() >= SETTINGS_MAX {
-            return Err(Refusal::LimitReached { what: "settings", limit: SETTINGS_MAX as u64 });
-        }
+        self.check_capacity(name, value)?;
         let value = value.to_owned();
         row::put(changes, RowKind::Setting, name.as_bytes(), &value);
         self.0.insert(name.to_owned(), value);
         Ok(Outcome::SettingSet)
+    }
+
+    pub fn remove(&mut self, name: &str, changes: &mut ChangeSet) {
+        if self.0.remove(name).is_some() {
+            row::delete(changes, RowKind::Setting, name.as_bytes());
+        }
+    }
+
+    pub fn check_capacity(&self, name: &str, value: &str) -> Result<(), Refusal> {
+        if value.len() > VALUE_MAX {
+            return Err(Refusal::LimitReached { what: "bytes of a setting", limit: VALUE_MAX as u64 });
+        }
+        if !self.0.contains_key(name) && self.0.len() >= SETTINGS_MAX {
+            return Err(Refusal::LimitReached { what: "settings", limit: SETTINGS_MAX as u64 });
+        }
+        Ok(())
     }
 
     pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {

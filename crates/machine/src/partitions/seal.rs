@@ -1,7 +1,7 @@
 //! The commands that change a partition's list of chunks.
 
 use super::Partition;
-use super::chunks::{Chunks, Position};
+use super::chunks::{Chunks, Position, Tier};
 use crate::encoding::fields;
 use crate::outcome::Outcome;
 use crate::shard::Ruled;
@@ -48,7 +48,7 @@ pub enum SealRefusal {
     #[error("no chunk would cover offset {offset}")]
     Gap { offset: Offset },
     #[error(
-        "the partition would have {count} chunks, limit {limit}; raise broker.compaction.chunk_bytes or trim it"
+        "the partition would have {count} chunks, limit {limit}; raise broker.compaction.chunk_bytes or archive.chunk_bytes, or trim it"
     )]
     TooManyChunks { count: usize, limit: usize },
 }
@@ -68,7 +68,29 @@ impl Partition {
         self.chunks.position.sealed_to.max(self.head.log_start)
     }
 
-    pub(super) fn seal(&mut self, term: Term, seal: &Seal) -> Ruled {
+    /// The offset below which compaction may have removed records. It is the log start if there is none.
+    pub fn compacted_end(&self) -> Offset {
+        if !self.chunks.has_remote() {
+            return self.entries_start();
+        }
+        self.chunks.local().next_back().map_or(self.head.log_start, |chunk| chunk.end)
+    }
+
+    /// The first offset whose key no compaction pass has mapped.
+    pub fn dirty_start(&self) -> Offset {
+        let first_remote = self.chunks.has_remote().then(|| self.chunks.remote().next()).flatten();
+        first_remote.map_or(self.sealed_to(), |chunk| chunk.start.max(self.head.log_start))
+    }
+
+    /// The newest checkpoint from which the log and the chunks together have all records.
+    pub fn base_checkpoint(&self) -> Option<&super::Checkpoint> {
+        self.checkpoints.iter().rfind(|checkpoint| checkpoint.next_offset <= self.sealed_to())
+    }
+
+    pub(super) fn seal(&mut self, term: Term, seal: &Seal, tier: Tier) -> Ruled {
+        if tier == Tier::Local && !self.queues.is_empty() {
+            return Ruled::unchanged(Outcome::SealRefused(SealRefusal::QueueGroups));
+        }
         if let Err(refusal) = self.check_seal(term, seal) {
             return Ruled::unchanged(Outcome::SealRefused(refusal));
         }
@@ -79,7 +101,7 @@ impl Partition {
             self.chunks.remove(*id, changes);
         }
         for chunk in seal.add.iter().filter(|chunk| chunk.end > log_start) {
-            self.chunks.add(chunk, changes);
+            self.chunks.add(chunk, tier, changes);
         }
         let position = Position {
             entries_start: seal.entries_start,
@@ -109,9 +131,6 @@ impl Partition {
     }
 
     fn check_seal(&self, term: Term, seal: &Seal) -> Result<(), SealRefusal> {
-        if !self.queues.is_empty() {
-            return Err(SealRefusal::QueueGroups);
-        }
         let log_start = self.head.log_start;
         let sealed_to = seal.sealed_to.max(log_start);
         for (field, given, min, max) in [

@@ -35,7 +35,8 @@ impl Partition {
     /// The size of the retained records. Between the two checkpoints around the start, all records count as equally large.
     pub fn retained_bytes(&self) -> u64 {
         let in_log = self.head.bytes_logged.saturating_sub(self.bytes_logged_below(self.entries_start()));
-        in_log.saturating_add(self.chunks.bytes())
+        let also_in_log = self.chunks.iter_from(self.entries_start()).map(|chunk| chunk.bytes);
+        in_log.saturating_add(self.chunks.bytes().saturating_sub(also_in_log.fold(0, u64::saturating_add)))
     }
 
     /// The estimated part of [`Partition::bytes_logged`] that precedes `offset`.

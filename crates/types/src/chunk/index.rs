@@ -22,6 +22,11 @@ pub struct Block {
 }
 
 impl Block {
+    /// The offset after its last batch.
+    pub const fn end_offset(&self) -> Offset {
+        self.bounds.end
+    }
+
     /// Checks the block's content.
     pub fn verify(&self, content: &[u8]) -> Result<(), Error> {
         if xxh3_64(content) == self.checksum { Ok(()) } else { Err(Error::Block(self.bytes.start)) }

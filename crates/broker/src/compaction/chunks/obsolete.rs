@@ -25,7 +25,7 @@ impl AppliedList {
     pub fn of(shard: &Shard) -> Option<Self> {
         shard.read(|state| {
             let list = state.partition()?.chunks();
-            let chunks = list.iter().map(|chunk| (chunk.id, *chunk)).collect();
+            let chunks = list.local().map(|chunk| (chunk.id, *chunk)).collect();
             Some(Self { chunks, last_id: list.last_id(), applied: state.applied()? })
         })
     }
@@ -55,7 +55,7 @@ impl Obsolete {
     pub async fn delete_due(&self, core: &Core, shard: ShardId) -> Result<(), String> {
         let (now, mut due) = (core.clock.monotonic(), self.0.clone());
         due.retain(|_, (found_at, _)| now.since(*found_at) >= GRACE);
-        if due.is_empty() {
+        if due.is_empty() || core.serving()?.host.is_pinned() {
             return Ok(());
         }
         let store = core.serving()?.store.clone();

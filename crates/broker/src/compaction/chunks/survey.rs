@@ -21,10 +21,10 @@ declare_request! {
     }
 }
 
-/// The chunks in a replica's applied state, by offset.
+/// The local chunks in a replica's applied state, by offset.
 pub(crate) fn listed(shard: &Shard) -> Vec<Chunk> {
     shard.read(|state| {
-        state.partition().map_or_else(Vec::new, |partition| partition.chunks().iter().copied().collect())
+        state.partition().map_or_else(Vec::new, |partition| partition.chunks().local().copied().collect())
     })
 }
 

@@ -91,6 +91,22 @@ pub(super) async fn pull_at(
     Ok(())
 }
 
+/// Copies a chunk from the archive, which is the last source. Returns whether that succeeded.
+pub(super) async fn download(core: &Core, shard: ShardId, chunk: Chunk) -> bool {
+    let (Some(objects), Ok(serving)) = (&core.objects, core.serving()) else { return false };
+    if core.disk.state() == DiskState::Full {
+        return false;
+    }
+    let files = serving.store.chunks();
+    if let Err(error) = objects.download_chunk((&core.pool, &files), (shard, shard), chunk).await {
+        tracing::debug!(%shard, %error, "cannot copy a chunk from the archive");
+        return false;
+    }
+    core.notices.chunks.resolve(shard, chunk.id);
+    core.notices.chunks.notify(shard, Change::Files);
+    true
+}
+
 /// Returns at least one byte, after the throttle time.
 async fn read_range(core: &Core, source: NodeId, request: &ReadChunk) -> Result<Vec<u8>, String> {
     let timeout = core.peers.timeout;

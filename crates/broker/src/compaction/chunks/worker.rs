@@ -2,7 +2,7 @@
 
 use super::obsolete::{AppliedList, Obsolete};
 use super::survey::{complete_nodes, is_listed};
-use super::transfer::{Rate, pull_at};
+use super::transfer::{Rate, download, pull_at};
 use super::{ChunkReplicator, SWEEP_INTERVAL, with_files};
 use crate::core::control::replicas::other_replicas;
 use crate::core::damage::Change;
@@ -189,6 +189,7 @@ impl Worker {
             }
             match pull_at(core, self.shard, chunk, &self.sources(shard), Rate::CatchUp, |_| {}).await {
                 Ok(()) => has_advanced = true,
+                Err(_) if download(core, self.shard, chunk).await => has_advanced = true,
                 Err(why) => failure = Some((chunk, why)),
             }
         }

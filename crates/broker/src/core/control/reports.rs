@@ -17,6 +17,9 @@ use std::time::Duration;
 /// A node that takes longer to report counts as unresponsive.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The most shards with archive problems that one report names.
+const ARCHIVE_PROBLEMS_MAX: usize = 20;
+
 /// A node's report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
@@ -71,6 +74,12 @@ pub(crate) struct NodeReport {
     /// Its partitions whose retention waits for the controller. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_retention: Option<Unconfirmed>,
+    /// Its `archive.url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_url: Option<String>,
+    /// Why it cannot archive or restore some shards.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub archive_problems: BTreeMap<ShardId, String>,
     /// The version of its build. Absent from older nodes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
@@ -136,7 +145,10 @@ impl Core {
             self.past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
         let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
+        let archive_problems = self.notices.archive_problems.lock().clone();
         NodeReport {
+            archive_url: self.objects.as_ref().map(|objects| objects.url().to_owned()),
+            archive_problems: archive_problems.into_iter().take(ARCHIVE_PROBLEMS_MAX).collect(),
             incomplete: incomplete.map(|shard| shard.id()).collect(),
             disk_resume_free: Some(self.config.disk.resume_free(usage.total)),
             controller: led.iter().find(|shard| !wanted(shard.id())).and_then(|shard| self.led_state(shard)),

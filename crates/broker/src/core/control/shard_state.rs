@@ -62,10 +62,10 @@ pub struct Compacted {
 impl Compacted {
     pub(super) fn of(partition: &Partition) -> Option<Self> {
         let chunks = partition.chunks();
-        (!chunks.is_empty()).then(|| Self {
-            end: partition.sealed_to(),
-            chunks: chunks.len() as u32,
-            bytes: chunks.bytes(),
+        chunks.local().next().map(|_| Self {
+            end: partition.compacted_end(),
+            chunks: chunks.local().count() as u32,
+            bytes: chunks.local_bytes(),
         })
     }
 }

@@ -1,0 +1,221 @@
+//! A restore point: the position of every shard at one instant, and where the history up to it is.
+
+use super::Error;
+use super::piece::Location;
+use crate::core::objects::Objects;
+use bytes::Bytes;
+use flotilla_store::bucket::Cause;
+use flotilla_store::{BucketError, PutMode};
+use flotilla_types::{
+    Compression, FeatureLevel, LogId, LogIndex, PartitionId, ShardId, TimestampMs, TopicId, TopicName,
+    compression,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64;
+
+const DIRECTORY: &str = "points";
+/// Twice the size of a point with the most partitions that a cluster can have.
+const DECODED_MAX_BYTES: usize = 256 << 20;
+/// A create-only PUT is not retried by the bucket, because a retry could conflict with the first attempt.
+const CREATE_ATTEMPTS: usize = 3;
+/// The most partial shards that a summary names.
+const NAMED_MAX: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Point {
+    pub level: FeatureLevel,
+    pub number: u64,
+    /// Never below the time of the previous point.
+    pub time: TimestampMs,
+    pub topics: Vec<PointTopic>,
+    pub coordinators: Vec<ShardId>,
+    pub shards: BTreeMap<ShardId, ShardBackup>,
+    /// Why these shards are absent from `shards`, or have an earlier state there.
+    pub partial: BTreeMap<ShardId, String>,
+    /// The newest complete point up to this one.
+    pub last_complete: Option<u64>,
+    /// The last point of each topic that was deleted or excluded within the retention.
+    pub removed: Vec<RemovedTopic>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PointTopic {
+    pub name: TopicName,
+    pub id: TopicId,
+    pub partitions: Vec<ShardId>,
+    /// False if the topic's `archive` setting excludes its partitions.
+    pub is_archived: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RemovedTopic {
+    pub name: TopicName,
+    pub last_point: u64,
+    pub time: TimestampMs,
+}
+
+/// A shard's history: a chain of pieces that starts with a checkpoint, or with the first entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShardBackup {
+    /// The point at which the shard had this state.
+    pub point: u64,
+    /// The point and the time at which the chain started.
+    pub first_point: u64,
+    pub started_at: TimestampMs,
+    pub base: Option<LogIndex>,
+    pub last: LogId,
+    /// The hash chain after `last`.
+    pub chain: u128,
+    /// The newest piece.
+    pub head: Location,
+}
+
+/// What an operator needs to select a restore point.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PointSummary {
+    /// Increases with each point of a cluster.
+    pub number: u64,
+    /// When the cluster had this state.
+    pub time: TimestampMs,
+    /// The archived topics.
+    pub topics: u32,
+    /// Their partitions.
+    pub partitions: u32,
+    /// The shards that are absent or outdated. 0 in a complete point.
+    pub partial_shards: u32,
+    /// The first of them, each with the reason.
+    pub problems: Vec<String>,
+}
+
+pub(super) fn key(number: u64) -> String {
+    format!("{DIRECTORY}/{number:020}")
+}
+
+/// The numbers of the stored points above `after`, in ascending order.
+pub(super) async fn numbers(objects: &Objects, after: Option<u64>) -> Result<Vec<u64>, BucketError> {
+    let keys = objects.list(DIRECTORY, after.map(key).as_deref()).await?;
+    Ok(keys.iter().filter_map(|key| key.rsplit('/').next()?.parse().ok()).collect())
+}
+
+/// How many of the ascending `numbers` are of points at or before `time`. Skips the points that are missing or corrupt.
+pub(super) async fn count_until(
+    objects: &Objects,
+    numbers: &[u64],
+    time: TimestampMs,
+) -> Result<usize, Error> {
+    let (mut low, mut high) = (0, numbers.len());
+    while low < high {
+        let middle = low.midpoint(high);
+        let mut later = None;
+        for (position, number) in numbers.iter().enumerate().take(high).skip(middle) {
+            match Point::load(objects, *number).await {
+                Ok(point) => later = Some((position, point.time)),
+                Err(error) if error.is_loss() => continue,
+                Err(error) => return Err(error),
+            }
+            break;
+        }
+        match later {
+            Some((position, found)) if found <= time => low = position + 1,
+            _ => high = middle,
+        }
+    }
+    Ok(low)
+}
+
+impl Point {
+    pub async fn load(objects: &Objects, number: u64) -> Result<Self, Error> {
+        #[derive(Deserialize)]
+        struct Level {
+            level: FeatureLevel,
+        }
+        let key = key(number);
+        let corrupt = |why: &dyn std::fmt::Display| Error::from(objects.corrupt(&key, why));
+        let (content, mut text) = (objects.get(&key, None).await?, Vec::new());
+        compression::decompress_within(Compression::Zstd, &content, DECODED_MAX_BYTES, &mut text)
+            .map_err(|error| corrupt(&error))?;
+        let line = text.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let (checksum, json) = text.split_at(line);
+        if checksum != checksum_line(json).as_bytes() {
+            return Err(corrupt(&"it does not match its checksum"));
+        }
+        let Level { level } = serde_json::from_slice(json).map_err(|error| corrupt(&error))?;
+        if level > FeatureLevel::LATEST {
+            return Err(Error::LevelTooHigh { point: number, level });
+        }
+        let point: Self = serde_json::from_slice(json).map_err(|error| corrupt(&error))?;
+        if point.number != number {
+            return Err(corrupt(&format!("it has the number {}", point.number)));
+        }
+        Ok(point)
+    }
+
+    /// Stores the point unless its number has other content, which fences an outdated leader.
+    pub async fn create(&self, objects: &Objects) -> Result<(), BucketError> {
+        let json = super::state::encode(self);
+        let text = checksum_line(json.as_bytes()) + &json;
+        let (key, content) =
+            (key(self.number), Bytes::from(compression::compress(Compression::Zstd, text.as_bytes())));
+        let mut attempts = 1;
+        loop {
+            let Err(error) = objects.put(&key, vec![content.clone()], PutMode::Create).await else {
+                return Ok(());
+            };
+            if !matches!(error.cause, Cause::AlreadyExists | Cause::Unavailable(_)) {
+                return Err(error);
+            }
+            match objects.get(&key, None).await {
+                Ok(stored) if stored == content => return Ok(()),
+                Err(absent) if absent.cause == Cause::NotFound && attempts < CREATE_ATTEMPTS => attempts += 1,
+                _ => return Err(error),
+            }
+        }
+    }
+
+    pub fn archived_topics(&self) -> impl Iterator<Item = &PointTopic> {
+        self.topics.iter().filter(|topic| topic.is_archived)
+    }
+
+    pub fn topic(&self, name: &TopicName) -> Option<&PointTopic> {
+        self.archived_topics().find(|topic| topic.name == *name)
+    }
+
+    /// The last earlier point with a topic of this name that no longer exists or is no longer archived.
+    pub fn last_point_with(&self, name: &TopicName) -> Option<u64> {
+        self.removed.iter().filter(|topic| topic.name == *name).map(|topic| topic.last_point).max()
+    }
+
+    /// `orders/3`, `coordinator 2` or `controller`.
+    pub fn shard_name(&self, shard: ShardId) -> String {
+        let partition = self.topics.iter().find_map(|topic| {
+            let number = topic.partitions.iter().position(|other| *other == shard)?;
+            Some((&topic.name, PartitionId(number as u32)))
+        });
+        crate::routes::log_name(shard, partition)
+    }
+
+    /// Describes a partial shard.
+    pub fn problem(&self, shard: ShardId) -> Option<String> {
+        let (why, name) = (self.partial.get(&shard)?, self.shard_name(shard));
+        Some(match self.shards.get(&shard) {
+            Some(backup) => format!("{name} has the state of point {}: {why}", backup.point),
+            None => format!("{name} is absent: {why}"),
+        })
+    }
+
+    pub fn summary(&self) -> PointSummary {
+        PointSummary {
+            number: self.number,
+            time: self.time,
+            topics: self.archived_topics().count() as u32,
+            partitions: self.archived_topics().map(|topic| topic.partitions.len() as u32).sum(),
+            partial_shards: self.partial.len() as u32,
+            problems: self.partial.keys().take(NAMED_MAX).filter_map(|shard| self.problem(*shard)).collect(),
+        }
+    }
+}
+
+fn checksum_line(json: &[u8]) -> String {
+    format!("{:016x}\n", xxh3_64(json))
+}

@@ -1,0 +1,140 @@
+//! Restores the replication factors of restored topics, and makes them writable when an operator finishes the restore.
+
+use crate::archive::status::{RestoreStatus, restores};
+use crate::archive::{Archiver, Error, state};
+use crate::core::control::{self, ControllerLeader};
+use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::routes::RESTORED_BELOW;
+use flotilla_machine::controller::{Topic, topic_restore_setting};
+use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicName};
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The most topics that a report names.
+const EXPIRING_MAX: usize = 100;
+
+/// A restored topic with records that retention deletes once the restore is finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiring {
+    /// The topic.
+    pub topic: TopicName,
+    /// The records that were appended before this time expire.
+    pub before: TimestampMs,
+    /// Whether that covers all records of the restore point.
+    pub is_all: bool,
+}
+
+/// The result of finishing a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinishReport {
+    /// The restore before this call.
+    pub restore: RestoreStatus,
+    /// Whether the data is writable now. False in a dry run, and while partitions lack replicas.
+    pub is_finished: bool,
+    /// The topics whose retention has passed records since the restore point.
+    pub expiring: Vec<Expiring>,
+}
+
+declare_request! {
+    /// Ends the restore of a topic, or of the cluster.
+    struct FinishRestore { topic: Option<TopicName> }
+    wire: Wire::new("FinishRestore", "FinishedRestore"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, archiver: &Archiver| -> LogIndex {
+        let core = &archiver.core;
+        core.confirmed_controller().await?;
+        let settings = match request.topic {
+            Some(name) => vec![topic_restore_setting(control::find_topic(&core.routes(), &name)?.id)],
+            None => vec![RESTORED_BELOW.to_owned(), state::CLUSTER_RESTORE.to_owned()],
+        };
+        for name in settings {
+            state::set(core, &name, None).await?;
+        }
+        Ok(core.version())
+    }
+}
+
+impl Archiver {
+    /// With `force`, it does not require the replication factors. Every partition must still be loaded.
+    pub async fn finish(
+        &self,
+        topic: Option<&TopicName>,
+        force: bool,
+        dry_run: bool,
+    ) -> Result<FinishReport, Error> {
+        let core = &self.core;
+        core.freshen().await?;
+        let routes = core.routes();
+        let all = core.read_controller(|controller| restores(controller, &routes))?;
+        let Some(restore) = all.iter().find(|restore| restore.topic.as_ref() == topic).cloned() else {
+            let names: Vec<_> = all
+                .iter()
+                .map(|restore| match &restore.topic {
+                    Some(name) => format!("topic {name} (pass --topic {name})"),
+                    None => "the cluster (omit --topic)".to_owned(),
+                })
+                .collect();
+            let what = topic.map_or("the cluster".to_owned(), |name| format!("topic {name}"));
+            let others =
+                if names.is_empty() { String::new() } else { format!("; unfinished: {}", names.join(", ")) };
+            return Err(Error::Refused(format!("{what} has no unfinished restore{others}")));
+        };
+        let now = core.clock.wall();
+        let own = routes
+            .topics
+            .values()
+            .filter(|route| route.is_restoring && topic.is_none_or(|name| *name == route.name));
+        let expiring = own.filter_map(|route| {
+            let before = now.saturating_sub(route.resolved.retention?.as_millis() as i64);
+            // The id of a restored topic is new, but its records can be as old as its retention.
+            let is_affected = topic.is_some() || before > route.created_at;
+            is_affected.then(|| Expiring { topic: route.name.clone(), before, is_all: before > restore.time })
+        });
+        let mut expiring: Vec<Expiring> = expiring.collect();
+        expiring.sort_by_key(|topic| !topic.is_all);
+        expiring.truncate(EXPIRING_MAX);
+        let is_finished =
+            !dry_run && restore.partitions == if force { restore.readable } else { restore.replicated };
+        if is_finished {
+            let version = self.call(FinishRestore { topic: topic.cloned() }).await?;
+            core.spread(version).await;
+            tracing::info!(topic = topic.map(TopicName::as_str), point = restore.point, "finished a restore");
+        }
+        Ok(FinishReport { restore, is_finished, expiring })
+    }
+
+    pub(in crate::archive) async fn run_replication(&self) {
+        let mut routes = self.core.watch_routes();
+        while routes.wait_for(|routes| routes.topics.values().any(|topic| topic.is_restoring)).await.is_ok() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if self.core.led(ShardId::CONTROLLER).is_some()
+                && let Err(error) = Box::pin(self.add_replicas()).await
+            {
+                tracing::warn!(%error, "cannot add replicas to restored topics yet");
+            }
+        }
+    }
+
+    /// Raises each loaded topic to its replication factor, as far as the active nodes allow.
+    async fn add_replicas(&self) -> Result<(), control::Error> {
+        let (core, routes) = (&self.core, self.core.routes());
+        let growing: Vec<(Topic, u32)> = core.read_controller(|controller| {
+            let nodes = self.membership.candidates(controller).len() as u32;
+            let growing = state::restored_factors(controller).into_iter().filter_map(|(id, factor)| {
+                let ((name, topic), factor) = (controller.topic_by_id(id)?, factor.min(nodes));
+                let is_loaded =
+                    routes.topics.get(name)?.partitions.iter().all(|placed| placed.leader.is_some());
+                let is_short = topic.partitions.iter().any(|placed| placed.replicas.len() < factor as usize);
+                (is_loaded && is_short).then(|| (topic.clone(), factor))
+            });
+            growing.collect()
+        })?;
+        for (topic, factor) in growing {
+            let _decision = self.membership.placement_decision.lock().await;
+            let moves = self.membership.plan_factor(&topic, factor).await?;
+            self.membership.start_moves(moves).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,1 @@
+//! The archive on whole nodes, with a bucket in memory.

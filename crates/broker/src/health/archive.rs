@@ -1,0 +1,61 @@
+//! The health check `archive`: the age of the last complete restore point, and unfinished restores.
+
+use super::{Check, Kind, Status, check, listed};
+use crate::archive::{state, status};
+use crate::core::Core;
+use crate::core::control::reports::NodeReport;
+use crate::routes::Routes;
+use flotilla_types::NodeId;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const ARCHIVE: Kind = Kind {
+    name: "archive",
+    remedy: "Run `flotilla archive status`. Check the bucket, the credentials and that every node has the same archive.url. \
+             A restore ends with `flotilla archive finish`.",
+};
+/// The last complete point is late at this many intervals plus the margin, which covers an election.
+const LATE_INTERVALS: u32 = 2;
+const LATE_MARGIN: Duration = Duration::from_secs(30);
+
+/// With `is_admin`, the message has the problems, which name topics and objects.
+pub(super) fn check_archive(
+    core: &Core,
+    routes: &Routes,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    is_admin: bool,
+) -> Check {
+    let read = core.read_controller(|of| (state::url(of), state::progress(of), status::restores(of, routes)));
+    let (url, progress, restores) = read.unwrap_or_default();
+    let is_enabled = reports.values().any(|report| report.archive_url.is_some());
+    let since = progress.last_complete.as_ref().map_or(progress.since, |point| point.time);
+    let age = Duration::from_secs(if since == 0 {
+        0
+    } else {
+        core.clock.wall().saturating_sub(since).max(0) as u64 / 1000
+    });
+    let summary = match &progress.last_complete {
+        _ if !is_enabled => "no archive is configured".to_owned(),
+        Some(point) => {
+            format!("the last complete restore point, {}, is {} s old", point.number, age.as_secs())
+        }
+        None => "there is no complete restore point yet".to_owned(),
+    };
+    let is_late = is_enabled && age > core.config.archive.interval * LATE_INTERVALS + LATE_MARGIN;
+    // A partial point is normal during an election, so it counts only when the complete one is late.
+    let progress = state::Progress { last: progress.last.filter(|_| is_late), ..progress };
+    let mut problems = status::problems(url.as_deref(), &progress, routes, reports);
+    for restore in restores {
+        let what = restore
+            .topic
+            .map_or("the restored cluster".to_owned(), |name| format!("the restored topic {name}"));
+        let (replicated, all) = (restore.replicated, restore.partitions);
+        problems
+            .push(format!("{what} is read-only, and {replicated} of {all} partitions have their replicas"));
+    }
+    if problems.is_empty() {
+        return check(ARCHIVE, if is_late { Status::Degraded } else { Status::Healthy }, summary);
+    }
+    let details = if is_admin { listed(&problems, "; ") } else { format!("problems: {}", problems.len()) };
+    check(ARCHIVE, Status::Degraded, format!("{summary}; {details}"))
+}
