@@ -188,7 +188,7 @@ const CASES: &[Case] = &[
     Case {
         flag: "max-retention-delay",
         valid: ("60s", "\"1m\""),
-        stored: "020f0000000000000000000000000000013c0000000000000000000000000000",
+        stored: "020f0000000000000000000000000000013c0000000000000000000000000000000000",
         default: "null",
         resets: &["0"],
         bounds: ["1s", "36500d"],
@@ -207,7 +207,7 @@ const CASES: &[Case] = &[
     Case {
         flag: "schema-framing",
         valid: ("batch", "\"batch\""),
-        stored: "020f00000000000000000000000000000001010000",
+        stored: "020f00000000000000000000000000000001010000000000",
         default: "null",
         resets: &["any"],
         bounds: ["prefix", "batch"],
@@ -217,7 +217,7 @@ const CASES: &[Case] = &[
     Case {
         flag: "schema-message",
         valid: ("B", "\"B\""),
-        stored: "020f0000000000000000000000000000000001010000004200",
+        stored: "020f0000000000000000000000000000000001010000004200000000",
         default: "null",
         resets: &[],
         bounds: ["A", "z.B"],
@@ -227,12 +227,45 @@ const CASES: &[Case] = &[
     Case {
         flag: "schema-extra-subjects",
         valid: ("a,b*", "\"a,b*\""),
-        stored: "020f00000000000000000000000000000000000104000000612c622a",
+        stored: "020f00000000000000000000000000000000000104000000612c622a000000",
         default: "null",
         resets: &[],
         bounds: ["*", "z"],
         outside: &[],
         invalid: &[("a*b", "end a prefix with *"), ("a,", "name has 0 bytes"), ("", "expected 1 to 249")],
+    },
+    Case {
+        flag: "local-retention",
+        valid: ("60s", "\"1m\""),
+        stored: "020f000000000000000000000000000000000000013c00000000000000000000000000",
+        default: "null",
+        resets: &["0"],
+        bounds: ["1s", "36500d"],
+        outside: &[(
+            Value::Duration(Duration::from_millis(999)),
+            "999ms, expected 1s to 36500 days, or 0 for no limit",
+        )],
+        invalid: &[("-1s", "expected 1s to 36500d")],
+    },
+    Case {
+        flag: "local-retention-bytes",
+        valid: ("1GiB", "1073741824"),
+        stored: "020f0000000000000000000000000000000000000001000000400000000000",
+        default: "null",
+        resets: &["unlimited", "-1"],
+        bounds: ["1KiB", "9223372036854775807"],
+        outside: &[(Value::SizeLimit(1023), "1023, expected at least 1024, or -1 for no limit")],
+        invalid: &[("1023", "expected at least 1KiB, or unlimited")],
+    },
+    Case {
+        flag: "archive",
+        valid: ("false", "false"),
+        stored: "020f00000000000000000000000000000000000000000100",
+        default: "true",
+        resets: &["true"],
+        bounds: ["false", "true"],
+        outside: &[],
+        invalid: &[("no", "expected true or false")],
     },
 ];
 

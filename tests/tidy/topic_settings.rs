@@ -51,6 +51,7 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::SizeLimit | Kind::CountLimit => "int64",
         Kind::Size => "int32",
         Kind::Ratio => "double",
+        Kind::Bool => "bool",
         Kind::Subject | Kind::Message | Kind::Subjects => "string",
         Kind::SchemaFraming => "flotilla.v1.TopicConfig.SchemaFraming",
         Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",

@@ -101,7 +101,11 @@ pub(crate) async fn alter<'a>(
 
 /// Rejects labels whose effect older nodes would ignore.
 pub(crate) fn check_level(call: &Call<'_>, edit: TopicEdit) -> Result<TopicEdit, String> {
-    let values = [("message.timestamp.type", "LogAppendTime"), ("cleanup.policy", "")];
+    let values = [
+        ("message.timestamp.type", "LogAppendTime"),
+        ("cleanup.policy", ""),
+        (table::REMOTE_STORAGE, "true"),
+    ];
     let is_set = |(name, value): &(&str, &str)| {
         edit.labels.get(&format!("kafka.{name}")).is_some_and(|set| set == value)
     };

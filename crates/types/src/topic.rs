@@ -262,6 +262,52 @@ macro_rules! topic_settings {
                 help: "Also accept the schema ids of these subjects",
                 summary: "further subjects whose schema ids are accepted; empty if there are none",
             }
+            /// Records older than this may leave the nodes' disks once they are in the archive. By default, they stay.
+            local_retention {
+                value: Duration(Duration),
+                /// How long archived records stay on the nodes' disks; `None` means no limit.
+                resolved: Option<Duration> = |time| time,
+                default: None,
+                min: Value::Duration(Duration::from_secs(1)),
+                max: Some(Value::Duration(TIME_MAX)),
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected 1s to 36500 days, or 0 for no limit",
+                level: FeatureLevel::V0_2,
+                help: "Keep records older than this only in the archive, such as 6h",
+                summary: "how long archived records stay on the nodes; empty if unlimited",
+            }
+            /// Body bytes per partition, beyond which the oldest records may leave the nodes' disks once they are in the
+            /// archive. The default is no limit.
+            local_retention_bytes {
+                value: SizeLimit(u64),
+                /// Bytes per partition that stay on the nodes' disks; `None` means no limit.
+                resolved: Option<u64> = |bytes| bytes,
+                default: None,
+                min: Value::SizeLimit(1024),
+                max: None,
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected at least 1024, or -1 for no limit",
+                level: FeatureLevel::V0_2,
+                help: "Keep records beyond this size per partition only in the archive, such as 1GiB",
+                summary: "size per partition that stays on the nodes; empty if unlimited",
+            }
+            /// Whether the cluster's archive stores the topic's records. By default, it does.
+            archive {
+                value: Bool(bool),
+                /// Whether the cluster's archive stores the topic's records.
+                resolved: bool = Option::unwrap_or_default,
+                default: Some(Value::Bool(true)),
+                min: Value::Bool(false),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected true or false",
+                level: FeatureLevel::V0_2,
+                help: "Whether the archive stores the topic's records; an excluded topic is restored empty",
+                summary: "whether the cluster's archive, if it has one, stores the topic's records",
+            }
         }
     };
 }

@@ -33,6 +33,7 @@ pub(super) mod config {
                 Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
                 Some(Value::Size(bytes)) => Json::from(bytes),
                 Some(Value::Ratio(ratio)) => Json::from(ratio),
+                Some(Value::Bool(flag)) => Json::from(flag),
                 Some(
                     text @ (Value::Subject(_)
                     | Value::SchemaCheck(_)
@@ -64,6 +65,7 @@ pub(super) mod config {
             Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
+            Kind::Bool => Value::Bool(bool::deserialize(json)?),
             Kind::Subject
             | Kind::SchemaCheck
             | Kind::Cleanup
@@ -81,6 +83,7 @@ pub(super) mod config {
             Kind::SizeLimit
             | Kind::Size
             | Kind::Ratio
+            | Kind::Bool
             | Kind::CountLimit
             | Kind::Subject
             | Kind::SchemaCheck

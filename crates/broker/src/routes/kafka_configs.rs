@@ -10,12 +10,14 @@ use std::collections::BTreeMap;
 pub(crate) const DEFAULT_PREFIX: &str = "default.";
 
 /// The settings that can have a default. Compaction cannot, because enabling it requires checks of each topic.
-const INHERITED: [(&str, Native); 5] = [
+const INHERITED: [(&str, Native); 7] = [
     ("kafka.retention.ms", Native::Retention),
     ("kafka.retention.bytes", Native::RetentionBytes),
     ("kafka.max.message.bytes", Native::MaxBatchBytes),
     ("kafka.delete.retention.ms", Native::TombstoneRetention),
     ("kafka.min.compaction.lag.ms", Native::MinCompactionLag),
+    ("kafka.local.retention.ms", Native::LocalRetention),
+    ("kafka.local.retention.bytes", Native::LocalRetentionBytes),
 ];
 
 type Labels = BTreeMap<String, String>;
@@ -47,7 +49,9 @@ impl KafkaConfigs {
         let get = |label: &str| own.get(label).or_else(|| defaults.get(label)).map(|text| text.trim());
         let number = |label: &str| get(label)?.parse::<i64>().ok().filter(|number| *number >= 0);
         let bound = |label| number(label).or_else(|| number("kafka.message.timestamp.difference.max.ms"));
-        let inherited = INHERITED.into_iter().filter_map(|(label, native)| {
+        let is_tiered = get("kafka.remote.storage.enable") == Some("true");
+        let applicable = INHERITED.into_iter().filter(|(_, native)| is_tiered || !native.is_tiering());
+        let inherited = applicable.filter_map(|(label, native)| {
             let is_unset = config.get(native.setting()).is_none() && !own.contains_key(label);
             Some((native.setting(), native.value(defaults.get(label).filter(|_| is_unset)?)))
         });

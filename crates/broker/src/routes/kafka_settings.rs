@@ -22,6 +22,10 @@ pub enum Native {
     TombstoneRetention,
     /// `min.compaction.lag.ms`.
     MinCompactionLag,
+    /// `local.retention.ms`.
+    LocalRetention,
+    /// `local.retention.bytes`.
+    LocalRetentionBytes,
 }
 
 impl Native {
@@ -34,6 +38,8 @@ impl Native {
             Self::Cleanup => "cleanup",
             Self::TombstoneRetention => "tombstone_retention",
             Self::MinCompactionLag => "min_compaction_lag",
+            Self::LocalRetention => "local_retention",
+            Self::LocalRetentionBytes => "local_retention_bytes",
         };
         SETTINGS.iter().find(|setting| setting.name == name).expect("released settings are never removed")
     }
@@ -44,6 +50,11 @@ impl Native {
         matches!(self, Self::TombstoneRetention | Self::MinCompactionLag)
     }
 
+    /// Whether the value applies only with `remote.storage.enable=true`.
+    pub fn is_tiering(self) -> bool {
+        matches!(self, Self::LocalRetention | Self::LocalRetentionBytes)
+    }
+
     /// Converts a validated value. It is adjusted to the setting's range.
     pub fn value(self, text: &str) -> Option<Value> {
         let limit = text.parse::<u64>().ok();
@@ -52,7 +63,12 @@ impl Native {
                 let time = limit.filter(|millis| *millis <= RETENTION_MAX_MS).map(Duration::from_millis);
                 Value::Retention(time.map_or(Retention::Unlimited, Retention::For))
             }
-            Self::RetentionBytes => Value::SizeLimit(limit?),
+            Self::RetentionBytes | Self::LocalRetentionBytes => Value::SizeLimit(limit?),
+            // Both -2, the total retention, and -1, no limit, keep every record local.
+            Self::LocalRetention => {
+                let time = limit.map(|millis| Value::Duration(Duration::from_millis(millis)));
+                time.filter(|time| Some(*time) <= self.setting().max)?
+            }
             Self::MaxBatchBytes => Value::Size(limit?.min(LARGE_RECORD_MAX_BYTES as u64) as u32),
             Self::Cleanup => self.setting().parse(text).ok()??,
             Self::TombstoneRetention | Self::MinCompactionLag => {

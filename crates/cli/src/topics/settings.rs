@@ -38,6 +38,7 @@ impl Args for Settings {
                 Kind::Retention | Kind::Duration => "TIME",
                 Kind::SizeLimit | Kind::Size => "SIZE",
                 Kind::Ratio => "RATIO",
+                Kind::Bool => "BOOL",
                 Kind::CountLimit => "RECORDS",
                 Kind::Subject => "SUBJECT",
                 Kind::SchemaCheck => "CHECK",
@@ -104,6 +105,7 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
             Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
             Some(Value::Size(bytes)) => Json::from(bytes),
             Some(Value::Ratio(ratio)) => Json::from(ratio),
+            Some(Value::Bool(flag)) => Json::from(flag),
             Some(
                 name @ (Value::Subject(_)
                 | Value::SchemaCheck(_)

@@ -46,6 +46,7 @@ pub(super) fn default_text(setting: &Setting) -> String {
         }
         Kind::SchemaFraming => "any",
         Kind::Ratio => "0",
+        Kind::Bool => "false",
         Kind::SchemaCheck => SchemaCheck::default().name(),
     };
     setting.default.map_or_else(|| absent.to_owned(), |value| value.to_string())

@@ -1,9 +1,9 @@
 //! The topic configs of Kafka 4, and those that it has removed.
 
 use super::rule::Rule::{self, Boolean, GzipLevel, Int, ListOf, Long, OneOf, Ratio, Replicas, Version};
-use super::rule::items;
 use flotilla_broker::routes::kafka_settings::Native;
 
+pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
 const LONG_MAX: &str = "9223372036854775807";
 /// The configs that the broker reads from their labels.
 const COMPACTION_TIMING: [&str; 3] = ["max.compaction.lag.ms", "segment.bytes", "segment.ms"];
@@ -26,8 +26,12 @@ pub(super) static CONFIGS: &[Config] = &[
     config("follower.replication.throttled.replicas", Replicas, ""),
     config("index.interval.bytes", Int(0, i32::MAX), "4096").broker("log.index.interval.bytes"),
     config("leader.replication.throttled.replicas", Replicas, ""),
-    config("local.retention.bytes", Long(-2), "-2").broker("log.local.retention.bytes"),
-    config("local.retention.ms", Long(-2), "-2").broker("log.local.retention.ms"),
+    config("local.retention.bytes", Long(-2), "-2")
+        .broker("log.local.retention.bytes")
+        .native(Native::LocalRetentionBytes),
+    config("local.retention.ms", Long(-2), "-2")
+        .broker("log.local.retention.ms")
+        .native(Native::LocalRetention),
     config("max.compaction.lag.ms", Long(1), LONG_MAX).broker("log.cleaner.max.compaction.lag.ms"),
     config("max.message.bytes", Int(0, i32::MAX), "1048576")
         .broker("message.max.bytes")
@@ -50,7 +54,7 @@ pub(super) static CONFIGS: &[Config] = &[
     config("preallocate", Boolean, "false").broker("log.preallocate"),
     config("remote.log.copy.disable", Boolean, "false"),
     config("remote.log.delete.on.disable", Boolean, "false"),
-    config("remote.storage.enable", Boolean, "false").unsupported("true"),
+    config(REMOTE_STORAGE, Boolean, "false"),
     config("retention.bytes", Long(i64::MIN), "-1")
         .broker("log.retention.bytes")
         .native(Native::RetentionBytes),
@@ -72,14 +76,12 @@ pub(super) struct Config {
     pub broker: Option<&'static str>,
     /// `None` if the value is only stored as a label.
     pub native: Option<Native>,
-    /// A value that is valid in Kafka, but rejected because applications rely on its effect.
-    unsupported: Option<&'static str>,
     /// Whether only Kafka 3 has it.
     pub is_removed: bool,
 }
 
 const fn config(name: &'static str, rule: Rule, default: &'static str) -> Config {
-    Config { name, rule, default, broker: None, native: None, unsupported: None, is_removed: false }
+    Config { name, rule, default, broker: None, native: None, is_removed: false }
 }
 
 impl Config {
@@ -89,10 +91,6 @@ impl Config {
 
     const fn native(self, native: Native) -> Self {
         Self { native: Some(native), ..self }
-    }
-
-    const fn unsupported(self, value: &'static str) -> Self {
-        Self { unsupported: Some(value), ..self }
     }
 
     const fn removed(self) -> Self {
@@ -106,13 +104,8 @@ impl Config {
 
     /// Validates a value, and returns its canonical form.
     pub fn parse(&self, text: &str) -> Result<String, String> {
-        let Self { name, rule, default, .. } = self;
-        let invalid = || format!("{name} is {}, expected {}", quote(text), rule.expected());
-        let value = rule.parse(text).ok_or_else(invalid)?;
-        match self.unsupported.filter(|unsupported| items(&value).any(|item| item == *unsupported)) {
-            Some(unsupported) => Err(format!("{name}={unsupported} is not supported; use {name}={default}")),
-            None => Ok(value),
-        }
+        let Self { name, rule, .. } = self;
+        rule.parse(text).ok_or_else(|| format!("{name} is {}, expected {}", quote(text), rule.expected()))
     }
 
     pub fn label(&self) -> String {
@@ -120,23 +113,23 @@ impl Config {
     }
 
     pub fn documentation(&self) -> &'static str {
-        match (self.native, self.unsupported) {
-            (Some(native), _) => native.setting().help.split(',').next().unwrap_or_default(),
-            (None, Some(_)) => "Only the default is supported",
-            (None, None) if COMPACTION_TIMING.contains(&self.name) => {
+        match self.native {
+            Some(native) => native.setting().help.split(',').next().unwrap_or_default(),
+            None if self.name == REMOTE_STORAGE => {
+                "Whether the local retention applies; backups do not depend on it"
+            }
+            None if COMPACTION_TIMING.contains(&self.name) => {
                 "Determines which recent records are not compacted"
             }
-            (None, None) if self.name == "compression.type" => "The codec in which Kafka batches are stored",
-            (None, None) if self.name == "min.insync.replicas" => {
+            None if self.name == "compression.type" => "The codec in which Kafka batches are stored",
+            None if self.name == "min.insync.replicas" => {
                 "The replicas that must have a batch, if more than a majority"
             }
-            (None, None) if self.name == "message.timestamp.type" => {
-                "Whether the append time replaces timestamps"
-            }
-            (None, None) if self.name.starts_with("message.timestamp.") => {
+            None if self.name == "message.timestamp.type" => "Whether the append time replaces timestamps",
+            None if self.name.starts_with("message.timestamp.") => {
                 "Limits the distance of a timestamp from the leader's clock"
             }
-            (None, None) => "Stored for compatibility; has no effect",
+            None => "Stored for compatibility; has no effect",
         }
     }
 }

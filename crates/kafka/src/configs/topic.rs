@@ -5,10 +5,10 @@
 
 use super::entry::{Entry, Source};
 use super::rule::{Type, items};
-use super::table::{CONFIGS, Config};
+use super::table::{CONFIGS, Config, REMOTE_STORAGE};
 use flotilla_broker::TopicEdit;
 use flotilla_broker::compaction::SEGMENTS_LABEL;
-use flotilla_broker::routes::kafka_settings as native;
+use flotilla_broker::routes::kafka_settings::{self as native, Native};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{FeatureLevel, dead_letter};
 use std::collections::{BTreeMap, HashSet};
@@ -62,6 +62,13 @@ pub(crate) fn edit(
 ) -> Result<TopicEdit, String> {
     let (was_compacted, mut settings) = (settings.is_compacted(), settings.clone());
     let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
+    // The configs of tiered storage depend on each other, so they are edited as labels and applied together.
+    let changes_tiering =
+        tiering_configs().any(|config| changes.iter().any(|(name, _)| *name == config.name));
+    for config in tiering_configs().filter(|_| changes_tiering) {
+        edit.labels.remove(&config.label());
+        edit.labels.extend(explicit_value(config, &settings, labels).map(|text| (config.label(), text)));
+    }
     for &(name, change) in changes {
         let config = match Config::find(name) {
             // MirrorMaker deletes every config that has its default at the source, which may be another Kafka version.
@@ -70,7 +77,7 @@ pub(crate) fn edit(
         };
         let current = explicit_value(config, &settings, &edit.labels);
         let mut text = changed_value(config, current.as_deref(), change)?;
-        if let Some(native) = config.native {
+        if let Some(native) = config.native.filter(|native| !native.is_tiering()) {
             let setting = native.setting();
             let value = text.as_deref().filter(|_| !native.is_deferred()).and_then(|text| native.value(text));
             // An older controller rejects even the reset of a setting that it does not have.
@@ -87,6 +94,9 @@ pub(crate) fn edit(
             None => edit.labels.remove(&config.label()),
         };
     }
+    if changes_tiering {
+        apply_tiering(&settings, &mut edit);
+    }
     check_compaction_lag(&settings, &edit.labels, defaults)?;
     if !settings.is_compacted() {
         edit.labels.remove(SEGMENTS_LABEL);
@@ -96,15 +106,44 @@ pub(crate) fn edit(
     Ok(edit)
 }
 
+fn tiering_configs() -> impl Iterator<Item = &'static Config> {
+    CONFIGS
+        .iter()
+        .filter(|config| config.name == REMOTE_STORAGE || config.native.is_some_and(Native::is_tiering))
+}
+
+fn has_remote_storage(labels: &Labels) -> bool {
+    labels.get(&format!("kafka.{REMOTE_STORAGE}")).is_some_and(|text| text == "true")
+}
+
+/// Moves the local retention from the labels to the settings if remote storage is enabled, and otherwise resets the settings.
+fn apply_tiering(settings: &TopicSettings, edit: &mut TopicEdit) {
+    for config in tiering_configs() {
+        let Some(native) = config.native else { continue };
+        let text = label_value(config, &edit.labels).filter(|_| has_remote_storage(&edit.labels));
+        let value = text.as_deref().and_then(|text| native.value(text));
+        if value.or(settings.get(native.setting())).is_some() {
+            edit.settings.push((native.setting(), value));
+        }
+        if value.is_some() && value.map(native::format) == text {
+            edit.labels.remove(&config.label());
+        }
+    }
+}
+
 fn label_value(config: &Config, labels: &Labels) -> Option<String> {
     config.parse(labels.get(&config.label())?).ok()
 }
 
 fn explicit_value(config: &Config, settings: &TopicSettings, labels: &Labels) -> Option<String> {
     let label = label_value(config, labels);
+    let is_tiered = settings.local_retention.is_some() || settings.local_retention_bytes.is_some();
+    if config.name == REMOTE_STORAGE && is_tiered {
+        return Some("true".to_owned());
+    }
     let Some(native) = config.native else { return label };
     let value = settings.get(native.setting());
-    if native.is_deferred() && value.is_none() {
+    if value.is_none() && (native.is_deferred() || (native.is_tiering() && !has_remote_storage(labels))) {
         return label;
     }
     label.filter(|text| native.value(text) == value).or_else(|| value.map(native::format))

@@ -48,7 +48,9 @@ async fn all_apis_validate_values_alike() {
         ("message.format.version", &["2.8", "0.10.0-IV1"], &["", "new"]),
         ("message.downconversion.enable", &["false"], &["0"]),
         ("message.timestamp.difference.max.ms", &["0"], &["-1"]),
-        ("remote.storage.enable", &["false"], &["true", "TRUE"]),
+        ("remote.storage.enable", &["false", "true"], &["1"]),
+        ("local.retention.ms", &["-2", "-1", "0", "60000"], &["-3"]),
+        ("local.retention.bytes", &["-2", "-1", "4096"], &["-3"]),
         ("compression.type", &["zstd"], &["none"]),
         ("compression.gzip.level", &["-1", "9"], &["0", "10"]),
         ("min.cleanable.dirty.ratio", &["0.01", "1.0"], &["1.1", "NaN"]),
@@ -76,6 +78,32 @@ async fn all_apis_validate_values_alike() {
             assert_eq!((codes, overrides(&mut client, TOPIC).await), expected, "{key}={value}");
             assert!(created.error_message.is_none_or(|message| message.contains(key)));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_local_retention_applies_only_with_remote_storage() {
+    let (node, mut client) = super::start_latest().await;
+    let steps: [(Text, Text, Option<u64>); 8] = [
+        ("local.retention.ms", "60000", None),
+        ("remote.storage.enable", "true", Some(60)),
+        ("remote.storage.enable", "false", None),
+        ("remote.storage.enable", "true", Some(60)),
+        ("local.retention.ms", "0", Some(1)),
+        ("local.retention.ms", "-2", None),
+        ("local.retention.ms", "-1", None),
+        ("local.retention.ms", "9223372036854775807", None),
+    ];
+    for (key, value, seconds) in steps {
+        assert_eq!(client.call(1, &alter(TOPIC, &[(key, 0, value)])).await.responses[0].error_code, 0);
+        assert!(overrides(&mut client, TOPIC).await.contains(&format!("{key}={value}")));
+        let resolved =
+            node.broker.routes().topics.values().find(|topic| topic.name.as_str() == TOPIC).unwrap().resolved;
+        assert_eq!(
+            (resolved.local_retention, resolved.archive),
+            (seconds.map(Duration::from_secs), true),
+            "{key}={value}"
+        );
     }
 }
 

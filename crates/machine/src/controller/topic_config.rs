@@ -46,6 +46,7 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => limit.put(out),
             Some(Value::Size(bytes)) => bytes.put(out),
             Some(Value::Ratio(ratio)) => ratio.put(out),
+            Some(Value::Bool(flag)) => flag.put(out),
             Some(Value::Subject(name)) => SubjectName::from(name).put(out),
             Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
             Some(Value::Cleanup(cleanup)) => (cleanup as u8).put(out),
@@ -85,6 +86,7 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::CountLimit => Value::CountLimit(Field::take(reader)?),
         Kind::Size => Value::Size(Field::take(reader)?),
         Kind::Ratio => Value::Ratio(Field::take(reader)?),
+        Kind::Bool => Value::Bool(Field::take(reader)?),
         Kind::Subject => Value::Subject(SubjectName::take(reader)?.into()),
         Kind::Cleanup => {
             let cleanup = Cleanup::ALL.get(usize::from(u8::take(reader)?)).copied();

@@ -112,6 +112,18 @@ impl WireValue for f64 {
     }
 }
 
+impl WireValue for bool {
+    type Wire = Option<bool>;
+
+    fn read(_: &Setting, wire: Self::Wire) -> Result<Option<Self>, Invalid> {
+        Ok(wire)
+    }
+
+    fn write(value: Option<Self>) -> Self::Wire {
+        value
+    }
+}
+
 impl WireValue for SubjectName {
     type Wire = String;
 

@@ -64,6 +64,8 @@ pub enum Kind {
     Message,
     /// Names and prefixes of subjects, separated by commas.
     Subjects,
+    /// `true` or `false`.
+    Bool,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
@@ -93,6 +95,8 @@ pub enum Value {
     Message(InlineName),
     /// See [`Kind::Subjects`].
     Subjects(InlineName),
+    /// See [`Kind::Bool`].
+    Bool(bool),
 }
 
 /// How long records are kept.
@@ -146,6 +150,7 @@ impl Setting {
             Kind::SchemaFraming => return "prefix, batch or any".to_owned(),
             Kind::Message => return "a message of the subject".to_owned(),
             Kind::Subjects => return "comma-separated names, or prefixes that end in *".to_owned(),
+            Kind::Bool => return "true or false".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -216,6 +221,10 @@ impl Kind {
             }
             Self::Message => Some(Value::Message(MessageName::new(text)?.into())),
             Self::Subjects => Some(Value::Subjects(SubjectPatterns::new(text)?.into())),
+            Self::Bool => {
+                let flag = text.to_ascii_lowercase().parse::<bool>();
+                Some(Value::Bool(flag.map_err(|_| format!("{text:?} is not a boolean"))?))
+            }
             Self::Cleanup => {
                 let cleanup = Cleanup::parse(text)?;
                 cleanup.is_compacted().then_some(Value::Cleanup(cleanup))
@@ -270,6 +279,7 @@ impl fmt::Display for Value {
             Self::SchemaFraming(framing) => f.write_str(framing.name()),
             Self::SchemaCheck(check) => f.write_str(check.name()),
             Self::Cleanup(cleanup) => f.write_str(cleanup.name()),
+            Self::Bool(flag) => write!(f, "{flag}"),
         }
     }
 }

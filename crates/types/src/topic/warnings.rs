@@ -1,6 +1,6 @@
 //! The warnings about topics that nodes return. The CLI derives the same ones if a node is too old for that.
 
-use super::TopicSettings;
+use super::{ResolvedSettings, TopicSettings, Value};
 use crate::plural::counted;
 use crate::{duration, shell};
 use std::time::Duration;
@@ -36,7 +36,29 @@ pub fn of_settings(settings: &TopicSettings, sets_only_cleanup: bool) -> Vec<Str
              its record is deleted"
         ));
     }
+    found.extend(of_local_retention(&resolved));
     found
+}
+
+fn of_local_retention(settings: &ResolvedSettings) -> Vec<String> {
+    let time = |time: Option<Duration>| time.map(Value::Duration);
+    let size = |bytes: Option<u64>| bytes.map(Value::SizeLimit);
+    let limits = [
+        ("retention", time(settings.local_retention), time(settings.retention)),
+        ("retention_bytes", size(settings.local_retention_bytes), size(settings.retention_bytes)),
+    ];
+    let warnings = limits.into_iter().filter_map(|(name, local, total)| {
+        let local = local?;
+        let why = if !settings.archive {
+            "with archive false".to_owned()
+        } else if settings.cleanup.is_compacted() {
+            "on a compacted topic, whose records stay on the nodes".to_owned()
+        } else {
+            format!("because it exceeds {name} {}", total.filter(|total| local > *total)?)
+        };
+        Some(format!("local_{name} {local} has no effect {why}"))
+    });
+    warnings.collect()
 }
 
 /// For records with a delivery or expiry time in a topic without a queue group.
@@ -67,4 +89,26 @@ pub fn of_trim(group: &str, topic: &str, unsettled: u64) -> Option<String> {
 /// For a check that has no result.
 pub fn incomplete(subject: &str, cause: &str) -> String {
     format!("the check for {subject} did not complete: {cause}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topic::Cleanup;
+
+    #[test]
+    fn a_local_retention_without_effect_is_reported() {
+        let tiered = TopicSettings { local_retention_bytes: Some(2048), ..TopicSettings::default() };
+        let month = Some(Duration::from_secs(30 * 86_400));
+        assert!(of_settings(&tiered, false).is_empty());
+        for (settings, expected) in [
+            (TopicSettings { archive: Some(false), ..tiered.clone() }, "with archive false"),
+            (TopicSettings { cleanup: Some(Cleanup::Compact), ..tiered.clone() }, "on a compacted topic"),
+            (TopicSettings { retention_bytes: Some(1024), ..tiered.clone() }, "exceeds retention_bytes 1KiB"),
+            (TopicSettings { local_retention: month, ..tiered.clone() }, "exceeds retention 7d"),
+        ] {
+            let found = of_settings(&settings, false);
+            assert!(found.len() == 1 && found[0].contains(expected), "{found:?}");
+        }
+    }
 }
