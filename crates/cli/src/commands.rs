@@ -8,8 +8,8 @@ use crate::output::Output;
 use crate::session::Session;
 use crate::warnings::warn;
 use crate::{
-    access, catalog, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce,
-    profile, queue, quota, retries, schema, token, topics, trace, transactions,
+    access, archive, catalog, cert, cluster, completion_script, consume, dead_letters, groups, load, node,
+    produce, profile, queue, quota, retries, schema, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -66,6 +66,9 @@ pub enum Command {
     /// Add, drain, remove and heal nodes
     #[command(subcommand)]
     Node(node::Command),
+    /// Inspect and verify the cluster's backups, and finish restores
+    #[command(subcommand)]
+    Archive(archive::Command),
     /// Create, list, rotate and revoke authentication tokens
     #[command(subcommand)]
     Token(token::Command),
@@ -119,8 +122,14 @@ impl Command {
                 | Self::Queue(queue::Command::Receive(_))
                 | Self::Cluster(cluster::Command::Move(_))
                 | Self::Node(node::Command::Drain { .. } | node::Command::Remove { .. })
+                | Self::Archive(
+                    archive::Command::Flush { .. }
+                        | archive::Command::Verify { .. }
+                        | archive::Command::Finish(_)
+                )
                 | Self::Topic(
-                    topics::Command::Compact(topics::compaction::Arguments { wait: true, .. })
+                    topics::Command::Restore(_)
+                        | topics::Command::Compact(topics::compaction::Arguments { wait: true, .. })
                         | topics::Command::Update(topics::UpdateArguments {
                             replication_factor: Some(_),
                             ..
@@ -174,6 +183,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Node(command) => node::run(session, command).await,
+        Command::Archive(command) => archive::run(session, command).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Access(command) => access::run(session, command).await,
         Command::Quota(command) => quota::run(session, command).await,

@@ -25,6 +25,7 @@
 mod stderr;
 
 pub mod access;
+pub mod archive;
 pub mod args;
 pub mod catalog;
 pub mod cert;

@@ -3,6 +3,7 @@
 pub(crate) mod compaction;
 mod settings;
 
+use crate::archive::restore;
 use crate::args::{OutputArgument, pair, partition_count, replication_factor};
 use crate::confirm::{confirm, confirm_unchanged, outdated};
 use crate::exit::{Failed, is_not_found};
@@ -93,6 +94,8 @@ pub enum Command {
     },
     /// Start the compaction of a compacted topic now
     Compact(compaction::Arguments),
+    /// Create a topic from a restore point in the archive, and wait until it is readable
+    Restore(restore::TopicArguments),
 }
 
 /// `flotilla topic create`.
@@ -242,6 +245,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             printer.one(row)
         }
         Command::Compact(arguments) => compaction::run(session, arguments).await,
+        Command::Restore(arguments) => restore::topic(session, arguments).await,
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
         Command::Delete { topic, yes, if_exists } => {

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod access;
+mod archive;
 mod balancer;
 mod compaction;
 mod features;
@@ -36,6 +37,10 @@ mod view;
 pub(crate) mod warnings;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
+pub use archive::{
+    ArchiveStatus, ExpiringTopic, FinishReport, RestorePoint, RestoreStatus, RestoredTopic, TopicRestore,
+    VerifyReport,
+};
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
 pub use compaction::CompactionStatus;
 pub use features::{Features, UpgradeState};

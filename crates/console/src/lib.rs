@@ -7,6 +7,7 @@
 
 mod access;
 mod action;
+mod archive;
 mod assets;
 mod audit;
 mod cancel_move;

@@ -19,6 +19,7 @@ static SECTIONS: &[Section] = &[
     crate::schemas::SECTION,
     crate::catalog::SECTION,
     crate::nodes::SECTION,
+    crate::archive::SECTION,
     crate::access::SECTION,
 ];
 

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
-const PUBLIC: [&str; 11] = [
+const PUBLIC: [&str; 12] = [
     "admin",
+    "archive",
     "cluster",
     "errors",
     "groups",

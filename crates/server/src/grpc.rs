@@ -5,6 +5,7 @@
 
 mod access;
 pub mod admin;
+mod archive;
 mod authentication;
 mod balancer;
 pub mod call;

@@ -76,6 +76,12 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Admin/SetPassword", false),
     ("/flotilla.v1.Admin/DeletePassword", false),
     ("/flotilla.v1.Admin/ListPasswords", false),
+    ("/flotilla.v1.Cluster/GetArchiveStatus", false),
+    ("/flotilla.v1.Cluster/ListRestorePoints", false),
+    ("/flotilla.v1.Cluster/FlushArchive", false),
+    ("/flotilla.v1.Cluster/VerifyArchive", false),
+    ("/flotilla.v1.Cluster/RestoreTopic", false),
+    ("/flotilla.v1.Cluster/FinishRestore", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -20,9 +20,12 @@ const INVALID: &[&str] = &[
     "16000000TiB",
 ];
 
-/// The arguments that name a topic or group which the command creates.
+/// The arguments that name a topic or group which the command creates, or which a restore creates.
 const CREATED: &[(&str, &str)] = &[
     ("topic create", "topic"),
+    ("topic restore", "topic"),
+    ("archive list", "topic"),
+    ("archive finish", "topic"),
     ("consume", "group"),
     ("queue receive", "group"),
     ("queue create", "group"),

@@ -233,6 +233,33 @@ impl ClusterService for Node {
         super::transactions::suffer(fault).await?;
         Ok(Response::new(v1::RecoveryPlan { plan_id: request.plan_id, ..Default::default() }))
     }
+    async fn get_archive_status(&self, _: Request<v1::GetArchiveStatusRequest>) -> Answer<v1::ArchiveStatus> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn list_restore_points(
+        &self,
+        _: Request<v1::ListRestorePointsRequest>,
+    ) -> Answer<v1::ListRestorePointsResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn flush_archive(&self, _: Request<v1::FlushArchiveRequest>) -> Answer<v1::FlushArchiveResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn verify_archive(
+        &self,
+        _: Request<v1::VerifyArchiveRequest>,
+    ) -> Answer<v1::VerifyArchiveResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn restore_topic(&self, _: Request<v1::RestoreTopicRequest>) -> Answer<v1::RestoreTopicResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn finish_restore(
+        &self,
+        _: Request<v1::FinishRestoreRequest>,
+    ) -> Answer<v1::FinishRestoreResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
         Err(Status::unimplemented("not here"))
     }

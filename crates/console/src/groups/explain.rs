@@ -96,6 +96,7 @@ fn advice(name: &str) -> (Tone, &'static str) {
         }
         cause::NO_CREDIT => (Warning, "Check the workers' logs and the services that they depend on."),
         cause::KEY_BLOCKED => (Warning, "Fix or skip the earlier record."),
+        cause::RESTORING => (Warning, "Check the restored records, and finish the restore."),
         cause::UNASSIGNED => {
             (Info, "Wait for the rebalance. If this persists, check the next owner's process.")
         }

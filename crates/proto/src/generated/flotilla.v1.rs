@@ -366,6 +366,17 @@ pub struct TopicConfig {
     /// An item that ends in `*` is a prefix. Requires schema_subject and feature level 15.
     #[prost(string, tag = "16")]
     pub schema_extra_subjects: ::prost::alloc::string::String,
+    /// Records older than this are kept only in the cluster's archive, and remain readable. 0 means no
+    /// limit. It has no effect on a compacted topic. Requires feature level 15.
+    #[prost(message, optional, tag = "17")]
+    pub local_retention: ::core::option::Option<::prost_types::Duration>,
+    /// Like local_retention, as a size per partition. 0 and -1 mean unlimited.
+    #[prost(int64, tag = "18")]
+    pub local_retention_bytes: i64,
+    /// If false, the archive does not store the topic's records, and a restore creates it empty. The
+    /// default is true. Requires feature level 15.
+    #[prost(bool, optional, tag = "19")]
+    pub archive: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -2886,6 +2897,213 @@ pub mod admin_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A state that the cluster had, and to which it or one of its topics can be restored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePoint {
+    /// Increases with each point of a cluster.
+    #[prost(int64, tag = "1")]
+    pub number: i64,
+    /// When the cluster had this state. Unset if the point is unreadable.
+    #[prost(message, optional, tag = "2")]
+    pub time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(int32, tag = "3")]
+    pub topic_count: i32,
+    #[prost(int32, tag = "4")]
+    pub partition_count: i32,
+    /// The number of shards that are absent or outdated. 0 in a complete point.
+    #[prost(int32, tag = "5")]
+    pub partial_shards: i32,
+    /// The first of those shards, each with the reason.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A restore that is not finished. Its data is read-only.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreStatus {
+    /// Empty for the whole cluster.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The cluster that wrote the restore point.
+    #[prost(string, tag = "2")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// The number and the time of the restore point.
+    #[prost(int64, tag = "3")]
+    pub point: i64,
+    #[prost(message, optional, tag = "4")]
+    pub time: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(int32, tag = "5")]
+    pub partition_count: i32,
+    /// The partitions that can be read.
+    #[prost(int32, tag = "6")]
+    pub readable_partitions: i32,
+    /// The partitions that have their replication factor.
+    #[prost(int32, tag = "7")]
+    pub replicated_partitions: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetArchiveStatusRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ArchiveStatus {
+    /// Empty if the cluster has no archive.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// The responding node's archive.interval and archive.retention.
+    #[prost(message, optional, tag = "2")]
+    pub interval: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "3")]
+    pub retention: ::core::option::Option<::prost_types::Duration>,
+    /// The newest restore point, and the newest complete one.
+    #[prost(message, optional, tag = "4")]
+    pub last_point: ::core::option::Option<RestorePoint>,
+    #[prost(message, optional, tag = "5")]
+    pub last_complete: ::core::option::Option<RestorePoint>,
+    /// What prevents archiving, deleting or restoring. Without `admin` on the cluster, only their number
+    /// is reported.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The restores of topics are listed only with `admin` on the cluster.
+    #[prost(message, repeated, tag = "7")]
+    pub restores: ::prost::alloc::vec::Vec<RestoreStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRestorePointsRequest {
+    /// If set, only the points that have this topic are listed. It need not exist any longer.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// If set, only the points at or before this time are listed.
+    #[prost(message, optional, tag = "2")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+    /// 0 selects 20. A page has at most 200 points.
+    #[prost(int32, tag = "3")]
+    pub page_size: i32,
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRestorePointsResponse {
+    /// Newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub points: ::prost::alloc::vec::Vec<RestorePoint>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushArchiveRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushArchiveResponse {
+    /// Each complete point from this number on has everything that was acknowledged before the call.
+    #[prost(int64, tag = "1")]
+    pub point: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyArchiveRequest {
+    /// The number of the restore point. 0 selects the newest.
+    #[prost(int64, tag = "1")]
+    pub point: i64,
+    /// Reads every byte of the chunks instead of only their indexes.
+    #[prost(bool, tag = "2")]
+    pub full: bool,
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyArchiveResponse {
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<RestorePoint>,
+    /// The shards that this call and the earlier ones have checked completely, and all shards.
+    #[prost(int32, tag = "2")]
+    pub checked_shards: i32,
+    #[prost(int32, tag = "3")]
+    pub shard_count: i32,
+    /// The chunks that this call has checked, and the size of those chunks and of the log entries.
+    #[prost(int64, tag = "4")]
+    pub checked_chunks: i64,
+    #[prost(int64, tag = "5")]
+    pub checked_bytes: i64,
+    /// The missing and corrupt objects that this call has found, at most 100.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "7")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreTopicRequest {
+    /// The topic's name in the archive.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The name of the new topic, which must not exist. Empty selects `topic`.
+    #[prost(string, tag = "2")]
+    pub new_name: ::prost::alloc::string::String,
+    /// Selects the last point at or before this time. If unset, the last point that has the topic.
+    #[prost(message, optional, tag = "3")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Also restores the committed offsets of consumer groups.
+    #[prost(bool, tag = "4")]
+    pub with_offsets: bool,
+    /// Also selects a point in which partitions or coordinators are outdated or absent.
+    #[prost(bool, tag = "5")]
+    pub accept_data_loss: bool,
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreTopicResponse {
+    /// The name and the ID of the new topic. The ID is empty with validate_only.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub point: ::core::option::Option<RestorePoint>,
+    #[prost(int32, tag = "4")]
+    pub partition_count: i32,
+    /// The replication factor that the topic will reach.
+    #[prost(int32, tag = "5")]
+    pub replication_factor: i32,
+    /// The consumer groups whose offsets are restored.
+    #[prost(string, repeated, tag = "6")]
+    pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The outdated or absent shards, and the groups whose offsets were not restored.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishRestoreRequest {
+    /// Empty for the restore of the whole cluster.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Requires only that all partitions are readable, not that they have their replication factors.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FinishRestoreResponse {
+    /// The restore before this call.
+    #[prost(message, optional, tag = "1")]
+    pub restore: ::core::option::Option<RestoreStatus>,
+    /// Whether the data is writable now. If not, nothing was changed.
+    #[prost(bool, tag = "2")]
+    pub finished: bool,
+    /// The topics in which records may expire once the restore is finished, at most 100.
+    #[prost(message, repeated, tag = "3")]
+    pub expiring: ::prost::alloc::vec::Vec<finish_restore_response::ExpiringTopic>,
+}
+/// Nested message and enum types in `FinishRestoreResponse`.
+pub mod finish_restore_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct ExpiringTopic {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        /// Retention deletes the records that were appended before this time.
+        #[prost(message, optional, tag = "2")]
+        pub before: ::core::option::Option<::prost_types::Timestamp>,
+        /// Whether those are all records of the restore point.
+        #[prost(bool, tag = "3")]
+        pub all_records: bool,
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicPartition {
     #[prost(string, tag = "1")]
@@ -4843,6 +5061,158 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "ApplyRecovery"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the archive's newest restore points, its problems, and the unfinished restores.
+        pub async fn get_archive_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetArchiveStatusRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveStatus>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/GetArchiveStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetArchiveStatus"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists restore points. Like the next three calls, it fails with INVALID_ARGUMENT on a node without
+        /// an archive.
+        pub async fn list_restore_points(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRestorePointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRestorePointsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ListRestorePoints",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ListRestorePoints"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts a restore point now. Poll GetArchiveStatus until `last_complete` reaches the returned
+        /// number. Retries are safe. Requires feature level 15.
+        pub async fn flush_archive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FlushArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushArchiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/FlushArchive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "FlushArchive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replays a restore point and checks its chunks. Each call works for a few seconds; repeat it with
+        /// `next_page_token` until that is empty. Retries are safe.
+        pub async fn verify_archive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyArchiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/VerifyArchive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "VerifyArchive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a read-only topic from a restore point. GetArchiveStatus shows when its partitions are
+        /// readable. After an unknown outcome, check whether the topic exists. Requires feature level 15.
+        pub async fn restore_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/RestoreTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "RestoreTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a restored topic or cluster writable, and resumes its retention. It changes nothing while
+        /// partitions lack replicas, so repeat it until `finished` is set.
+        pub async fn finish_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/FinishRestore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "FinishRestore"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5069,6 +5439,56 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ApplyRecoveryRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status>;
+        /// Returns the archive's newest restore points, its problems, and the unfinished restores.
+        async fn get_archive_status(
+            &self,
+            request: tonic::Request<super::GetArchiveStatusRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveStatus>, tonic::Status>;
+        /// Lists restore points. Like the next three calls, it fails with INVALID_ARGUMENT on a node without
+        /// an archive.
+        async fn list_restore_points(
+            &self,
+            request: tonic::Request<super::ListRestorePointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRestorePointsResponse>,
+            tonic::Status,
+        >;
+        /// Starts a restore point now. Poll GetArchiveStatus until `last_complete` reaches the returned
+        /// number. Retries are safe. Requires feature level 15.
+        async fn flush_archive(
+            &self,
+            request: tonic::Request<super::FlushArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Replays a restore point and checks its chunks. Each call works for a few seconds; repeat it with
+        /// `next_page_token` until that is empty. Retries are safe.
+        async fn verify_archive(
+            &self,
+            request: tonic::Request<super::VerifyArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Creates a read-only topic from a restore point. GetArchiveStatus shows when its partitions are
+        /// readable. After an unknown outcome, check whether the topic exists. Requires feature level 15.
+        async fn restore_topic(
+            &self,
+            request: tonic::Request<super::RestoreTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreTopicResponse>,
+            tonic::Status,
+        >;
+        /// Makes a restored topic or cluster writable, and resumes its retention. It changes nothing while
+        /// partitions lack replicas, so repeat it until `finished` is set.
+        async fn finish_restore(
+            &self,
+            request: tonic::Request<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -6201,6 +6621,276 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplyRecoverySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/GetArchiveStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetArchiveStatusSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::GetArchiveStatusRequest>
+                    for GetArchiveStatusSvc<T> {
+                        type Response = super::ArchiveStatus;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetArchiveStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::get_archive_status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetArchiveStatusSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ListRestorePoints" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRestorePointsSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ListRestorePointsRequest>
+                    for ListRestorePointsSvc<T> {
+                        type Response = super::ListRestorePointsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRestorePointsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::list_restore_points(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRestorePointsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/FlushArchive" => {
+                    #[allow(non_camel_case_types)]
+                    struct FlushArchiveSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::FlushArchiveRequest>
+                    for FlushArchiveSvc<T> {
+                        type Response = super::FlushArchiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FlushArchiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::flush_archive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FlushArchiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/VerifyArchive" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifyArchiveSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::VerifyArchiveRequest>
+                    for VerifyArchiveSvc<T> {
+                        type Response = super::VerifyArchiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyArchiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::verify_archive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifyArchiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/RestoreTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreTopicSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::RestoreTopicRequest>
+                    for RestoreTopicSvc<T> {
+                        type Response = super::RestoreTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::restore_topic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/FinishRestore" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinishRestoreSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::FinishRestoreRequest>
+                    for FinishRestoreSvc<T> {
+                        type Response = super::FinishRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishRestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::finish_restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishRestoreSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -3,7 +3,7 @@
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
 use crate::grpc::moves::{self, Moves};
-use crate::grpc::{Api, balancer, count, features, heal, nodes, recovery, scrub, spans};
+use crate::grpc::{Api, archive, balancer, count, features, heal, nodes, recovery, scrub, spans};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -260,6 +260,78 @@ impl Cluster for Api {
         let (context, (topic, token)) = self.calls.accept("Scrub", request, scrub::from_wire)?;
         let work = async { self.broker.scrub(&context, topic.as_ref(), &token).await.map(scrub::to_wire) };
         self.calls.unary("Scrub", &context, Changes::Nothing, work).await
+    }
+
+    async fn get_archive_status(
+        &self,
+        request: Request<v1::GetArchiveStatusRequest>,
+    ) -> Result<Response<v1::ArchiveStatus>, Status> {
+        let context = self.calls.context(&request);
+        let work = async { self.broker.archive_status(&context).await.map(archive::status_to_wire) };
+        self.calls.unary("GetArchiveStatus", &context, Changes::Nothing, work).await
+    }
+
+    async fn list_restore_points(
+        &self,
+        request: Request<v1::ListRestorePointsRequest>,
+    ) -> Result<Response<v1::ListRestorePointsResponse>, Status> {
+        const CALL: &str = "ListRestorePoints";
+        let (context, list) = self.calls.accept(CALL, request, archive::list_from_wire)?;
+        let page = self.broker.list_restore_points(
+            &context,
+            list.topic.as_ref(),
+            (list.at, list.before),
+            list.page_size,
+        );
+        let work = async { page.await.map(archive::points_to_wire) };
+        self.calls.unary(CALL, &context, Changes::Nothing, work).await
+    }
+
+    async fn flush_archive(
+        &self,
+        request: Request<v1::FlushArchiveRequest>,
+    ) -> Result<Response<v1::FlushArchiveResponse>, Status> {
+        let context = self.calls.context(&request);
+        let to_wire = |point: u64| v1::FlushArchiveResponse { point: point as i64 };
+        let work = async { self.broker.flush_archive(&context).await.map(to_wire) };
+        self.calls.unary("FlushArchive", &context, Changes::Nothing, work).await
+    }
+
+    async fn verify_archive(
+        &self,
+        request: Request<v1::VerifyArchiveRequest>,
+    ) -> Result<Response<v1::VerifyArchiveResponse>, Status> {
+        const CALL: &str = "VerifyArchive";
+        let (context, wire) = (self.calls.context_with(&request, archive::EXTRA_TIME), request.get_ref());
+        let point: u64 = self.calls.checked(CALL, &context, count("point", wire.point))?;
+        let page =
+            self.broker.verify_archive(&context, (point > 0).then_some(point), wire.full, &wire.page_token);
+        let work = async { page.await.map(archive::verified_to_wire) };
+        self.calls.unary(CALL, &context, Changes::Nothing, work).await
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        const CALL: &str = "RestoreTopic";
+        let context = self.calls.context_with(&request, archive::EXTRA_TIME);
+        let restore = self.calls.checked(CALL, &context, archive::restore_from_wire(request.get_ref()))?;
+        let work =
+            async { self.broker.restore_topic(&context, &restore).await.map(archive::restored_to_wire) };
+        self.calls.unary(CALL, &context, Changes::unless(restore.dry_run), work).await
+    }
+
+    async fn finish_restore(
+        &self,
+        request: Request<v1::FinishRestoreRequest>,
+    ) -> Result<Response<v1::FinishRestoreResponse>, Status> {
+        const CALL: &str = "FinishRestore";
+        let (context, wire) = (self.calls.context(&request), request.get_ref());
+        let topic = self.calls.checked(CALL, &context, archive::optional_name("topic", &wire.topic))?;
+        let report = self.broker.finish_restore(&context, topic.as_ref(), wire.force, wire.validate_only);
+        let work = async { report.await.map(archive::finished_to_wire) };
+        self.calls.unary(CALL, &context, Changes::unless(wire.validate_only), work).await
     }
 
     async fn plan_recovery(

@@ -8,6 +8,8 @@ use prost_types::{FieldMask, FileDescriptorSet};
 /// Operations on a resource.
 type Need = (&'static str, &'static str);
 
+const ADMIN: &[Need] = &[("admin", "cluster")];
+
 pub(super) struct Row {
     /// Service and method.
     pub call: &'static str,
@@ -59,7 +61,6 @@ pub(super) fn mask(path: &str) -> Option<FieldMask> {
 }
 
 fn admin() -> Vec<Row> {
-    const ADMIN: &[Need] = &[("admin", "cluster")];
     let named =
         |topic: &str| Some(v1::Topic { topic: topic.to_owned(), partition_count: 1, ..Default::default() });
     let acl = v1::Acl {
@@ -199,6 +200,14 @@ fn cluster() -> Vec<Row> {
             Code::Ok,
         ),
         row("Cluster/DrainNode", drain, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/FinishRestore", v1::FinishRestoreRequest::default(), ADMIN, Code::InvalidArgument),
+        row(
+            "Cluster/FlushArchive",
+            v1::FlushArchiveRequest {},
+            &[("alter", "cluster")],
+            Code::InvalidArgument,
+        ),
+        row("Cluster/GetArchiveStatus", v1::GetArchiveStatusRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetFeatures", v1::GetFeaturesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetHealth", v1::GetHealthRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
@@ -212,14 +221,27 @@ fn cluster() -> Vec<Row> {
         row("Cluster/ListMoves", v1::ListMovesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListNodes", v1::ListNodesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListPartitions", v1::ListPartitionsRequest::default(), &[], Code::Ok),
+        row(
+            "Cluster/ListRestorePoints",
+            v1::ListRestorePointsRequest::default(),
+            ADMIN,
+            Code::InvalidArgument,
+        ),
         row("Cluster/MoveReplicas", stay, &[("alter", "cluster")], Code::Ok),
         row("Cluster/PlanRecovery", v1::PlanRecoveryRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/RemoveNode", remove, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/ResetLogTime", v1::ResetLogTimeRequest::default(), &[("alter", "cluster")], Code::Ok),
+        row(
+            "Cluster/RestoreTopic",
+            v1::RestoreTopicRequest { topic: no(), ..Default::default() },
+            ADMIN,
+            Code::InvalidArgument,
+        ),
         row("Cluster/Scrub", v1::ScrubRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/TransferLeadership", transfer, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/UpdateBalancer", preview, &[("alter", "cluster")], Code::Ok),
         row("Cluster/UpdateFeatures", finalize, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/VerifyArchive", v1::VerifyArchiveRequest::default(), ADMIN, Code::InvalidArgument),
         row("Cluster/WatchEvents", v1::WatchEventsRequest::default(), &[("describe", "cluster")], Code::Ok),
         row("Cluster/WatchMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
         row("Cluster/WatchMoves", watch_node, &[("describe", "cluster")], Code::NotFound),

@@ -108,7 +108,7 @@ async fn the_navigation_has_exactly_the_sections_that_the_user_may_open() {
     let site = Site::start().await;
     let all = sections(site.admin().await.get(flotilla_console::HOME).await);
     let mut user = site.user("alice").await;
-    for (resource, hidden) in [("topic:orders", 2), ("cluster", 0)] {
+    for (resource, hidden) in [("topic:orders", 3), ("cluster", 0)] {
         site.grant("alice", ("describe", resource)).await;
         let shown = sections(user.get(flotilla_console::HOME).await);
         assert_eq!(shown.len() + hidden, all.len(), "{shown:?}");

@@ -1,6 +1,7 @@
 //! The table of all routes, with one file for each section.
 
 mod access;
+mod archive;
 mod groups;
 mod nodes;
 mod overview;
@@ -20,6 +21,7 @@ pub(super) const SECTIONS: &[Section] = &[
     public::SECTION,
     overview::SECTION,
     nodes::SECTION,
+    archive::SECTION,
     access::SECTION,
     records::SECTION,
     topics::SECTION,

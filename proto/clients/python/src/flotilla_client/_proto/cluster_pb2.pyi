@@ -1,4 +1,5 @@
 from flotilla_client._proto import admin_pb2 as _admin_pb2
+from flotilla_client._proto import archive_pb2 as _archive_pb2
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import records_pb2 as _records_pb2
 from flotilla_client._proto import traces_pb2 as _traces_pb2
