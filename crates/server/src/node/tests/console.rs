@@ -2,6 +2,7 @@
 
 mod access;
 mod actions;
+mod archive;
 mod browser;
 mod groups;
 pub(super) mod log;
