@@ -545,3 +545,33 @@ tests:
               runbook: docs/operating/alerts.md#flotillaopenidkeysstale
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+
+  - name: an outage of the bucket, with a node that has a long interval and one error, and a node without an archive
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_archive_point_age_seconds{node="1"}', values: '30+60x20 30x15' }
+      - { series: 'flotilla_archive_point_age_seconds{node="2"}', values: '30+60x36' }
+      - { series: 'flotilla_archive_point_age_seconds{node="3"}', values: '600x36' }
+      - { series: 'flotilla_archive_interval_seconds{node="1"}', values: '60x36' }
+      - { series: 'flotilla_archive_interval_seconds{node="2"}', values: '3600x36' }
+      - { series: 'flotilla_archive_interval_seconds{node="3"}', values: '0x36' }
+      - { series: 'flotilla_archive_errors_total{node="1"}', values: '0+3x20 60x15' }
+      - { series: 'flotilla_archive_errors_total{node="2"}', values: '0x2 1x33' }
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: FlotillaArchiveLate
+        exp_alerts:
+          - exp_labels: { severity: critical, node: '1' }
+            exp_annotations:
+              summary: "The last complete restore point is older than two intervals."
+              runbook: docs/operating/alerts.md#flotillaarchivelate
+      - eval_time: 18m
+        alertname: FlotillaArchiveErrors
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '1' }
+            exp_annotations:
+              summary: "A node's uploads, remote reads or deletions in the archive keep failing."
+              runbook: docs/operating/alerts.md#flotillaarchiveerrors
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: [] }

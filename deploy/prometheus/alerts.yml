@@ -339,3 +339,19 @@ groups:
         annotations:
           summary: "Retention has deleted queue records that were not settled."
           runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped
+      - alert: FlotillaArchiveLate
+        expr: 'flotilla_archive_point_age_seconds > 2 * (flotilla_archive_interval_seconds > 0) + 30'
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The last complete restore point is older than two intervals."
+          runbook: docs/operating/alerts.md#flotillaarchivelate
+      - alert: FlotillaArchiveErrors
+        expr: 'increase(flotilla_archive_errors_total[5m]) > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node's uploads, remote reads or deletions in the archive keep failing."
+          runbook: docs/operating/alerts.md#flotillaarchiveerrors
