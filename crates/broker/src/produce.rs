@@ -154,6 +154,7 @@ impl Writer {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &request.topic, request.partition, request.topic_id).await?;
         let (topic, shard, term) = (located.topic, located.shard, located.leadership.term);
+        topic.check_writable().map_err(|failure| Error::ReadOnly(Box::new(failure)))?;
         check::before(&request, topic.resolved.max_batch_bytes)?;
         self.check_node_limit(request.body.len())?;
         if self.disk.state() != DiskState::Normal {

@@ -41,6 +41,7 @@ mod receive;
 mod release;
 mod repartition;
 mod request;
+mod restoring;
 mod retention;
 mod routing;
 mod scan;

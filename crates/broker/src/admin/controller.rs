@@ -290,6 +290,7 @@ impl Admin {
     async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Trimmed, Error> {
         let shard = self.confirmed_shard(id).await;
         let shard = shard.ok_or_else(|| Error::shard_unavailable(id, "leadership moved"))?;
+        self.routes().check_writable(id).map_err(Error::remote)?;
         let end = shard.progress().high_watermark;
         let log_start = before.unwrap_or(end);
         if log_start > end {

@@ -53,6 +53,8 @@ pub mod cause {
     pub const ARCHIVING: &str = "ARCHIVING";
     /// The group's backlog throttles the partition's producers.
     pub const MAX_BACKLOG: &str = "MAX_BACKLOG";
+    /// A queue group's topic was restored, and is still read-only.
+    pub const RESTORING: &str = "RESTORING";
 }
 
 /// An owner that has records to read and has committed nothing for this long does not seem to read.

@@ -77,6 +77,9 @@ pub enum Error {
     /// Its transaction did not let the partition join, or is another one.
     #[error("{}", .0.message)]
     Transaction(Box<Failure>),
+    /// The topic's restore is not finished.
+    #[error("{}", .0.message)]
+    ReadOnly(Box<Failure>),
     /// Too much is under way.
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
@@ -235,7 +238,7 @@ impl Describe for Error {
             Self::MissingKeys { records, .. } => {
                 Failure::new(Reason::InvalidArgument, message).with("record", records.first().unwrap_or(&0))
             }
-            Self::Transaction(failure) => (**failure).clone(),
+            Self::Transaction(failure) | Self::ReadOnly(failure) => (**failure).clone(),
             Self::Overloaded(Overloaded { retry_after, .. }) | Self::Behind { retry_after, .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(*retry_after)
             }

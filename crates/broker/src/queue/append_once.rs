@@ -61,6 +61,7 @@ impl QueueManager {
     /// Appends records that have the same schema id.
     async fn append_batch_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
         let (place, shard) = self.led_place(id)?;
+        self.check_writable(id)?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::Unavailable("the disk of its leader is nearly full".to_owned()));
         }

@@ -81,7 +81,7 @@ impl QueueManager {
             return Err(Error::Replaced);
         }
         let side = request.options.side;
-        if !queue.admit_poll(side) {
+        if !queue.admit_poll(side) || self.is_restoring(queue) {
             return Ok(Vec::new());
         }
         queue.await_dead_letters(request.records).await?;
@@ -122,7 +122,7 @@ impl QueueManager {
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
         let mut cache = queue.delivery_lock.lock().await;
         self.check_led(queue)?;
-        if !queue.admit_poll(side) {
+        if !queue.admit_poll(side) || self.is_restoring(queue) {
             return Ok(false);
         }
         let version = self.prepare(queue, &mut cache, (side, 1)).await?;

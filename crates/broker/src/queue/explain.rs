@@ -24,6 +24,13 @@ impl QueueGroup {
         if let Some(until) = self.paused_until().filter(|_| is_all_paused) {
             whole.push(paused(until));
         }
+        let restoring =
+            self.partitions.iter().find(|stats| stats.summary.as_ref().is_ok_and(|of| of.is_restoring));
+        if let Some(PartitionStats { topic, .. }) = restoring {
+            let detail =
+                format!("topic {topic} is read-only until `flotilla archive finish` ends its restore");
+            whole.push((cause::RESTORING, detail, None));
+        }
         if !has_workers {
             whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
         }
@@ -90,7 +97,7 @@ impl QueueGroup {
     /// Why the available records of a partition are not delivered, although the group has workers.
     fn of_workers(&self, summary: &QueueSummary, has_workers: bool) -> Option<Reason> {
         let (available, acquired) = (summary.depth.available, summary.depth.acquired);
-        if available == 0 || !has_workers || summary.paused_until.is_some() {
+        if available == 0 || !has_workers || summary.paused_until.is_some() || summary.is_restoring {
             return None;
         }
         let (cause, why) = if acquired >= u64::from(self.policy.max_in_flight) {

@@ -30,7 +30,8 @@ impl QueueManager {
             Arc::clone(&self).maintain_served(),
             self.run_sweeps(),
             self.run_inheritance(),
-            self.run_resolutions()
+            self.run_resolutions(),
+            self.run_restore_wakeups()
         );
     }
 
@@ -80,7 +81,7 @@ impl QueueManager {
         if queue.read_state(|state| state.dead().next().is_some()).unwrap_or(false) {
             self.spawn_dead_lettering((queue.id(), queue.group.clone()));
         }
-        if queue.group.as_str() == LETTERS_GROUP {
+        if queue.group.as_str() == LETTERS_GROUP && !self.is_restoring(queue) {
             self.trim_handled(queue);
         }
         let now = self.clock.monotonic();
@@ -89,7 +90,7 @@ impl QueueManager {
         overdue.retain(|(offset, ..)| {
             queue.read_state(|state| state.pending(*offset).is_none()).unwrap_or(true)
         });
-        if !overdue.is_empty() {
+        if !overdue.is_empty() && !self.is_restoring(queue) {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.expire_leases(overdue).await });
         }

@@ -80,6 +80,9 @@ pub struct QueueSummary {
     /// How many of the acquired records have a settlement in an open transaction, and the transaction of the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_commit: Option<(u64, OpenTransaction)>,
+    /// Whether the topic's restore is not finished.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_restoring: bool,
 }
 
 /// A transaction that keeps records from being delivered.
@@ -223,6 +226,7 @@ impl QueueManager {
                 settings_digest: read_queue(shard, group, |queue| queue.settings().digest()).flatten(),
                 is_throttled,
                 pending_commit: pending_commit(shard, group),
+                is_restoring: self.check_writable(*id).is_err(),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),

@@ -106,7 +106,7 @@ impl QueueManager {
             let (mut survey, now) = (survey.lock(), self.clock.wall());
             read_queue(shard, group, |state| survey.prune(state, now)).unwrap_or(false)
         };
-        if !has_due {
+        if !has_due || self.check_writable(shard.id()).is_err() {
             return Ok(false);
         }
         let queue = self.serve(shard.id(), group, false).await?;

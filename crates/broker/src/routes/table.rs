@@ -8,8 +8,8 @@ use flotilla_machine::controller::Access;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
-    ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, StoreId, Term, TimestampMs,
-    TopicId, TopicName,
+    ClusterId, Failure, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, Reason, ShardId, StoreId, Term,
+    TimestampMs, TopicId, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,6 +97,21 @@ pub struct TopicRoute {
     pub is_restoring: bool,
     /// By number.
     pub partitions: Vec<PartitionRoute>,
+}
+
+impl TopicRoute {
+    /// Fails while the topic is read-only.
+    pub(crate) fn check_writable(&self) -> Result<(), Failure> {
+        if !self.is_restoring {
+            return Ok(());
+        }
+        let message = format!(
+            "topic {0} is read-only until its restore is finished; run `flotilla archive finish --topic {0}`, or \
+             `flotilla archive finish` if the whole cluster was restored",
+            self.name
+        );
+        Err(Failure::new(Reason::InvalidArgument, message).with("topic", &self.name))
+    }
 }
 
 /// A partition, or a coordinator.
@@ -206,6 +221,13 @@ impl Routes {
     /// How lists name a shard: `orders/3`, `coordinator 2` or `controller`.
     pub(crate) fn log_name(&self, shard: ShardId) -> String {
         log_name(shard, self.of_shard(shard).map(|(topic, partition, _)| (&topic.name, partition)))
+    }
+
+    /// Fails while the topic of a shard is read-only.
+    pub(crate) fn check_writable(&self, shard: ShardId) -> Result<(), Failure> {
+        let mut restoring = self.topics.values().filter(|topic| topic.is_restoring);
+        let topic = restoring.find(|topic| topic.partitions.iter().any(|placed| placed.shard == shard));
+        topic.map_or(Ok(()), |topic| topic.check_writable())
     }
 
     /// The partition that a shard carries.

@@ -38,6 +38,7 @@ declare_request! {
 impl QueueManager {
     /// Marks records as settled in a partition that this node leads.
     async fn finish_here(&self, shard: ShardId, group: &GroupId, offsets: &[Offset]) -> Result<(), Error> {
+        self.check_writable(shard)?;
         let queue = self.queue_partition(shard, group, true).await?;
         let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(offsets.iter().map(finish).collect()).await?;
@@ -53,6 +54,7 @@ impl QueueManager {
         group: &GroupId,
         offsets: &[Offset],
     ) -> Result<Vec<Offset>, Error> {
+        self.check_writable(shard)?;
         let queue = self.queue_partition(shard, group, false).await?;
         let _suspended = self.suspend_trims(shard);
         let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };

@@ -53,6 +53,9 @@ impl QueueManager {
         let mut backoff = BACKOFF_MIN;
         while !self.is_draining() {
             let Ok(queue) = self.queue_partition(*shard, group, false).await else { return };
+            if self.is_restoring(&queue) {
+                return;
+            }
             // Wait until the proposals of a failed attempt are applied. A late one could otherwise settle a record that
             // a replay has just reopened.
             let decided =

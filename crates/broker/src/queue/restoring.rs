@@ -1,0 +1,31 @@
+//! Queue groups of a restored topic deliver, expire and dead-letter nothing until the restore is finished.
+
+use super::QueueManager;
+use super::error::Error;
+use super::partition::QueuePartition;
+use crate::forward::RequestError;
+use flotilla_types::ShardId;
+
+impl QueueManager {
+    pub(super) fn is_restoring(&self, queue: &QueuePartition) -> bool {
+        self.routes().topics.get(&queue.place.topic).is_some_and(|route| route.is_restoring)
+    }
+
+    pub(super) fn check_writable(&self, shard: ShardId) -> Result<(), Error> {
+        self.routes().check_writable(shard).map_err(Error::remote)
+    }
+
+    /// Wakes the waiting workers whenever a restore may have ended.
+    pub(super) async fn run_restore_wakeups(&self) {
+        let mut routes = self.watch_routes();
+        loop {
+            let has_restore = routes.borrow_and_update().topics.values().any(|topic| topic.is_restoring);
+            if routes.changed().await.is_err() {
+                return;
+            }
+            if has_restore {
+                self.local.all().iter().for_each(|queue| queue.notify());
+            }
+        }
+    }
+}
