@@ -11,19 +11,19 @@
 //! | `sweep` | the controller's leader | deletes expired objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
 
-mod cut;
+pub(crate) mod cut;
 mod error;
 mod piece;
 mod point;
 mod replay;
 pub mod restore;
-mod rounds;
+pub(crate) mod rounds;
 mod sealing;
 pub(crate) mod state;
 pub(crate) mod status;
-mod sweep;
+pub(crate) mod sweep;
 mod tiering;
-mod upload;
+pub(crate) mod upload;
 mod verify;
 
 pub use error::Error;
@@ -41,6 +41,7 @@ use flotilla_types::{ChunkId, FeatureLevel, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use tokio::sync::Notify;
 
 /// The requests between nodes that this component handles.
@@ -64,11 +65,13 @@ pub(crate) struct Archiver {
     /// Notified when an operator requests a restore point.
     point_requested: Notify,
     /// The number of the point that this node writes now, or 0.
-    writing: std::sync::atomic::AtomicU64,
+    writing: AtomicU64,
+    /// The highest number that a request waits for. Rounds follow each other at once until it is written.
+    awaited: AtomicU64,
+    /// The controller's term in which this node last wrote a point, or 0.
+    written_in: AtomicU64,
     /// The local chunks that this node has uploaded or found in the bucket, as of each shard's last round.
     uploaded: Mutex<BTreeMap<ShardId, BTreeSet<ChunkId>>>,
-    /// Remote chunks of partitions led here that may be missing or corrupt.
-    lost: Mutex<BTreeSet<(ShardId, ChunkId)>>,
     /// Held while points expire, and while a restore selects one.
     expiry: tokio::sync::Mutex<()>,
     /// Held while the recorded progress is changed.
@@ -89,9 +92,10 @@ impl Archiver {
             membership,
             round: Mutex::default(),
             point_requested: Notify::new(),
-            writing: 0.into(),
+            writing: AtomicU64::new(0),
+            awaited: AtomicU64::new(0),
+            written_in: AtomicU64::new(0),
             uploaded: Mutex::default(),
-            lost: Mutex::default(),
             expiry: tokio::sync::Mutex::new(()),
             progress_turn: tokio::sync::Mutex::new(()),
         }
@@ -142,7 +146,7 @@ impl Archiver {
                 }
             }
             None if problems.remove(&shard).is_some() => {
-                tracing::info!(%shard, "a shard's archive problem has ended")
+                tracing::info!(%shard, "a shard's archive problem has ended");
             }
             None => {}
         }

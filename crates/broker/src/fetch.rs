@@ -404,7 +404,7 @@ impl Reader {
             };
             let mut page = self.read_visible(reading, to_read, request.isolation).await?;
             let unfiltered_end = page.end;
-            if page.sealed_end > range.from {
+            if page.sealed_end > range.from && chunks::compacted_end(&reading.shard) > range.from {
                 // A pass may have started since `now`, and used later records.
                 answer.see(&reading.progress.borrow());
                 answer.compacted = true;

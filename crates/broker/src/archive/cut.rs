@@ -217,6 +217,10 @@ fn select_source<'a>(replicas: &[&'a Reported]) -> Result<&'a Reported, &'static
     if !leader.voter_sets.iter().all(|voters| 2 * voters.iter().filter(is_current).count() > voters.len()) {
         return Err("its leader has no majority");
     }
+    if planted(Mutant::CutWithoutHold) {
+        // The replicas of the last node would hide the bug.
+        return Ok(leader);
+    }
     // A follower can apply an entry before its leader does, and every node acts on its replica of the controller.
     let ahead = replicas
         .iter()

@@ -19,7 +19,7 @@ pub enum Error {
     /// The node's bucket is not the cluster's.
     #[error(
         "node {node} has archive.url {own}, but the cluster {}; set the same URL on every node",
-        recorded.as_ref().map_or("has not recorded one yet".to_owned(), |url| format!("uses {url}"))
+        .recorded.as_ref().map_or("has not recorded one yet".to_owned(), |url| format!("uses {url}"))
     )]
     OtherUrl {
         /// The node.

@@ -104,7 +104,7 @@ pub(super) async fn count_until(
     numbers: &[u64],
     time: TimestampMs,
 ) -> Result<usize, Error> {
-    let (mut low, mut high) = (0, numbers.len());
+    let (mut low, mut high) = (0_usize, numbers.len());
     while low < high {
         let middle = low.midpoint(high);
         let mut later = None;

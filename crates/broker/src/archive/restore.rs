@@ -4,9 +4,9 @@
 //! that were open at the point end as their coordinators had decided, or else abort.
 
 pub mod cluster;
-pub(super) mod finish;
+pub(crate) mod finish;
 mod seeding;
-pub(super) mod topic;
+pub(crate) mod topic;
 
 pub use finish::{Expiring, FinishReport};
 pub use topic::{RestoreTopic, RestoredTopic};

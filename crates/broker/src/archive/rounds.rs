@@ -10,6 +10,7 @@ use crate::core::control::reports::GetReport;
 use crate::core::objects::Objects;
 use crate::forward::{Retry, Wire, declare_request};
 use flotilla_types::{FeatureLevel, ShardId, Term, TimestampMs};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,19 +20,25 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After a failure or a partial point, the next round starts after this time, which doubles up to the interval.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 
+/// Starts a round. Returns the lowest number of a point that has everything that was acknowledged before.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RequestPoint;
+
 declare_request! {
-    /// Starts a round. Returns the lowest number of a point that has everything that was acknowledged before.
-    struct RequestPoint {}
+    type RequestPoint;
     wire: Wire::new("RequestPoint", "PointNumber"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::Safe,
     handle: |_, archiver: &Archiver| -> u64 {
-        archiver.core.confirmed_controller().await?;
+        let term = archiver.core.confirmed_controller().await?.leadership().term;
         let objects = archiver.objects()?;
+        // Until this leader has written a point, the next one may have an earlier leader's cut.
+        let is_first = archiver.written_in.load(Ordering::SeqCst) != term.get();
         let writing = archiver.writing.load(Ordering::SeqCst);
-        let newest = archiver.newest_number(objects).await?;
+        let number = writing.max(archiver.newest_number(objects).await? + u64::from(is_first)) + 1;
+        archiver.awaited.fetch_max(number, Ordering::SeqCst);
         archiver.point_requested.notify_one();
-        Ok(writing.max(newest) + 1)
+        Ok(number)
     }
 }
 
@@ -59,9 +66,13 @@ impl Archiver {
             let known = previous.take().filter(|(of, _)| *of == term).map(|(_, point)| point);
             let result = Box::pin(self.round(known)).await;
             self.writing.store(0, Ordering::SeqCst);
+            if result.is_ok() {
+                self.written_in.store(term.get(), Ordering::SeqCst);
+            }
             self.record(&result).await;
-            if result.as_ref().is_ok_and(|point| point.partial.is_empty()) {
-                (due, backoff) = (started.plus(interval), BACKOFF_MIN);
+            if let Some(point) = result.as_ref().ok().filter(|point| point.partial.is_empty()) {
+                let is_awaited = point.number < self.awaited.load(Ordering::SeqCst);
+                (due, backoff) = (if is_awaited { started } else { started.plus(interval) }, BACKOFF_MIN);
             } else {
                 // From the end of the round, so that a hanging bucket leaves time for purges.
                 (due, backoff) = (clock.monotonic().plus(backoff.min(interval)), interval.min(2 * backoff));

@@ -171,7 +171,7 @@ impl Archiver {
         self.core
             .require_level(flotilla_types::FeatureLevel::V0_2)
             .map_err(<crate::core::control::Error as crate::forward::RequestError>::remote)?;
-        Ok(self.call(RequestPoint {}).await?)
+        Ok(self.call(RequestPoint).await?)
     }
 
     /// The points below `before` and at or before `at`. With `topic`, only those that have it.

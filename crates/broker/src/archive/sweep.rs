@@ -29,7 +29,7 @@ declare_request! {
     wire: Wire::new("CompareChunks", "ObsoleteChunks"),
     leader: ShardLeader = |request| ShardLeader(request.shard),
     retry: |_| Retry::Safe,
-    handle: |request, archiver: &Archiver| -> Vec<ChunkId> { archiver.compare_chunks(request).await }
+    handle: |request, archiver: &Archiver| -> Vec<ChunkId> { archiver.compare_chunks(request) }
 }
 
 /// The number at the start of a key's last part.
@@ -151,7 +151,7 @@ impl Archiver {
         Ok(keys)
     }
 
-    async fn compare_chunks(&self, request: CompareChunks) -> Result<Vec<ChunkId>, control::Error> {
+    fn compare_chunks(&self, request: CompareChunks) -> Result<Vec<ChunkId>, control::Error> {
         let CompareChunks { shard: id, stored, is_whole } = request;
         let moved = || control::Error::shard_unavailable(id, "leadership moved");
         // An outdated state is safe: what is obsolete in it stays obsolete.
@@ -167,7 +167,7 @@ impl Archiver {
             uploaded.retain(|chunk| stored.contains(chunk));
         }
         // They may have been sealed after the listing, so the tiering task checks them.
-        self.lost.lock().extend(absent.iter().map(|chunk| (id, chunk.id)));
+        self.core.notices.lost_chunks.lock().extend(absent.iter().map(|chunk| (id, chunk.id)));
         Ok(obsolete)
     }
 

@@ -11,6 +11,7 @@ use flotilla_raft::Shard;
 use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{Chunk, Monotonic, Offset, ShardId, TimestampMs};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +25,9 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The chunks whose objects are checked for one step of the local retention.
 const RELEASED_MAX: usize = 32;
+
+/// The result of a partition's pass.
+type Finished = (ShardId, Result<(), Error>);
 
 /// What this node remembers of a partition while it leads it.
 #[derive(Clone, Copy, Default)]
@@ -82,18 +86,32 @@ fn released(partition: &Partition, settings: &ResolvedSettings, now: Option<Time
 impl Archiver {
     pub(super) async fn run_tiering(&self) {
         let mut memories: BTreeMap<ShardId, Memory> = BTreeMap::new();
-        let (mut running, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+        let mut running: FuturesUnordered<BoxFuture<'_, Finished>> = FuturesUnordered::new();
+        let mut busy: BTreeSet<ShardId> = BTreeSet::new();
         let mut due: Vec<(Arc<Shard>, Work)> = Vec::new();
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            let mut finished: Vec<Finished> = Vec::new();
             tokio::select! {
                 biased;
-                Some((id, result)) = running.next() => {
-                    busy.remove(&id);
-                    self.finish_pass(id, result, memories.entry(id).or_default());
-                }
-                _ = checks.tick() => due = self.find_work(&mut memories, &busy).await,
+                Some(pass) = running.next() => finished.push(pass),
+                _ = checks.tick() => {}
+            }
+            if finished.is_empty() {
+                // The search waits for the pool, whose permits a pass may have been granted, so the passes continue.
+                let mut search = Box::pin(self.find_work(&mut memories, &busy));
+                due = loop {
+                    tokio::select! {
+                        biased;
+                        found = &mut search => break found,
+                        Some(pass) = running.next() => finished.push(pass),
+                    }
+                };
+            }
+            for (id, result) in finished {
+                busy.remove(&id);
+                self.finish_pass(id, result, memories.entry(id).or_default());
             }
             while running.len() < UPLOADS_MAX
                 && let Ok(objects) = self.cluster_objects()
@@ -149,7 +167,7 @@ impl Archiver {
         for shard in before.into_keys() {
             self.set_problem(shard, None);
         }
-        self.lost.lock().retain(|(shard, _)| memories.contains_key(shard));
+        self.core.notices.lost_chunks.lock().retain(|(shard, _)| memories.contains_key(shard));
         core.metrics.archive_unsealed_bytes.set(unsealed_bytes as i64);
         core.metrics.archive_remote_bytes.set(remote_bytes as i64);
         due.sort_by_key(|(served_at, ..)| std::cmp::Reverse(*served_at));
@@ -167,7 +185,7 @@ impl Archiver {
         let now = core.cluster_clock.deletion_time();
         let found = shard.read(|state| {
             let (partition, mut suspects) = (state.partition()?, Vec::new());
-            self.lost.lock().retain(|(of, chunk)| {
+            self.core.notices.lost_chunks.lock().retain(|(of, chunk)| {
                 let listed = partition.chunks().get(*chunk).filter(|_| *of == id);
                 suspects.extend(listed.copied());
                 *of != id || listed.is_some()
@@ -224,7 +242,7 @@ impl Archiver {
     /// Returns whether a chunk's object is intact, as far as its index shows. Replaces a lost one if the log has its records.
     async fn check_chunk(&self, sealer: &Sealer<'_>, chunk: Chunk) -> Result<bool, Error> {
         let (id, key) = (sealer.shard.id(), (sealer.shard.id(), chunk.id));
-        let is_suspect = self.lost.lock().contains(&key);
+        let is_suspect = self.core.notices.lost_chunks.lock().contains(&key);
         let checked = if is_suspect {
             sealer.objects.verify_chunk(id, &chunk).await
         } else {
@@ -232,13 +250,13 @@ impl Archiver {
         };
         let error = match checked {
             Ok(()) => {
-                self.lost.lock().remove(&key);
+                self.core.notices.lost_chunks.lock().remove(&key);
                 return Ok(true);
             }
             Err(error) if error.is_loss() => error,
             Err(error) => return Err(error.into()),
         };
-        self.lost.lock().insert(key);
+        self.core.notices.lost_chunks.lock().insert(key);
         if sealer.read(|partition| chunk.start.max(partition.log_start()) < partition.entries_start()) {
             return Err(Error::Part {
                 what: format!("offsets {} to {} are lost", chunk.start, chunk.end),

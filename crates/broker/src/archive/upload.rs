@@ -21,7 +21,9 @@ pub(super) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// The entries of one piece, and the size at which a pack is uploaded.
 const PIECE_BYTES: usize = 4 << 20;
 const PACK_BYTES: u64 = 32 << 20;
-/// A chain starts again at this age, so that an idle shard does not keep old packs from expiring.
+/// A chain starts again after this share of the retention, or at the maximum age, so that an idle shard does not keep old
+/// packs from expiring.
+const CHAINS_PER_RETENTION: u32 = 7;
 const CHAIN_MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// A partition with more unsealed chunks than this is sealed before its entries are uploaded.
 const UNSEALED_CHUNKS_MAX: u64 = 8;
@@ -114,7 +116,8 @@ impl Archiver {
         let shard = self.core.shard(position.shard).filter(|shard| shard.replica_id() == position.replica);
         let (shard, point) = (shard.ok_or_else(stopped)?, packer.id.point);
         self.upload_local_chunks(packer.objects, position).await?;
-        let is_recent = |backup: &ShardBackup| time - backup.started_at < CHAIN_MAX_AGE.as_millis() as i64;
+        let max_age = CHAIN_MAX_AGE.min(self.core.config.archive.retention / CHAINS_PER_RETENTION);
+        let is_recent = |backup: &ShardBackup| time - backup.started_at < max_age.as_millis() as i64;
         let previous = match previous.filter(|backup| backup.base == base && is_recent(backup)) {
             Some(backup) if (backup.last, backup.chain) == (last, chain) => {
                 return Ok(ShardBackup { point, ..backup });

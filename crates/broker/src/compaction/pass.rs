@@ -141,7 +141,7 @@ impl Guard<'_> {
                 // A trim has overtaken the read, or the batch is not readable yet.
                 Ok(_) => {}
                 Err(retriable @ (fetch::Error::Overloaded(_) | fetch::Error::Downloading { .. })) => {
-                    error = retriable
+                    error = retriable;
                 }
                 Err(other) => return Err(other.into()),
             }

@@ -48,6 +48,8 @@ pub(crate) struct Notices {
     pub catching_up: Mutex<Option<usize>>,
     /// Why this node cannot archive or restore a shard.
     pub archive_problems: Mutex<BTreeMap<ShardId, String>>,
+    /// Remote chunks that may be missing or corrupt. The partition's leader checks them.
+    pub lost_chunks: Mutex<BTreeSet<(ShardId, flotilla_types::ChunkId)>>,
     /// The first replicas of restored topics on this node. Only a complete one may start.
     pub seeds: Mutex<BTreeMap<ShardId, Seeding>>,
 }

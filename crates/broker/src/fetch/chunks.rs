@@ -25,6 +25,11 @@ pub(super) fn sealed_end(shard: &Shard) -> Offset {
     })
 }
 
+/// The offset below which compaction may have removed records. Remote chunks have all committed ones.
+pub(super) fn compacted_end(shard: &Shard) -> Offset {
+    shard.read(|state| state.partition().map(|partition| partition.compacted_end())).unwrap_or_default()
+}
+
 /// The end of the chunks, and their highest record timestamp.
 pub(super) fn max_timestamp(shard: &Shard) -> Option<(Offset, TimestampMs)> {
     shard.read(|state| {

@@ -91,6 +91,7 @@ impl Reader {
                 .lock()
                 .retain(|key, entry| (key.0, key.1) != (shard, chunk.id) || entry.is_in_flight());
             self.metrics.archive_errors.inc();
+            self.notices.lost_chunks.lock().insert((shard, chunk.id));
             failed(objects.corrupt(&chunk_key(shard, chunk.id), &why).to_string())
         };
         let tail = self.range(objects, &chunk, Index::locate(&chunk), request).await?;
@@ -148,6 +149,9 @@ impl Reader {
             tokio::time::timeout(WAIT_MAX.saturating_sub(waited), finished).await.ok();
         }
         let result = download.borrow().clone().ok_or(downloading)?;
+        if result.as_ref().is_err_and(BucketError::is_loss) {
+            self.notices.lost_chunks.lock().insert((request.shard, chunk.id));
+        }
         result.map_err(|error| Error::Archive { start: chunk.start, end: chunk.end, why: error.to_string() })
     }
 

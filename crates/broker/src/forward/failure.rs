@@ -38,7 +38,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 38] = [
+const KEYS: [&str; 39] = [
     "field",
     "resource",
     "topic_id",
@@ -77,6 +77,7 @@ const KEYS: [&str; 38] = [
     "max_backlog",
     "topic",
     "next_offset",
+    "object",
 ];
 
 impl From<&Failure> for FailureDto {

@@ -91,11 +91,9 @@ impl Reconciler {
         let known = controller.read(|s| {
             s.controller()
                 .filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))
-                .map(|c| wanted(c, own))
+                .map(|c| (wanted(c, own), restored_replicas(c, own)))
         });
-        let Some(mut wanted) = known else { return };
-        let unseeded =
-            controller.read(|s| s.controller().map(|c| restored_replicas(c, own))).unwrap_or_default();
+        let Some((mut wanted, unseeded)) = known else { return };
         for shard in unseeded.keys().filter(|shard| serving.host.shard(**shard).is_none()) {
             if self.core.notices.seeds.lock().get(shard) != Some(&Seeding::Complete) {
                 wanted.remove(shard);

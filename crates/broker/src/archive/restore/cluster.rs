@@ -129,7 +129,7 @@ fn no_point(objects: &Objects, at: Option<TimestampMs>, hint: &str) -> Error {
 
 async fn find_cluster(bucket: &dyn Bucket, wanted: Option<ClusterId>) -> Result<ClusterId, Error> {
     let found: Vec<ClusterId> =
-        bucket.list_directories().await?.iter().filter_map(|name| name.parse().ok()).collect();
+        bucket.list_directories().await?.iter().filter_map(|name| name.parse().ok().map(ClusterId)).collect();
     let (url, names) = (bucket.url(), found.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
     match (wanted, found.as_slice()) {
         (_, []) => Err(Error::NoPoint(format!("{url} has no archive; pass the archive.url of the cluster"))),
@@ -147,10 +147,10 @@ async fn find_cluster(bucket: &dyn Bucket, wanted: Option<ClusterId>) -> Result<
 impl ClusterPlan {
     /// Writes all shards. After an error, the store must be discarded.
     #[crate::boxed]
-    pub async fn restore(
-        &self,
-        destination: Destination<'_>,
-        on_progress: &(dyn Fn(RestoreProgress) + Send + Sync),
+    pub async fn restore<'a>(
+        &'a self,
+        destination: Destination<'a>,
+        on_progress: &'a (dyn Fn(RestoreProgress) + Send + Sync),
     ) -> Result<RestoreProgress, Error> {
         match self.write(destination, on_progress).await {
             Err(error) if error.is_loss() => {

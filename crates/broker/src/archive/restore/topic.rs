@@ -107,7 +107,7 @@ impl Archiver {
             name: name.clone(),
             source: topic.id,
             point: point.number,
-            request: u128::from(self.core.random.bits()) << 64 | u128::from(self.core.random.bits() | 1),
+            request: (u128::from(self.core.random.bits()) << 64) | u128::from(self.core.random.bits() | 1),
             dry_run: request.dry_run,
         };
         let (id, replication_factor, version) = self.call(create).await?;
