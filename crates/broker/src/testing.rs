@@ -4,12 +4,14 @@
 
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use this module")]
 
+mod archive;
 mod cluster;
 #[cfg(test)]
 pub(crate) mod sealing;
 mod start;
 
 pub use crate::access::quotas::Used;
+pub use archive::{copy_bucket, restore_store};
 pub use cluster::{Cluster, Script};
 pub use start::Setup;
 
@@ -21,7 +23,7 @@ use crate::produce::{self, Answer, Pending};
 use crate::{BrokerObserver, Config, Context, Forward, ForwardError, Metrics, fetch};
 use bytes::Bytes;
 use flotilla_raft::{Frame, PeerState, Transport, Unreachable};
-use flotilla_store::{Identity, MemoryStore, Store};
+use flotilla_store::{Bucket, Identity, MemoryStore, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{SpanSink, TraceContext, Tracer};
@@ -159,6 +161,21 @@ impl Node {
     /// The same, recording spans into `sink`.
     #[crate::boxed]
     pub async fn start_traced(config: Config, store: MemoryStore, sink: Option<Arc<dyn SpanSink>>) -> Self {
+        Self::start_with(config, store, sink, None).await
+    }
+
+    /// Like [`Node::start_on`], with an archive.
+    #[crate::boxed]
+    pub async fn start_archiving(config: Config, store: MemoryStore, bucket: Arc<dyn Bucket>) -> Self {
+        Self::start_with(config, store, None, Some(bucket)).await
+    }
+
+    async fn start_with(
+        config: Config,
+        store: MemoryStore,
+        sink: Option<Arc<dyn SpanSink>>,
+        bucket: Option<Arc<dyn Bucket>>,
+    ) -> Self {
         let clock = Arc::new(TestClock::new());
         let random = Arc::new(Seeded::new(7));
         let fatal = Box::new(|why: &str| panic!("fatal: {why}"));
@@ -176,12 +193,18 @@ impl Node {
             forward: Arc::new(Alone),
             clock: clock.clone(),
             random,
+            bucket,
         };
         let (_, broker) = setup.start().await.unwrap();
         let mut routes = broker.watch_routes();
         let up = routes.wait_for(|routes| routes.cluster.is_some() && routes.controller.is_some());
         tokio::time::timeout(Duration::from_secs(120), up).await.expect("the cluster is set up").unwrap();
         Self { broker, store, clock }
+    }
+
+    /// The running replicas.
+    pub fn shards(&self) -> Vec<Arc<flotilla_raft::Shard>> {
+        self.broker.core.serving().unwrap().host.shards()
     }
 
     /// Moves the wall clock ahead as if that much time had passed, so that retention follows at once.

@@ -217,6 +217,39 @@ fn commands_and_rows_have_stable_encodings_and_require_their_level() {
     assert_eq!(rows[rows.len() - 2..], [position, [vec![116, 0, 0, 0, 0, 0, 0, 0, 30, 1], encoded].concat()]);
 }
 
+#[test]
+fn a_remote_chunk_overlaps_the_log_allows_queue_groups_and_has_its_own_encodings() {
+    let words = |words: &[u64]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>();
+    let encoded = [words(&[1, 4, 20, 30, 0, 0]), vec![0], words(&[7, 0, 0]), vec![0]].concat();
+    let sealing = Command::SealRemote(Seal { entries_start: Offset(20), ..seal(&[], &[(4, 20, 30)], 30) });
+    let bytes = [vec![1, 16, 0, 0, 0, 0, 1, 0, 0, 0], encoded.clone(), words(&[30, 20, 1])].concat();
+    assert_eq!(sealing.encode(), bytes);
+    assert_eq!(level::of_command(&bytes), FeatureLevel::V0_2);
+
+    let mut checked = sealed();
+    let before = (state(&checked).bytes(), state(&checked).retained_bytes());
+    assert_eq!(level::of_changes(&checked.apply(&sealing).unwrap().changes), FeatureLevel::V0_2);
+    let (key, value) = checked.shard.rows().pop().unwrap();
+    assert_eq!([key, value].concat(), [vec![118, 0, 0, 0, 0, 0, 0, 0, 30, 1], encoded].concat());
+    let partition = state(&checked);
+    assert_eq!((partition.bytes(), partition.retained_bytes()), before);
+    assert_eq!(
+        [partition.entries_start(), partition.compacted_end(), partition.dirty_start()],
+        [Offset(20); 3]
+    );
+    assert_eq!(partition.base_checkpoint().map(|base| base.next_offset), Some(Offset(30)));
+
+    trim(&mut checked, 20);
+    let group = GroupId::new("g").unwrap();
+    let release = Command::SealRemote(seal(&[], &[], 30));
+    let create = Command::Queue(queue::Command::Configure { group: group.clone(), policy: None, now: 1 });
+    for command in [release, create, Command::SealRemote(seal(&[], &[(5, 30, 40)], 40))] {
+        checked.apply(&command).unwrap();
+    }
+    assert!(state(&checked).queues().get(&group).is_some());
+    assert_eq!(listed(&checked), [(4, 20, 30), (5, 30, 40)]);
+}
+
 proptest! {
     #[test]
     fn each_sealed_offset_is_in_exactly_one_chunk(

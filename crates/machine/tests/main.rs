@@ -13,6 +13,7 @@ mod model;
 mod node_changes;
 mod queue;
 mod replica_sets;
+mod restore;
 mod rounds;
 mod scripts;
 mod transactions;

@@ -11,6 +11,7 @@ mod batching;
 mod catch_up;
 mod chunks;
 mod cluster;
+mod cut;
 mod fast_election;
 mod full;
 mod generations;

@@ -1,1 +1,6 @@
-//! The archive on whole nodes, with a bucket in memory.
+//! The archive on whole clusters, with a bucket in memory. `tests/sim` checks that a point is consistent under faults.
+
+mod points;
+mod restores;
+mod site;
+mod tiering;

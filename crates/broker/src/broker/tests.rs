@@ -30,6 +30,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(chunks::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(compaction::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(crate::archive::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(gateway::HANDLERS.iter().map(|handler| handler.wire));

@@ -10,7 +10,7 @@ use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, NodeSpec, Re
 use bytes::Bytes;
 use flotilla_raft::memory::{MemoryNetwork, MemoryTransport, Process};
 use flotilla_raft::{Frame, Host, PeerState, Transport, Unreachable};
-use flotilla_store::{Identity, MemoryStore, NodeLevel, Store};
+use flotilla_store::{Bucket, Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
 use flotilla_types::{Clock, ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
@@ -154,6 +154,7 @@ pub struct Cluster {
     registrations: BTreeMap<NodeId, Registration>,
     /// Their clocks, which also outlast a restart.
     clocks: BTreeMap<NodeId, Arc<TestClock>>,
+    bucket: Option<Arc<dyn Bucket>>,
 }
 
 const LIVENESS_TIMEOUT_MS: u64 = 700;
@@ -192,16 +193,37 @@ impl Cluster {
         Self::start_with(builds, raft_config(LIVENESS_TIMEOUT_MS), change).await
     }
 
+    /// One node per store, with an archive. The stores are those of nodes 1, 2 and so on.
+    #[crate::boxed]
+    pub async fn start_archiving(config: Config, stores: Vec<MemoryStore>, bucket: Arc<dyn Bucket>) -> Self {
+        let builds = vec![Some(LevelRange::SUPPORTED); stores.len()];
+        Self::start_on(&builds, (config, raft_config(LIVENESS_TIMEOUT_MS)), stores, Some(bucket)).await
+    }
+
+    /// The empty stores of a new cluster.
+    pub fn new_stores(count: usize) -> Vec<MemoryStore> {
+        let store = |id| MemoryStore::new(Identity::new(ClusterId::from_number(7), NodeId(id)));
+        (1..=count as u32).map(store).collect()
+    }
+
     async fn start_with(
         builds: &[Option<LevelRange>],
         raft: flotilla_raft::Config,
         change: impl Fn(&mut Config),
     ) -> Self {
-        let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
         let mut config = config();
         change(&mut config);
-        let store = |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId::from_number(7), *id)));
-        let stores = ids.iter().map(store).collect();
+        Self::start_on(builds, (config, raft), Self::new_stores(builds.len()), None).await
+    }
+
+    async fn start_on(
+        builds: &[Option<LevelRange>],
+        (config, raft): (Config, flotilla_raft::Config),
+        stores: Vec<MemoryStore>,
+        bucket: Option<Arc<dyn Bucket>>,
+    ) -> Self {
+        let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
+        let stores = ids.iter().copied().zip(stores).collect();
         let clocks = ids.iter().map(|id| (*id, Arc::new(TestClock::new()))).collect();
         let mut cluster = Self {
             net: Arc::new(Net { nodes: Mutex::new(ids.iter().copied().collect()), ..Net::default() }),
@@ -212,6 +234,7 @@ impl Cluster {
             stores,
             registrations: BTreeMap::new(),
             clocks,
+            bucket,
         };
         for (id, build) in ids.iter().zip(builds) {
             if let Some(build) = build {
@@ -246,6 +269,7 @@ impl Cluster {
             self.config.clone(),
             self.raft.clone(),
             self.net.clone(),
+            self.bucket.clone(),
         )
         .await;
         self.net.brokers.lock().insert(id, Arc::downgrade(&running.broker));
@@ -286,7 +310,8 @@ impl Cluster {
         let store = request.store;
         let joined = self.brokers().next().unwrap().join_node(request).await.unwrap();
         let Joined::Registered(id, registration) = joined else { panic!("{joined:?}") };
-        let identity = Identity { store, ..Identity::new(ClusterId::from_number(7), id) };
+        let cluster = self.brokers().next().unwrap().core.info.cluster;
+        let identity = Identity { store, ..Identity::new(cluster, id) };
         self.stores.insert(id, MemoryStore::new(identity));
         self.initial.insert(id, vec![id]);
         self.registrations.insert(id, registration);
@@ -411,6 +436,7 @@ async fn start_node(
     config: Config,
     raft: flotilla_raft::Config,
     net: Arc<Net>,
+    bucket: Option<Arc<dyn Bucket>>,
 ) -> Running {
     let id = memory.identity().node;
     let process = Process::default();
@@ -432,6 +458,7 @@ async fn start_node(
         clock,
         // Peers send their complete leader table only to an incarnation that they do not know.
         random: Arc::new(Seeded::new(u64::from(id.get()) | registration.epoch.get() << 32)),
+        bucket,
     };
     let (host, broker) = setup.start().await.unwrap();
     Running { broker, host, process, store: memory }

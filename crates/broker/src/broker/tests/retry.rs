@@ -10,7 +10,7 @@ use crate::forward::{Component, LeaderRequest, Message, Request, RequestError, W
 use crate::recovery::{amend, apply, contents, survey};
 use crate::testing::{Cluster, Script, context, create};
 use crate::transactions::{self, InitProducer, lead};
-use crate::{Config, ForwardError, gateway, groups, membership, queue, schemas};
+use crate::{Config, ForwardError, archive, gateway, groups, membership, queue, schemas};
 use bytes::Bytes;
 use flotilla_types::Reason::{CoordinatorLoading, LeaderNotAvailable, NotCoordinator, NotFound, NotLeader};
 use flotilla_types::error::Describe;
@@ -117,6 +117,11 @@ const TRIM: Rule = Rule(
         RETRIED,
     ],
 );
+const PARTITION_READ: Rule = {
+    let mut results = TRIM.2;
+    results[1] = REFUSED;
+    Rule(50, NotLeader, results)
+};
 const COORDINATOR_ONCE: Rule = Rule(
     20,
     NotCoordinator,
@@ -316,6 +321,16 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::recovery::lost_chunks::ListChunks>(recovery).await;
     table.one_node::<crate::recovery::lost_chunks::CheckChunks>(recovery).await;
     table.one_node::<crate::recovery::lost_chunks::CollectChunk>(recovery).await;
+
+    let archiver = &*broker.archiver;
+    table.row(archiver, archive::rounds::RequestPoint, &CONTROLLER_READ).await;
+    table.row(archiver, sample::<archive::restore::topic::CreateRestoredTopic>(), &CONTROLLER_WRITE).await;
+    table.row(archiver, sample::<archive::restore::finish::FinishRestore>(), &CONTROLLER_WRITE).await;
+    table.row(archiver, sample::<archive::restore::topic::RestoreOffsets>(), &TRIM).await;
+    table.row(archiver, sample::<archive::sweep::CompareChunks>(), &PARTITION_READ).await;
+    table.one_node::<archive::cut::HoldApplies>(archiver).await;
+    table.one_node::<archive::cut::ReleaseApplies>(archiver).await;
+    table.one_node::<archive::upload::UploadShards>(archiver).await;
 
     assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
     assert_covers_all_requests(&table.covered);

@@ -39,6 +39,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.browse();
     samples.gateway();
     samples.kafka_admin();
+    samples.archive();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -611,6 +612,43 @@ impl Samples {
             let changed = json!({"token": null, "operations": "", "version": 41});
             self.add(&format!("Access.{name}"), of::<admin::access::Change>(json!({name: change})), changed);
         }
+    }
+
+    fn archive(&mut self) {
+        use crate::archive::restore::{finish, topic};
+        use crate::archive::{cut, rounds, sweep, upload};
+        self.add("HoldApplies", cut::HoldApplies { token: of(5), limit_ms: 100 }, true);
+        let (replica, last) = (json!({"node": 2, "generation": 1}), json!({"term": 3, "index": 40}));
+        let position =
+            json!({"shard": 1024, "replica": replica, "term": 3, "applied": last, "voter_sets": [[replica]]});
+        self.add("ReleaseApplies", cut::ReleaseApplies { token: of(5) }, [position]);
+        let head = json!({"pack": {"point": 6, "id": 9}, "position": 10, "bytes": 11, "hash": 12});
+        let backup = json!({
+            "point": 6, "first_point": 4, "started_at": 1001, "base": 30, "last": last, "chain": 77, "head": head,
+        });
+        let shards = of(json!({"1024": backup, "1025": null}));
+        let uploaded = json!({"1024": {"Ok": backup}, "1025": {"Err": "stopped"}});
+        self.add(
+            "UploadShards",
+            upload::UploadShards { token: of(5), point: 7, time: 1002, shards },
+            uploaded,
+        );
+        self.add("RequestPoint", rounds::RequestPoint, 8);
+        let chunks = json!([{"term": 3, "number": 4}]);
+        let compare = sweep::CompareChunks { shard: of(1024), stored: of(&chunks), is_whole: true };
+        self.add("CompareChunks", compare, &chunks);
+        let create = topic::CreateRestoredTopic {
+            name: of("orders"),
+            source: of(7),
+            point: 6,
+            request: 9,
+            dry_run: false,
+        };
+        self.add("CreateRestoredTopic", create, (41, 3, 42));
+        let offsets =
+            topic::RestoreOffsets { shard: of(1), group: of("g"), topic: of(41), offsets: of([(1, 4, "x")]) };
+        self.add("RestoreOffsets", offsets, "the group has members");
+        self.add("FinishRestore", finish::FinishRestore { topic: of("orders") }, 43);
     }
 
     fn gateway(&mut self) {
