@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::losses::{self, Outage};
 use crate::network::{Net, Running, Wire};
-use crate::params::{Params, WITH_COMPACTION};
+use crate::params::{Params, WITH_ARCHIVE, WITH_COMPACTION};
 use crate::peers;
 use crate::redundancy::RecentTargets;
 use crate::registration::{self, Origin, Status};
@@ -19,7 +19,7 @@ use flotilla_broker::{Broker, BrokerObserver, Config, Metrics, Registration};
 use flotilla_machine::Command;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Host, Shard};
-use flotilla_store::Store;
+use flotilla_store::{Bucket, MemoryBucket, Store};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::random::Seeded;
 use flotilla_types::{ClusterId, FeatureLevel, LogIndex, NodeId, PartitionId, ShardId, Term, TopicName};
@@ -50,6 +50,8 @@ pub struct Cluster {
     pub net: Arc<Net>,
     /// What happens.
     pub trace: Arc<Trace>,
+    /// The archive, which only the seeds of [`crate::archive`] use.
+    pub bucket: MemoryBucket,
     /// Checks every write to a disk.
     pub ledger: Arc<Ledger>,
     /// The disk that is away although shards need it.
@@ -130,6 +132,7 @@ impl Cluster {
             roster: Roster::new(&ids),
             nodes: slots.iter().map(|id| (*id, node(id))).collect(),
             builds: Builds::new(params.seed),
+            bucket: MemoryBucket::new("memory://archive"),
             ledger: Ledger::new(trace.clone()),
             outage: Mutex::default(),
             recent_targets: RecentTargets::default(),
@@ -335,6 +338,7 @@ impl Cluster {
                 let _ = fatal.try_send((of.node, of.number));
             }
         });
+        let bucket: Arc<dyn Bucket> = Arc::new(self.bucket.clone());
         let setup = Setup {
             observer: BrokerObserver::new(&config, Metrics::default(), on_fatal),
             config,
@@ -346,6 +350,7 @@ impl Cluster {
             forward: wire,
             clock,
             random,
+            bucket: (params.seed >= WITH_ARCHIVE).then_some(bucket),
         };
         setup.start().await.map_err(|error| error.to_string())
     }
@@ -557,6 +562,9 @@ fn config(params: &Params) -> Config {
     }
     if params.seed >= WITH_COMPACTION {
         config.compaction = crate::compaction::config(params.seed);
+    }
+    if params.seed >= WITH_ARCHIVE {
+        config.archive = crate::archive::config(params.seed);
     }
     config
 }

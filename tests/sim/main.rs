@@ -6,8 +6,8 @@
 //! were told with what is there ([`run`], [`audit`]).
 //!
 //! Without arguments, as a test: the first hundred seeds, the first ones with workers or [`processors`] of a queue group, with
-//! changes of the nodes, with Kafka clients, with [`compaction`], with changing [`settings`] or with a forced recovery ([`recovery`]), and those that
-//! found something once. Some run twice, and must print the same output.
+//! changes of the nodes, with Kafka clients, with [`compaction`], with changing [`settings`], with an [`archive`] or with a
+//! forced recovery ([`recovery`]), and those that found something once. Some run twice, and must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
 //!
 //! This package does not know gRPC: clients here call the broker, except for those in [`kafka`].
@@ -17,6 +17,7 @@
 //! - One process runs one seed ([`entropy::begin`]).
 //! - Nothing of a node whose life is over reaches network, disk or clients ([`life`]).
 
+mod archive;
 mod audit;
 mod balancer;
 mod batches;

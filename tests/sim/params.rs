@@ -20,6 +20,8 @@ pub const WITH_COMPACTION: u64 = WITH_KAFKA + WITH_WORKERS;
 pub const WITH_SETTINGS: u64 = WITH_COMPACTION + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::links`].
 pub const WITH_LINKS: u64 = WITH_SETTINGS + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::archive`].
+pub const WITH_ARCHIVE: u64 = WITH_LINKS + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -133,6 +135,9 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_ARCHIVE {
+            return params.with_archive();
+        }
         if seed >= WITH_SETTINGS {
             // These scenarios choose their own clients and faults.
             return Self { retention_bytes: None, faults: Vec::new(), ..params };
@@ -244,6 +249,27 @@ impl Params {
             fault_ms: self.fault_ms.min(3000),
             healed_for: Duration::from_secs(5),
             ..self
+        }
+    }
+
+    /// The same with an archive, and with every kind of client whose effects span shards.
+    fn with_archive(self) -> Self {
+        let (mut params, kinds) = (self.with_processors(), nemesis::kinds());
+        // The scenario selects restore points by their time.
+        params.faults.retain(|kind| kinds[*kind] != "clock jump");
+        params.faults.extend((0..kinds.len()).filter(|kind| kinds[*kind] == "kill"));
+        Self {
+            partitions: 3,
+            pause: Duration::from_millis(600),
+            transactors: 2,
+            members: 2,
+            has_filter: false,
+            has_canary: false,
+            fault_gap_ms: (1000, 5000),
+            fault_ms: params.fault_ms.min(3000),
+            unsafe_for: Duration::from_secs(30),
+            healed_for: Duration::from_secs(10),
+            ..params
         }
     }
 

@@ -5,7 +5,9 @@ use crate::calls::{Caller, context};
 use crate::cluster::Cluster;
 use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
-use crate::params::{Params, WITH_COMPACTION, WITH_LINKS, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS};
+use crate::params::{
+    Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_LINKS, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS,
+};
 use crate::probes::Probe;
 use crate::producers::Producer;
 use crate::readers::Reader;
@@ -45,6 +47,9 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     }
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
+    if seed >= WITH_ARCHIVE {
+        return Box::pin(crate::archive::run(params, is_traced)).await;
+    }
     if seed >= WITH_LINKS {
         return Box::pin(crate::links::run(params, is_traced)).await;
     }

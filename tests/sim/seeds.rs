@@ -1,10 +1,10 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
 use crate::params::{
-    WITH_COMPACTION, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY,
+    WITH_ARCHIVE, WITH_COMPACTION, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY,
     WITH_SETTINGS, WITH_WORKERS,
 };
-use crate::{compaction, rounds, settings, trace};
+use crate::{archive, compaction, rounds, settings, trace};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, ExitCode};
@@ -34,8 +34,10 @@ const FIRST_WITH_COMPACTION: u64 = 5;
 const FIRST_WITH_SETTINGS: u64 = 4;
 /// The number of seeds with a cut link in the test.
 const FIRST_WITH_LINKS: u64 = 4;
+/// The number of seeds with an archive in the test.
+const FIRST_WITH_ARCHIVE: u64 = 4;
 /// Of these, so many are run twice and must print the same.
-const TWICE: usize = 23;
+const TWICE: usize = 24;
 
 /// What one seed printed.
 struct Told {
@@ -79,6 +81,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.extend((2..=FIRST_WITH_COMPACTION).map(|seed| WITH_COMPACTION + seed));
         seeds.extend((1..=FIRST_WITH_SETTINGS).map(|seed| WITH_SETTINGS + seed));
         seeds.extend((1..=FIRST_WITH_LINKS).map(|seed| WITH_LINKS + seed));
+        seeds.insert(0, WITH_ARCHIVE + 1);
+        seeds.extend((2..=FIRST_WITH_ARCHIVE).map(|seed| WITH_ARCHIVE + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -91,13 +95,16 @@ pub fn run(arguments: &[String]) -> ExitCode {
     if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));
     }
-    let required =
-        if is_test { [compaction::PROBES, rounds::PROBES, settings::PROBES].concat() } else { Vec::new() };
+    let required = if is_test {
+        [archive::PROBES, compaction::PROBES, rounds::PROBES, settings::PROBES].concat()
+    } else {
+        Vec::new()
+    };
     sum_up(&told, again.len(), &differ, &required)
 }
 
-/// Of ten seeds, one each has a forced recovery, processors, Kafka clients, compaction, changing settings and a cut link. The
-/// others combine workers and node changes.
+/// Of eleven seeds, one each has a forced recovery, processors, Kafka clients, compaction, changing settings, a cut link and an
+/// archive. The others combine workers and node changes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -117,6 +124,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_COMPACTION,
         WITH_SETTINGS,
         WITH_LINKS,
+        WITH_ARCHIVE,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

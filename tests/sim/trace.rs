@@ -89,6 +89,7 @@ impl Trace {
 pub fn counters() -> BTreeMap<&'static str, u64> {
     SOMETIMES
         .iter()
+        .chain(crate::archive::PROBES)
         .chain(crate::compaction::PROBES)
         .chain(crate::rounds::PROBES)
         .chain(crate::settings::PROBES)
