@@ -15,6 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("http-client", &["tls", "types"]),
     ("schema", &["types"]),
     ("store", &["types"]),
+    ("archive", &["store", "tls", "types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
     ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
@@ -23,6 +24,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "archive",
             "console",
             "export",
             "kafka",

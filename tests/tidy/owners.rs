@@ -19,10 +19,12 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),
     ("kafka-protocol", &["kafka"]),
+    ("object_store", &["archive"]),
     ("maud", &["console"]),
     (
         "tokio",
         &[
+            "archive",
             "otlp",
             "tls",
             "http-client",
@@ -36,7 +38,10 @@ const OWNERS: &[(&str, &[&str])] = &[
             "cli",
         ],
     ),
-    ("tracing", &["otlp", "tls", "store", "raft", "broker", "console", "kafka", "server", "client", "cli"]),
+    (
+        "tracing",
+        &["archive", "otlp", "tls", "store", "raft", "broker", "console", "kafka", "server", "client", "cli"],
+    ),
 ];
 
 /// Names each dependency outside its owners.
