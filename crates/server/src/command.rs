@@ -2,11 +2,11 @@
 
 use crate::config::{Config, LoadError, Overrides, ignored_variables, load};
 use crate::exit;
-use crate::node::{Node, StartError, Startup};
+use crate::node::{Node, StartError, Startup, restore};
 use crate::reload;
 use crate::shutdown::Signals;
 use crate::telemetry::{Levels, escape};
-use clap::{CommandFactory, FromArgMatches, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_broker::store::Identity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 
 /// A node of a Flotilla cluster.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "flotilla-server", version, about)]
+#[command(name = "flotilla-server", version, about, disable_help_subcommand = true)]
 pub struct Arguments {
     /// Configuration file; deploy/config/node.toml describes every setting
-    #[arg(long, value_name = "FILE", env = "FLOTILLA_CONFIG")]
+    #[arg(long, value_name = "FILE", env = "FLOTILLA_CONFIG", global = true)]
     pub config: Option<PathBuf>,
 
     /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all.
@@ -37,12 +37,31 @@ pub struct Arguments {
     pub dev: bool,
 
     /// Data directory (overrides data_dir)
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", global = true)]
     pub data_dir: Option<PathBuf>,
 
     /// Override a setting, for example --set limits.connections=100 (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     pub settings: Vec<(String, String)>,
+
+    /// The task to perform instead of running a node.
+    #[command(subcommand)]
+    pub task: Option<Task>,
+}
+
+/// An offline task.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Task {
+    /// Restore a cluster from its archive into the empty data directory of one node
+    Restore {
+        /// What to restore.
+        #[command(flatten)]
+        options: restore::Options,
+
+        /// Override a setting, for example --set archive.region=eu-west-1 (repeatable)
+        #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
+        settings: Vec<(String, String)>,
+    },
 }
 
 impl Arguments {
@@ -77,6 +96,9 @@ pub fn run(arguments: Arguments) -> u8 {
             "ignoring {name}, which is not a setting (see deploy/config/node.toml; \
              separate table and key with __)"
         ));
+    }
+    if let Some(Task::Restore { options, settings }) = &arguments.task {
+        return run_restore(&arguments, options, settings);
     }
     let (config, temporary) = match settings(&arguments) {
         Ok(settings) => settings,
@@ -117,6 +139,38 @@ pub fn run(arguments: Arguments) -> u8 {
             code
         }
         Err(error) => refused(&format!("cannot start: {error}"), exit::FAILED),
+    }
+}
+
+fn run_restore(arguments: &Arguments, options: &restore::Options, settings: &[(String, String)]) -> u8 {
+    if arguments.dev || arguments.check_config || arguments.init.is_some() {
+        return refused("restore cannot be combined with --dev, --init or --check-config", exit::USAGE);
+    }
+    let set = arguments.settings.iter().chain(settings).cloned().collect();
+    let overrides = Overrides { set, data_dir: arguments.data_dir.clone() };
+    let config = match load(arguments.config.as_deref(), environment(), &overrides) {
+        Ok(config) => config,
+        Err(error) => return refused(&error.to_string(), exit::USAGE),
+    };
+    // The command reports its own progress, so by default it logs only warnings.
+    let mut log = config.log.clone();
+    if log.level == Config::default().log.level {
+        "warn".clone_into(&mut log.level);
+    }
+    if let Err(why) = crate::telemetry::start(&log) {
+        return refused(&why, exit::USAGE);
+    }
+    exit::on_panic();
+    let runtime = match client_runtime() {
+        Ok(runtime) => runtime,
+        Err(error) => return refused(&format!("cannot start: {error}"), exit::FAILED),
+    };
+    let result = runtime.block_on(restore::run(config, options));
+    runtime.shutdown_background();
+    match result {
+        Ok(()) => exit::CLEAN,
+        Err(restore::Error::Usage(why)) => refused(&why, exit::USAGE),
+        Err(restore::Error::Failed(why)) => refused(&why, exit::FAILED),
     }
 }
 
@@ -300,6 +354,15 @@ mod tests {
         assert_eq!(init("--init=all"), Some(Some(Init::All)));
         assert_eq!(init("--dev"), Some(None));
         assert_eq!(init("--init=some"), None);
+    }
+
+    #[test]
+    fn restore_takes_settings_before_and_after_its_name() {
+        let line = "flotilla-server --set a=1 restore --config n.toml --from file:///a --set b=2 --at -1h";
+        let parsed = Arguments::try_parse_from(line.split(' ')).unwrap();
+        let Some(Task::Restore { options, settings }) = parsed.task else { panic!("{line}") };
+        assert_eq!((parsed.config, parsed.settings.len(), settings.len()), (Some("n.toml".into()), 1, 1));
+        assert!(options.at.is_some());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! shown with its default and reason in `deploy/config/node.toml`.
 
 mod addresses;
+mod archive;
 mod check;
 mod file;
 mod kafka;
@@ -16,6 +17,7 @@ mod tests;
 mod tls;
 mod web;
 
+pub use archive::Archive;
 pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
 pub(crate) use kafka::listeners as kafka_listeners;
@@ -59,6 +61,8 @@ pub struct Config {
     pub peer: Peer,
     /// Recovery from a lost or quarantined store.
     pub heal: Heal,
+    /// Continuous backup and tiered storage.
+    pub archive: Archive,
     /// TLS on all ports.
     pub tls: flotilla_tls::Config,
     /// Who may call.
@@ -334,6 +338,7 @@ impl Default for Config {
             limits: Limits::default(),
             peer: Peer::default(),
             heal: Heal::default(),
+            archive: Archive::default(),
             tls: flotilla_tls::Config::default(),
             auth: Auth::default(),
             log: Log::default(),

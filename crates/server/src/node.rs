@@ -11,6 +11,7 @@ mod peers;
 mod ports;
 mod quarantine;
 mod records;
+pub mod restore;
 mod scrub;
 mod services;
 mod start;

@@ -89,6 +89,7 @@ impl Config {
         self.check_bounds()?;
         self.check_traces()?;
         self.check_metrics()?;
+        self.archive.check()?;
         flotilla_tls::NodeTls::open(&self.tls)
             .map_err(|error| invalid(error.part.setting(), error.to_string(), ""))?;
         AdminTokens::read(&self.auth).map_err(|why| invalid("auth.admin_token_file", why, ""))?;

@@ -34,7 +34,8 @@ const ERROR_MAX_BYTES: usize = 1_500;
 const PREFIX: &str = "FLOTILLA_";
 
 /// Settings whose values are read in letters of any case.
-const WORDS: [&str; 7] = [
+const WORDS: [&str; 8] = [
+    "archive.credentials",
     "log.format",
     "tls.require",
     "auth.mode",
@@ -44,8 +45,10 @@ const WORDS: [&str; 7] = [
     "telemetry.metrics.compression",
 ];
 /// Settings that are paths.
-const PATHS: [&str; 14] = [
+const PATHS: [&str; 16] = [
     "data_dir",
+    "archive.ca",
+    "archive.credentials_file",
     "tls.ca",
     "tls.certificate",
     "tls.key",

@@ -8,6 +8,7 @@ use crate::metrics::{Metrics, Process};
 use crate::peer::callers::Callers;
 use crate::shutdown::Phases;
 use crate::telemetry::traces::Collected;
+use flotilla_broker::store::Bucket;
 use flotilla_otlp::Outgoing;
 use flotilla_tls::probe::NodePort;
 use flotilla_tls::{Acceptor, NodeTls, Port};
@@ -33,6 +34,7 @@ pub(super) struct Context {
     pub spans: Arc<Collected>,
     pub tracer: Tracer,
     pub tls: Option<Arc<NodeTls>>,
+    pub bucket: Option<Arc<dyn Bucket>>,
     pub members: KnownMembers,
     pub callers: Callers,
     /// The numbers of the client port and the peer port, once they are bound.
@@ -51,6 +53,7 @@ impl Context {
         let (spans, queue) = Collected::new(&config.telemetry.traces, Arc::clone(&clock), metrics.clone());
         let tracer = spans.tracer(Arc::clone(&clock), Arc::clone(&random));
         let tls = NodeTls::open(&config.tls)?;
+        let bucket = config.archive.open().map_err(StartError::system)?;
         let (members, callers) = (KnownMembers::default(), Callers::new(config.cluster_id, config.node_id));
         Ok((
             Self {
@@ -65,6 +68,7 @@ impl Context {
                 spans,
                 tracer,
                 tls,
+                bucket,
                 members,
                 callers,
                 grpc_ports: (0, 0),

@@ -8,6 +8,7 @@ use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::quarantine::Loss;
+use super::restore::directory::check_finished;
 use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
@@ -28,6 +29,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<Node, StartError> {
+    check_finished(&config.data_dir).map_err(StartError::System)?;
     join::read_ids(&mut config);
     let (mut context, spans) = Context::new(config)?;
     let mut registry = context.registry();
@@ -196,9 +198,10 @@ async fn start_broker(
         requires_auth: context.config.auth.mode == AuthMode::Required,
         is_exposed,
         max_batch_bytes: context.config.limits.message_bytes.get(),
+        bucket: context.bucket.clone(),
     };
-    let rebuild_damaged = context.config.heal.automatic;
-    let config = flotilla_broker::Config { rebuild_damaged, ..context.config.broker.clone() };
+    let (rebuild_damaged, archive) = (context.config.heal.automatic, context.config.archive.for_broker());
+    let config = flotilla_broker::Config { rebuild_damaged, archive, ..context.config.broker.clone() };
     let broker = Broker::start(config, parts).await?;
     peers.service.answer_with(Arc::clone(&broker) as Arc<dyn crate::peer::Answer>);
     Ok(broker)
@@ -245,7 +248,7 @@ fn node_info(config: &Config, addresses: &Addresses, registration: Registration)
     NodeInfo { id: config.node_id, cluster: config.cluster_id, initial, own, registration }
 }
 
-fn own_spec(config: &Config, addresses: &Addresses) -> NodeSpec {
+pub(super) fn own_spec(config: &Config, addresses: &Addresses) -> NodeSpec {
     spec(&config.advertised(addresses.peer.to_string(), addresses.client.to_string()))
 }
 

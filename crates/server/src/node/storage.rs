@@ -111,10 +111,14 @@ fn damaged(
 
 /// Checks the permissions of the data directory and of the files with secrets or trusted keys.
 pub(super) fn check_permissions(config: &Config) {
-    for path in [&config.data_dir, &config.tls.key, &config.auth.admin_token_file] {
+    for path in
+        [&config.data_dir, &config.tls.key, &config.auth.admin_token_file, &config.archive.credentials_file]
+    {
         permissions::check(path);
     }
-    for path in [&config.tls.ca, Path::new(&config.auth.openid.keys), &config.auth.openid.ca] {
+    for path in
+        [&config.tls.ca, Path::new(&config.auth.openid.keys), &config.auth.openid.ca, &config.archive.ca]
+    {
         permissions::check_trusted(path);
     }
 }

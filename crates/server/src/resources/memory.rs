@@ -46,7 +46,7 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
             value.0 = (limit / divisor / MIB * MIB).max(least).min(default.0);
         }
     };
-    let Config { store, raft, broker, limits, peer, .. } = config;
+    let Config { store, raft, broker, limits, peer, archive, .. } = config;
     let mut raft_cache = ByteSize(raft.cache_node_bytes as u64);
     // The setting, its default, its share as a divisor, and its minimum in MiB.
     for (value, default, divisor, least) in [
@@ -61,6 +61,8 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
         (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 8, 32),
         (&mut limits.web_buffer_bytes, default.limits.web_buffer_bytes, 32, 64),
         (&mut peer.queue_bytes, default.peer.queue_bytes, 64, 16),
+        (&mut archive.cache_bytes, default.archive.cache_bytes, 32, 16),
+        (&mut archive.chunk_bytes, default.archive.chunk_bytes, 64, 4),
     ] {
         share(value, default, divisor, least * MIB);
     }
@@ -105,6 +107,11 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
         // Converted batches are cached in addition to the tail.
         let bytes = config.limits.kafka_buffer_bytes.0 + config.broker.tail_bytes.0 / 4;
         settings.push(("the buffers of listen.kafka", bytes));
+    }
+    if !config.archive.url.is_empty() {
+        // Two chunks are built at a time, each of up to one and a half times the size.
+        let bytes = config.archive.cache_bytes.0.saturating_add(3 * config.archive.chunk_bytes.0);
+        settings.push(("the cache and chunks of [archive]", bytes));
     }
     let total = settings.iter().fold(0, |total: u64, (_, bytes)| total.saturating_add(*bytes));
     if total > limit {
@@ -161,10 +168,12 @@ mod tests {
         {
             let mut config = Config::default();
             config.listen.kafka = "127.0.0.1:9092".into();
+            config.archive.url = "file:///archive".into();
             divide(&mut config, limit);
             assert_eq!((config.store.memory.0, config.broker.replicas_max), (store, replicas));
             assert_eq!(fit(&mut config, limit), [""; 0]);
             assert!(config.store.check().is_ok() && config.broker.check().is_ok());
+            assert_eq!(config.archive.check(), Ok(()));
         }
         let mut config = Config::default();
         (config.broker.tail_bytes, config.broker.replicas_max) = (ByteSize(GIB / 2), 7);

@@ -1,0 +1,117 @@
+//! The file `restoring`, which has the new cluster's id. While it exists, no node starts on the data directory, and a restore
+//! may delete the directory's content.
+
+use crate::identity::files;
+use flotilla_broker::store::aside::Replaceable;
+use flotilla_broker::store::{Expected, Identity};
+use flotilla_types::ClusterId;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "restoring";
+/// The files that an empty directory may have.
+const IGNORED: [&str; 4] = ["lock", "lost+found", FILE, "restoring.new"];
+
+pub(in crate::node) fn check_finished(data_dir: &Path) -> Result<(), String> {
+    if !data_dir.join(FILE).exists() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} has an incomplete restore; wait for `flotilla-server restore` or run it again, or delete the directory",
+        data_dir.display()
+    ))
+}
+
+/// The cluster id of an interrupted restore.
+pub(super) fn interrupted(data_dir: &Path) -> Option<ClusterId> {
+    files::read(&data_dir.join(FILE)).ok()??.trim().parse().ok().map(ClusterId)
+}
+
+/// Also accepts an interrupted restore.
+pub(super) fn check_empty(data_dir: &Path) -> Result<(), String> {
+    match content(data_dir)?.first() {
+        Some(found) if !data_dir.join(FILE).exists() => Err(format!(
+            "{} is not empty ({} exists); a restore needs an empty data directory: stop the node and move its files away, or \
+             pass another --data-dir",
+            data_dir.display(),
+            found.file_name().unwrap_or_default().display()
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Deletes what an interrupted restore has written, and marks the directory.
+pub(super) fn begin(expected: &Expected) -> Result<(), String> {
+    let data_dir = &expected.path;
+    let found = Identity::read(data_dir);
+    let (cluster, node) =
+        found.map_or((expected.cluster, expected.node), |found| (found.cluster, found.node));
+    let _locked = Replaceable::lock(&Expected { cluster, node, ..expected.clone() })
+        .map_err(|error| error.to_string())?;
+    check_empty(data_dir)?;
+    if !expected.has_only_own_files() {
+        return Err(format!("{} has files that no restore has written; move them away", data_dir.display()));
+    }
+    for path in content(data_dir)? {
+        let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+        removed.map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+    }
+    files::write(&data_dir.join(FILE), &format!("{}\n", expected.cluster))
+}
+
+/// The store must be closed.
+pub(super) fn finish(data_dir: &Path) -> Result<(), String> {
+    files::remove(&data_dir.join(FILE))
+}
+
+fn content(data_dir: &Path) -> Result<Vec<PathBuf>, String> {
+    let listed: io::Result<Vec<PathBuf>> = fs::read_dir(data_dir)
+        .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    let mut paths = match listed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(|error| format!("cannot read {}: {error}", data_dir.display()))?,
+    };
+    paths.retain(|path| !IGNORED.iter().any(|name| path.ends_with(name)));
+    paths.sort();
+    Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_broker::store::OpenMode;
+    use flotilla_types::NodeId;
+
+    #[test]
+    fn only_an_incomplete_restore_is_replaced_and_no_node_starts_on_it() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("data");
+        let [first, second] = [1, 2].map(|number| Expected {
+            path: path.clone(),
+            cluster: ClusterId(uuid::Uuid::from_u128(number)),
+            node: NodeId(1),
+            mode: OpenMode::Init,
+        });
+        let write_store = |expected: &Expected| {
+            fs::create_dir(path.join("db")).unwrap();
+            fs::write(path.join("identity"), Identity::new(expected.cluster, expected.node).encode())
+                .unwrap();
+        };
+        begin(&first).unwrap();
+        write_store(&first);
+        assert!(check_finished(&path).unwrap_err().contains("incomplete restore"));
+
+        fs::write(path.join("notes"), "").unwrap();
+        assert!(begin(&second).unwrap_err().contains("no restore has written"));
+        fs::remove_file(path.join("notes")).unwrap();
+        begin(&second).unwrap();
+        assert_eq!((content(&path), interrupted(&path)), (Ok(Vec::new()), Some(second.cluster)));
+
+        write_store(&second);
+        finish(&path).unwrap();
+        assert_eq!(check_finished(&path), Ok(()));
+        assert!(begin(&second).unwrap_err().contains("is not empty (db exists)"));
+        assert_eq!(content(&path).unwrap().len(), 2);
+    }
+}

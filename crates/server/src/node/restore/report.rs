@@ -1,0 +1,75 @@
+//! The output of a restore. Progress goes to stderr, and everything else to stdout.
+
+use crate::config::Config;
+use flotilla_broker::NodeSpec;
+use flotilla_broker::archive::restore::cluster::{ClusterPlan, RestoreProgress};
+use flotilla_types::format::{rfc3339, size};
+use flotilla_types::{ClusterId, NodeId};
+use std::io::Write as _;
+use std::time::Duration;
+
+/// The restore continues if the output is closed.
+pub(super) fn print(text: &str) {
+    writeln!(std::io::stdout(), "{text}").ok();
+}
+
+pub(super) fn plan(plan: &ClusterPlan) -> String {
+    let point = &plan.point;
+    let mut text = format!(
+        "Restore point {} of cluster {}\n  time        {}\n  topics      {}\n  partitions  {}",
+        point.number,
+        plan.source,
+        rfc3339(point.time),
+        point.topics,
+        point.partitions
+    );
+    if let Some(number) = plan.skipped_partial {
+        text +=
+            &format!("\nThe later point {number} is partial. Pass --accept-data-loss to restore it instead.");
+    }
+    for topic in &plan.empty_topics {
+        text += &format!("\nTopic {topic} was excluded from the archive, and is restored empty.");
+    }
+    for loss in &plan.losses {
+        text += &format!("\nData loss: {}", crate::telemetry::escape(loss, usize::MAX));
+    }
+    text
+}
+
+pub(super) fn progress(progress: RestoreProgress, partitions: u32, elapsed: Duration) {
+    let (seconds, bytes) = (elapsed.as_secs(), size(progress.local_bytes + progress.remote_bytes));
+    writeln!(std::io::stderr(), "{seconds} s: {} of {partitions} partitions, {bytes}", progress.partitions)
+        .ok();
+}
+
+pub(super) fn result(restored: RestoreProgress) -> String {
+    format!(
+        "Restored {} partitions: {} on this node, and {} in the new cluster's archive.\n\
+         Ended the transactions that were open in a partition: {} committed, {} aborted.",
+        restored.partitions,
+        size(restored.local_bytes),
+        size(restored.remote_bytes),
+        restored.committed,
+        restored.aborted
+    )
+}
+
+/// `configured` is the configuration as the operator has written it.
+pub(super) fn next_steps(configured: &Config, cluster: ClusterId, node: &NodeSpec) -> String {
+    let node_id = if configured.node_id == NodeId(0) && configured.join.is_empty() {
+        format!("\n     On this node, also set node_id = {}.", node.id)
+    } else {
+        String::new()
+    };
+    format!(
+        "\nThe restored cluster has the id {cluster}, and one node. Next steps:\n  \
+         1. Set these in the configuration of every node:\n       \
+         cluster_id = \"{cluster}\"\n       \
+         join = [\"{}\"]{node_id}\n  \
+         2. Start this node.\n  \
+         3. Start the other nodes with empty data directories and without --init. They join, and receive replicas.\n  \
+         4. Check the data, which is read-only until you run: flotilla archive finish\n  \
+         5. Restart the clients.",
+        node.peer
+    )
+}
