@@ -25,7 +25,7 @@ fn the_demo_sends_its_traces_to_an_available_jaeger() {
 #[ignore = "long: scripts/soak"]
 fn the_demo_runs_every_scene_without_jaeger() {
     let story = run_demo(None);
-    assert!(story.ends_with("21. Jaeger was skipped.\n"), "{story}");
+    assert!(story.ends_with("23. Jaeger was skipped.\n"), "{story}");
 }
 
 /// Runs the demo with this Jaeger or with `--no-jaeger`, checks every scene, and returns the standard output.
@@ -60,8 +60,8 @@ fn run_demo(jaeger: Option<&Path>) -> String {
     assert!(!story.contains("/trace/"), "without --keep there is nothing to link to: {story}");
     assert_eq!(
         story.matches("byte for byte").count(),
-        3,
-        "after failover, by a group and after healing: {story}"
+        4,
+        "after failover, by a group, after healing and after a restore: {story}"
     );
     for scene in [
         "Three consumers in group \"readers\" share",

@@ -4,6 +4,7 @@
 
 mod access;
 mod admin;
+mod archive;
 mod balance;
 mod catch_up;
 mod client_defaults;

@@ -43,6 +43,10 @@ SETTINGS = """
     offsets_expiry = "1m"
     [broker.transactions]
     id_expiry = "5m"
+    [archive]
+    interval = "5s"
+    retention = "1m"
+    seal_after = "30s"
 """
 
 
@@ -174,13 +178,25 @@ def measure(run: Run) -> None:
                 assert int(status["VmHWM"].split()[0]) << 10 < MEMORY_BYTES
                 run.sample("memory MiB", int(status["VmRSS"].split()[0]) >> 10)
                 run.sample("open files", len(list((process / "fd").iterdir())))
+        sizes = list(_file_sizes(run.nodes.directory / "bucket"))
+        run.sample("bucket MiB", sum(sizes) / MIB)
+        run.sample("bucket objects", len(sizes))
         time.sleep(1)
+
+
+def _file_sizes(root: Path) -> Iterator[int]:
+    for directory, _, names in os.walk(root):
+        for name in names:
+            with suppress(FileNotFoundError):
+                yield Path(directory, name).stat().st_size
 
 
 @pytest.fixture
 def small_nodes(tmp_path: Path) -> Iterator[Nodes]:
     nodes = Nodes(tmp_path)
-    nodes.settings = SETTINGS
+    bucket = nodes.directory / "bucket"
+    bucket.mkdir(parents=True)
+    nodes.settings = f'{SETTINGS}url = "file://{bucket}"'
     for node in NODES:
         volume = _directory(nodes, node) / "data"
         volume.mkdir(parents=True)
@@ -190,6 +206,7 @@ def small_nodes(tmp_path: Path) -> Iterator[Nodes]:
         yield nodes
     finally:
         nodes.control("down")
+        shutil.rmtree(bucket)
 
 
 def test_resources_stop_growing(small_nodes: Nodes) -> None:
@@ -202,6 +219,8 @@ def test_resources_stop_growing(small_nodes: Nodes) -> None:
         list(pool.map(run.guard, workers))
 
     small_nodes.cli("cluster health --exit-when-healthy --timeout 2m")
+    small_nodes.cli("archive flush")
+    small_nodes.cli("archive verify --full")
     assert Counter(small_nodes.cli("consume events --until-end").split()) == Counter(["first", *run.committed])
     print(f"{run.written_bytes / VOLUME_BYTES:.1f} volumes written, {len(run.committed)} transactions committed")
     growing = []
