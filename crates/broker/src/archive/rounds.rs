@@ -101,7 +101,9 @@ impl Archiver {
 
     /// Records this node's URL as the cluster's. Another URL is replaced only when all members have the new one.
     async fn record_url(&self) -> Result<(), Error> {
-        let (core, own) = (&self.core, self.objects()?.url());
+        let (core, objects) = (&self.core, self.objects()?);
+        let own = objects.url();
+        core.confirmed_controller().await?;
         match core.read_controller(state::url)? {
             Some(recorded) if recorded == own => return Ok(()),
             Some(_) => {
@@ -110,6 +112,15 @@ impl Archiver {
                 if reports.iter().any(|report| report.archive_url.as_deref() != Some(own)) {
                     return Ok(());
                 }
+            }
+            // After the loss of all disks, `--init` can create an empty cluster with the same id. Its sweeps would delete
+            // the backup.
+            None if !point::numbers(objects, None).await?.is_empty() => {
+                return Err(Error::Refused(format!(
+                    "{own} has restore points of an earlier cluster with the id {}; restore them with \
+                     `flotilla-server restore`, or set another archive.url",
+                    objects.cluster()
+                )));
             }
             None => {}
         }

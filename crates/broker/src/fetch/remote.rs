@@ -199,3 +199,29 @@ impl Reader {
         self.remote.0.lock().retain(|_, entry| entry.is_in_flight() || now.since(entry.used) < idle);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::Term;
+
+    #[test]
+    fn downloads_in_flight_count_toward_the_limit_and_only_finished_ones_are_evicted() {
+        let (limit, start) = (4 * ENTRY_MIN_BYTES, Monotonic(Duration::ZERO));
+        let later = start.plus(WAIT_MAX);
+        let (mut entries, mut senders) = (BTreeMap::new(), Vec::new());
+        for number in 0..1000 {
+            let key = (ShardId(1), ChunkId { term: Term(1), number }, 0, 10);
+            if reserve(&mut entries, weight(&key), limit, later) {
+                let (sender, download) = watch::channel(None);
+                entries.insert(key, Entry { download, started: start, used: start });
+                senders.push(sender);
+            }
+        }
+        assert_eq!(entries.len(), 4);
+        senders[2].send_replace(Some(Ok(Bytes::new())));
+        assert!(!reserve(&mut entries, ENTRY_MIN_BYTES, limit, start), "read-ahead keeps a range in use");
+        assert!(reserve(&mut entries, ENTRY_MIN_BYTES, limit, later));
+        assert_eq!(entries.keys().map(|key| key.1.number).collect::<Vec<_>>(), [0, 1, 3]);
+    }
+}

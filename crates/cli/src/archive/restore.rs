@@ -2,6 +2,7 @@
 
 use super::{POLL_INTERVAL, Reporter, parse_at, point_row};
 use crate::args::OutputArgument;
+use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
@@ -52,6 +53,9 @@ pub struct FinishArguments {
     /// Show the progress and what will expire without finishing the restore
     #[arg(long)]
     dry_run: bool,
+    /// Do not prompt for confirmation if all restored records of a topic would expire
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -131,7 +135,7 @@ async fn wait_until_readable(session: &Session, admin: &Admin, topic: &str) -> R
 }
 
 pub(super) async fn finish(session: &Session, arguments: FinishArguments) -> Result<(), Failed> {
-    let FinishArguments { topic, force, dry_run, output } = arguments;
+    let FinishArguments { topic, force, dry_run, yes, output } = arguments;
     let (printer, topic) = (output.printer(&FINISHED)?, topic.as_deref());
     let admin = session.client().await?.admin();
     let mut report = admin.finish_restore(topic, force, true).await?;
@@ -143,6 +147,9 @@ pub(super) async fn finish(session: &Session, arguments: FinishArguments) -> Res
         ));
     }
     if !dry_run {
+        if let Some(first) = report.expiring.iter().find(|expiring| expiring.all_records) {
+            confirm(&format!("let retention delete all restored records of topic {}", first.topic), yes)?;
+        }
         let mut reporter = Reporter::new(session);
         let remedy = if force { "" } else { "; add nodes if there are too few, or pass --force" };
         loop {

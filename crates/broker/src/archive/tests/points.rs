@@ -1,10 +1,11 @@
 //! Rounds and sweeps.
 
 use super::site::{SECOND, Site, VALUE, orders, tiered};
+use crate::admin::CreateTopic;
 use crate::archive::point::{self, Point};
 use crate::archive::restore::cluster::{RestoreCluster, plan};
 use crate::health::Status;
-use crate::testing::{context, copy_bucket, create, restore_store};
+use crate::testing::{Cluster, context, copy_bucket, create, restore_store};
 use flotilla_store::bucket::{Cause, Fault, Operation};
 use flotilla_testkit::{eventually, until};
 use flotilla_types::topic::TopicSettings;
@@ -70,6 +71,24 @@ async fn the_newest_complete_point_outlasts_the_retention_while_later_ones_are_p
     let request = RestoreCluster { accept_data_loss: true, ..RestoreCluster::default() };
     let (partial, _) = restore_store(&copy_bucket(&bucket), request, 8).await.unwrap();
     assert_eq!((partial.losses.len(), Some(partial.point.number)), (1, complete.skipped_partial));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_cluster_with_the_same_id_does_not_change_the_archive() {
+    let site = Site::start(1, tiered()).await;
+    site.write(30).await;
+    site.await_remote().await;
+    site.flush().await;
+    let bucket = copy_bucket(&site.lose());
+    let content = || bucket.with_objects(|objects| objects.clone());
+    let before = content();
+
+    let site = Site::start_on(Cluster::new_stores(1), bucket.clone(), 8).await;
+    site.create(CreateTopic { config: tiered(), ..create("orders") }).await;
+    site.write(30).await;
+    site.await_problem("has restore points of an earlier cluster").await;
+    sleep(60 * SECOND).await;
+    assert_eq!(content(), before);
 }
 
 #[tokio::test(start_paused = true)]

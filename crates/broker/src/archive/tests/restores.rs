@@ -76,7 +76,8 @@ async fn finish(site: &Site, topic: Option<&TopicName>) {
 async fn restore(bucket: MemoryBucket, from: u128) -> Site {
     let request = RestoreCluster { cluster: Some(ClusterId::from_number(from)), ..RestoreCluster::default() };
     let (_, store) = restore_store(&bucket, request, from + 1).await.unwrap();
-    Site::start_on(vec![store], bucket, 10 * SECOND).await
+    // The source was configured with more coordinators.
+    Site::start_on(vec![store], bucket, 2).await
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,21 +54,21 @@ pub struct Site {
 impl Site {
     /// A new cluster with the topic `orders` on every node. Points are kept for ten seconds.
     pub async fn start(nodes: usize, config: TopicSettings) -> Self {
-        let site =
-            Self::start_on(Cluster::new_stores(nodes), MemoryBucket::new("memory://test"), 10 * SECOND).await;
+        let site = Self::start_on(Cluster::new_stores(nodes), MemoryBucket::new("memory://test"), 8).await;
         site.create(CreateTopic { replication_factor: nodes as u32, config, ..create("orders") }).await;
         site
     }
 
-    pub async fn start_on(stores: Vec<MemoryStore>, bucket: MemoryBucket, retention: Duration) -> Self {
+    pub async fn start_on(stores: Vec<MemoryStore>, bucket: MemoryBucket, coordinators: u32) -> Self {
         let archive = ArchiveConfig {
             interval: SECOND,
-            retention,
+            retention: 10 * SECOND,
             chunk_bytes: ByteSize(512),
             seal_after: SECOND,
             ..ArchiveConfig::default()
         };
-        let config = Config { archive, retention_interval: SECOND, balance_moves: 0, ..config() };
+        let mut config = Config { archive, retention_interval: SECOND, balance_moves: 0, ..config() };
+        config.groups.coordinators = coordinators;
         let cluster = Cluster::start_archiving(config, stores, Arc::new(bucket.clone())).await;
         let has_level = |broker: &Arc<Broker>| broker.has_level(FeatureLevel::V0_2);
         cluster.until("the feature level", |cluster| cluster.brokers().all(has_level)).await;
@@ -159,6 +159,16 @@ impl Site {
 
     pub async fn read(&self) -> Vec<u64> {
         until("the records", async || self.try_read().await).await
+    }
+
+    pub async fn compact(&self) {
+        let mut token = String::new();
+        loop {
+            token = self.broker().compact_topic(&context(), &orders(), &token).await.unwrap().next_page_token;
+            if token.is_empty() {
+                break;
+            }
+        }
     }
 
     pub async fn await_state(&self, what: &str, is_reached: fn(&Partition) -> bool) {

@@ -1,12 +1,13 @@
 //! Remote chunks: sealing, the local retention and reads.
 
-use super::site::{SECOND, Site, orders, tiered};
+use super::site::{SECOND, Site, keyed, orders, tiered};
 use crate::fetch::kafka::tests::consume;
-use crate::testing::{context, fetch_request};
+use crate::produce;
+use crate::testing::{context, create, fetch_request};
 use flotilla_store::bucket::{Cause, Fault, Operation};
-use flotilla_testkit::until;
-use flotilla_types::Offset;
+use flotilla_testkit::{eventually, until};
 use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
+use flotilla_types::{Offset, TopicName};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -60,6 +61,29 @@ async fn a_failing_bucket_is_reported_and_stops_only_the_local_retention() {
     site.write(10).await;
     site.configure(TopicSettings { retention: Some(Retention::For(SECOND)), ..tiered() }).await;
     site.await_state("the retention", |state| state.log_start() == state.next_offset()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_uploads_do_not_stop_compaction() {
+    let site =
+        Site::start(1, TopicSettings { cleanup: Some(Cleanup::Compact), ..TopicSettings::default() }).await;
+    let uploads = Arc::new(Mutex::new(0));
+    let counter = Arc::clone(&uploads);
+    site.bucket.set_faults(move |operation, key| {
+        let hangs = operation == Operation::Put && key.contains("/chunks/");
+        *counter.lock() += usize::from(hangs);
+        Fault { delay: 86_400 * SECOND * u32::from(hangs), ..Fault::default() }
+    });
+    for name in ["first", "second"] {
+        site.create(create(name)).await;
+        site.produce(produce::Request { topic: TopicName::new(name).unwrap(), ..keyed(0, None) })
+            .await
+            .unwrap();
+    }
+    eventually("both uploads", || *uploads.lock() >= 2).await;
+    site.write(9).await;
+    site.compact().await;
+    assert_eq!(site.read().await, [6, 7, 8]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,13 +165,7 @@ async fn remote_records_stay_readable_without_the_archive_and_can_be_compacted()
     assert_eq!((site.read().await, site.state().await.sealed_to()), (written, Offset(21)));
 
     site.configure(TopicSettings { cleanup: Some(Cleanup::Compact), ..TopicSettings::default() }).await;
-    let mut token = String::new();
-    loop {
-        token = site.broker().compact_topic(&context(), &orders(), &token).await.unwrap().next_page_token;
-        if token.is_empty() {
-            break;
-        }
-    }
+    site.compact().await;
     assert_eq!(site.read().await, [19, 20, 21]);
     assert!(!site.state().await.chunks().has_remote());
     site.flush().await;
