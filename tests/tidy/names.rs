@@ -3,6 +3,8 @@
 use crate::repository::Repository;
 
 const FORBIDDEN: &[&str] = &["util", "utils", "common", "helper", "helpers", "misc"];
+/// Product names that end in a digit.
+const PRODUCTS: &[&str] = &["s3"];
 
 /// Names each module whose name says nothing, or ends in a version.
 pub fn check(repository: &Repository) -> Vec<String> {
@@ -11,7 +13,7 @@ pub fn check(repository: &Repository) -> Vec<String> {
         for name in path.trim_end_matches(".rs").split('/') {
             if FORBIDDEN.contains(&name) {
                 found.push(format!("{path}: `{name}` says nothing about what is in it"));
-            } else if ends_in_version(name) && !path.starts_with("proto/") {
+            } else if ends_in_version(name) && !PRODUCTS.contains(&name) && !path.starts_with("proto/") {
                 found.push(format!("{path}: `{name}` ends in a version; find the better name"));
             }
         }

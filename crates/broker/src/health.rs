@@ -162,7 +162,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         partial(backlog::check_backlog(routes, reports, |group, topic| {
             admin.may_see_reader(viewer, group, topic)
         })),
-        archive::check_archive(admin, routes, reports, admin.sees_all(viewer)),
+        archive::check_archive(admin, routes, reports, admin.may_use_archive(viewer)),
     ])
 }
 

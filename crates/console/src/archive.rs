@@ -88,7 +88,7 @@ fn restores(restores: &[RestoreStatus]) -> Markup {
 
 async fn points(request: &Request) -> Markup {
     const UNAVAILABLE: &str = "The restore points are unavailable";
-    if !request.is_administrator() {
+    if !request.broker.may_use_archive(&request.context) {
         return ui::empty("Hidden by ACLs", "Listing restore points requires admin on the cluster.");
     }
     let list = request.broker.list_restore_points(&request.context, None, (None, None), POINTS_SHOWN);

@@ -6,6 +6,7 @@
 mod addresses;
 mod archive;
 mod check;
+mod error;
 mod file;
 mod kafka;
 mod layers;
@@ -18,8 +19,8 @@ mod tls;
 mod web;
 
 pub use archive::Archive;
-pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
+pub use error::InvalidConfig;
 pub(crate) use kafka::listeners as kafka_listeners;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 pub use telemetry::{MetricsExport, Telemetry, Traces};

@@ -110,6 +110,12 @@ impl Core {
         }
     }
 
+    /// Whether the caller may read and restore the archive. Unlike the management of access, that needs no token where
+    /// authentication is not required.
+    pub(crate) fn may_use_archive(&self, context: &Context) -> bool {
+        self.sees_all(context) || self.may(context, Operation::Admin, &Resource::CLUSTER)
+    }
+
     /// Whether the caller may see that a group exists and reads `topic`. A principal that may alter a topic must be able to find the
     /// groups that delay its retention or throttle its producers.
     pub(crate) fn may_see_reader(&self, context: &Context, group: &GroupId, topic: &TopicName) -> bool {

@@ -1,6 +1,6 @@
 //! The `[archive]` table, which combines the settings of the bucket and those of the broker.
 
-use super::check::{InvalidConfig, invalid};
+use super::error::{InvalidConfig, invalid};
 use flotilla_archive::{Credentials, InvalidSetting, Settings};
 use flotilla_broker::config::ArchiveConfig;
 use flotilla_broker::store::Bucket;

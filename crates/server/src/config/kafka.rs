@@ -1,7 +1,8 @@
 //! The settings and the advertised addresses of the Kafka listeners.
 
 use super::Config;
-use super::check::{InvalidConfig, invalid, is_advertisable, listens_everywhere, port_of};
+use super::check::{is_advertisable, listens_everywhere, port_of};
+use super::error::{InvalidConfig, invalid};
 use flotilla_types::endpoint;
 use std::collections::HashSet;
 use std::net::SocketAddr;

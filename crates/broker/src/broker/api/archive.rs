@@ -10,12 +10,17 @@ use flotilla_types::{Operation, TimestampMs, TopicName};
 use futures::future::BoxFuture;
 
 impl Broker {
+    /// Whether the caller may list, verify and restore the restore points.
+    pub fn may_use_archive(&self, context: &Context) -> bool {
+        self.core.may_use_archive(context)
+    }
+
     /// Requires `describe` on the cluster. The problems and the restores name topics, so they require `admin`.
     #[crate::boxed]
     pub async fn archive_status(&self, context: &Context) -> Result<ArchiveStatus, admin::Error> {
         let mut status =
             self.on_archive(context, Operation::Describe, Box::pin(self.archiver.status())).await?;
-        if self.core.permit(context, [cluster(Operation::Admin)]).is_err() {
+        if !self.may_use_archive(context) {
             let hidden = "the details require admin on the cluster";
             if !status.problems.is_empty() {
                 status.problems = vec![format!("problems: {}; {hidden}", status.problems.len())];
@@ -113,7 +118,9 @@ impl Broker {
         operation: Operation,
         call: BoxFuture<'_, Result<T, archive::Error>>,
     ) -> Result<T, admin::Error> {
-        self.core.permit(context, [cluster(operation)])?;
+        if !self.may_use_archive(context) {
+            self.core.permit(context, [cluster(operation)])?;
+        }
         self.core.counted(call.await.map_err(admin::Error::from))
     }
 }
