@@ -11,7 +11,7 @@ mod subscription;
 
 pub use api::{
     AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, LocalReplicas,
-    PasswordLogin, Quorum, QuorumReplica, TopicEdit, TopicUsage,
+    PasswordLogin, Quorum, QuorumReplica, ShareGroup, TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;
@@ -39,10 +39,12 @@ use crate::membership::reconcile::Reconciler;
 use crate::monitor::Monitor;
 use crate::produce::Writer;
 use crate::produce::backlog_limit::BacklogLimiter;
+use crate::queue::share::ShareGroups;
 use crate::queue::{self, QueueManager};
 use crate::recovery::RecoveryManager;
 use crate::repair::Repairer;
 use crate::retention::keep_retention;
+use crate::schedules::Scheduler;
 use crate::schemas::SchemaRegistry;
 use crate::telemetry::span_ring::Ring;
 use crate::telemetry::traffic::TrafficRecorder;
@@ -99,6 +101,8 @@ pub struct Broker {
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) queues: Arc<QueueManager>,
+    shares: Arc<ShareGroups>,
+    scheduler: Arc<Scheduler>,
     pub(crate) repairer: Arc<Repairer>,
     pub(crate) chunks: Arc<ChunkReplicator>,
     pub(crate) compactor: Arc<Compactor>,
@@ -167,6 +171,8 @@ impl Broker {
             tasks.spawn_on(broker.chunks.clone().run(), on);
             tasks.spawn_on(broker.compactor.clone().run(), on);
             tasks.spawn_on(broker.archiver.clone().run(), on);
+            tasks.spawn_on(broker.scheduler.clone().run(), on);
+            tasks.spawn_on(broker.shares.clone().run_expiry(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();
@@ -294,6 +300,8 @@ impl Broker {
         let repairer = Arc::new(Repairer::new(core.clone()));
         let browser = Browser::new(reader.clone(), schemas.cache.clone());
         let gateway = Arc::new(Gateway::new(writer.clone(), reader.clone(), queues.clone()));
+        let shares = Arc::new(ShareGroups::new(queues.clone()));
+        let scheduler = Arc::new(Scheduler { core: core.clone(), gateway: gateway.clone() });
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
         Self {
             core,
@@ -305,6 +313,8 @@ impl Broker {
             groups,
             transactions,
             queues,
+            shares,
+            scheduler,
             repairer,
             chunks,
             compactor,

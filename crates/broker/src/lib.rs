@@ -1,7 +1,7 @@
 //! Request handling and the background tasks of a node.
 //!
 //! Start with [`broker`], which creates the components, starts and stops their tasks, and passes each request to one of
-//! them. Each feature has a module: [`produce`], [`fetch`], [`groups`], [`transactions`], [`queue`], [`admin`] (topics
+//! them. Each feature has a module: [`produce`], [`fetch`], [`groups`], [`transactions`], [`queue`], [`schedules`], [`admin`] (topics
 //! and access), [`schemas`], [`membership`], [`compaction`], [`repair`], [`recovery`] and [`gateway`]. All of them use
 //! `core`, which has the settings, the clock, the shards, the [`routes`] and the connections to other nodes.
 //!
@@ -42,6 +42,7 @@ pub mod recovery;
 pub mod repair;
 mod retention;
 pub mod routes;
+pub mod schedules;
 pub mod schemas;
 pub mod telemetry;
 #[cfg(any(test, feature = "testing"))]
@@ -55,7 +56,7 @@ pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
     AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup,
-    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, TopicEdit, TopicUsage,
+    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ShareGroup, TopicEdit, TopicUsage,
 };
 pub use config::Config;
 pub use context::{

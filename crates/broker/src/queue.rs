@@ -12,6 +12,8 @@ pub(crate) mod append_once;
 mod backlog;
 mod batch;
 mod canary;
+pub(crate) mod cancel;
+mod classes;
 mod compacted;
 pub(crate) mod dead_letters;
 mod delivery;
@@ -30,6 +32,7 @@ pub(crate) mod list;
 mod maintenance;
 mod manager;
 mod names;
+mod obstacle;
 mod outbox;
 mod outcomes;
 mod partition;
@@ -48,6 +51,7 @@ mod scan;
 pub(crate) mod seek;
 pub(crate) mod settings;
 pub(crate) mod settle;
+pub mod share;
 pub(crate) mod stage;
 pub(crate) mod stats;
 mod survey;
@@ -59,6 +63,7 @@ mod transactional;
 pub(crate) mod warnings;
 mod watch;
 
+pub use cancel::{Cancel, CancelPage, CancelTarget, Cancelled};
 pub use dead_letters::format::DeadLetter;
 pub use dead_letters::list::{LetterPage, ListLetters};
 pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
@@ -67,6 +72,7 @@ pub use error::Error;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
+pub use obstacle::Obstacle;
 pub use outcomes::SideStats;
 pub use pull::{SETTLEMENTS_MAX, check_settlement_count};
 pub use receive::{Event, Receiver, Room};
@@ -75,7 +81,7 @@ pub use stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
 pub(crate) use manager::{Local, QueueManager};
-pub(crate) use names::{LETTERS_GROUP, topic_of as dead_letter_topic};
+pub(crate) use names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
 
 use crate::forward::Handler;
 
@@ -94,6 +100,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<settings::UpdateSettings>(),
     Handler::of::<throttle::AcquirePermits>(),
     Handler::of::<seek::SeekPartition>(),
+    Handler::of::<cancel::CancelRecords>(),
     Handler::of::<append_once::AppendOnce>(),
     Handler::of::<read::ReadRecords>(),
     Handler::of::<dead_letters::list::GetLetters>(),

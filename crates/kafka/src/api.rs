@@ -5,6 +5,7 @@ mod add_partitions_to_txn;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod consumer_group_describe;
@@ -15,6 +16,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -24,6 +26,7 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
+mod describe_share_group_offsets;
 mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
@@ -47,6 +50,10 @@ mod offset_for_leader_epoch;
 mod produce;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share_acknowledge;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
 mod sync_group;
 mod txn_offset_commit;
 
@@ -63,6 +70,10 @@ use std::ops::RangeInclusive;
 
 macro_rules! api {
     ($key:ident, $versions:expr, $mode:ident, $request:ident, $module:ident) => {
+        api!($key, $versions, $mode, $module with decode::<messages::$request>)
+    };
+    // For an API that has a version which `kafka-protocol` lacks.
+    ($key:ident, $versions:expr, $mode:ident, $module:ident with $decode:expr) => {
         Api {
             key: ApiKey::$key,
             name: stringify!($key),
@@ -70,7 +81,7 @@ macro_rules! api {
             level: FeatureLevel::KAFKA,
             mode: Mode::$mode,
             layout: $module::LAYOUT,
-            decode: decode::<messages::$request>,
+            decode: $decode,
         }
     };
 }
@@ -162,6 +173,14 @@ pub(crate) static APIS: &[Api] = &[
         ListPartitionReassignmentsRequest,
         list_partition_reassignments
     ),
+    api!(ShareGroupHeartbeat, 1..=1, Serial, ShareGroupHeartbeatRequest, share_group_heartbeat).since(FeatureLevel::V0_2),
+    api!(ShareGroupDescribe, 1..=1, Serial, ShareGroupDescribeRequest, share_group_describe).since(FeatureLevel::V0_2),
+    api!(ShareFetch, 1..=2, LongPoll, share_fetch with share_fetch::decode).since(FeatureLevel::V0_2),
+    api!(ShareAcknowledge, 1..=2, Serial, share_acknowledge with share_acknowledge::decode).since(FeatureLevel::V0_2),
+    api!(DescribeShareGroupOffsets, 0..=1, Serial, describe_share_group_offsets with describe_share_group_offsets::decode)
+        .since(FeatureLevel::V0_2),
+    api!(AlterShareGroupOffsets, 0..=0, Serial, AlterShareGroupOffsetsRequest, alter_share_group_offsets).since(FeatureLevel::V0_2),
+    api!(DeleteShareGroupOffsets, 0..=0, Serial, DeleteShareGroupOffsetsRequest, delete_share_group_offsets).since(FeatureLevel::V0_2),
 ];
 
 /// A supported API.

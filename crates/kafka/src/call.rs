@@ -6,13 +6,14 @@ use crate::connection_error::ConnectionError;
 use crate::errors::Error;
 use crate::output::Output;
 use crate::service::Service;
+use crate::share;
 use flotilla_broker::Context;
 use flotilla_broker::produce::KafkaSession;
 use futures::future::BoxFuture;
 use kafka_protocol::protocol::Encodable;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 /// The longest time for which a connection is muted. The broker enforces the rest at the next request.
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
@@ -40,6 +41,7 @@ pub(crate) struct Call<'a> {
     pub service: &'a Service,
     pub authentication: &'a Authentication<'a>,
     pub session: &'a KafkaSession,
+    pub share_session: &'a Mutex<Option<share::Session>>,
     pub context: Context,
     pub version: i16,
     /// The name of the listener that received the request, whose addresses the response has.

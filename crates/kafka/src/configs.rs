@@ -1,8 +1,9 @@
-//! Kafka's topic and broker configs, and the resources that the config APIs address.
+//! Kafka's topic, broker and group configs, and the resources that the config APIs address.
 
 pub(crate) mod broker;
 mod defaults;
 mod entry;
+pub(crate) mod group;
 mod rule;
 mod table;
 pub(crate) mod topic;
@@ -22,6 +23,7 @@ use topic::Change;
 /// Values of the `resource_type` field.
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
+pub(crate) const GROUP: i8 = 32;
 /// The `config_operation` that sets a value.
 pub(crate) const SET: i8 = 0;
 
@@ -43,6 +45,7 @@ impl<'a> Alteration<'a> {
         match self.resource_type {
             TOPIC => {}
             BROKER => return defaults::alter(call, changes, self, &parsed).await,
+            GROUP => return group::alter(call, self, &parsed).await,
             other => return Err(unsupported_resource(other)),
         }
         let name = admin::topic_name(self.name)?;
@@ -119,6 +122,6 @@ pub(crate) fn check_level(call: &Call<'_>, edit: TopicEdit) -> Result<TopicEdit,
 
 pub(crate) fn unsupported_resource(resource_type: i8) -> Error {
     let message =
-        format!("resource type {resource_type} is not supported; only topics and brokers have configs");
+        format!("resource type {resource_type} is not supported; only topics, brokers and share groups have configs");
     Error::new(Code::InvalidRequest, message)
 }

@@ -14,6 +14,7 @@ use crate::metrics::{ApiLabel, ReasonLabel, RequestLabels};
 use crate::output::Output;
 use crate::request::{self, Header};
 use crate::service::Service;
+use crate::share;
 use bytes::Bytes;
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::telemetry::exemplar::Exemplar;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit, mpsc, watch};
 
 /// The limit on the requests of a connection that have started and whose response has not been sent.
 const IN_FLIGHT_MAX: usize = 64;
@@ -55,6 +56,7 @@ struct Connection<'a> {
     service: &'a Service,
     authentication: Authentication<'a>,
     session: KafkaSession,
+    share_session: Mutex<Option<share::Session>>,
     listener: Arc<str>,
     slots: &'a Semaphore,
     is_closing: watch::Sender<bool>,
@@ -92,6 +94,7 @@ impl Service {
             service: self,
             authentication: Authentication::new(&self.broker, authenticator),
             session: KafkaSession::default(),
+            share_session: Mutex::default(),
             listener: listener.into(),
             slots: &slots,
             is_closing: watch::Sender::new(false),
@@ -214,6 +217,7 @@ impl<'a> Connection<'a> {
             service: self.service,
             authentication: &self.authentication,
             session: &self.session,
+            share_session: &self.share_session,
             context: Context { trace: trace.clone(), ..context },
             version: header.version,
             listener: &self.listener,

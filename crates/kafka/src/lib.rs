@@ -36,6 +36,7 @@ mod request;
 mod sasl;
 mod scram;
 mod service;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transactions;

@@ -5,6 +5,7 @@ mod access;
 mod command;
 mod coordinators;
 mod features;
+mod group_configs;
 mod kafka_addresses;
 mod move_records;
 mod moves;
@@ -17,6 +18,7 @@ mod recovery;
 mod replica_set;
 mod replica_sets;
 mod restore;
+mod schedules;
 pub mod schemas;
 mod settings;
 mod stores;
@@ -27,6 +29,7 @@ pub use access::{Access, EVERYBODY, PASSWORDS_MAX, QUOTAS_MAX, RULES_MAX, TOKENS
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;
+pub use group_configs::CONFIGURED_GROUPS_MAX;
 pub use move_records::{Move, MoveReason, PlannedMove};
 pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
@@ -36,6 +39,7 @@ pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
+pub use schedules::{SCHEDULES_MAX, Schedule, ScheduleDefinition, ScheduleProgress};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
@@ -47,14 +51,16 @@ use bytes::Bytes;
 use coordinators::Coordinators;
 use features::Features;
 use flotilla_types::{
-    ChangeSet, ClusterId, FeatureLevel, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
+    ChangeSet, ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
     TopicId, TopicName,
 };
+use group_configs::GroupConfigs;
 use kafka_addresses::KafkaAddresses;
 use move_records::MoveRecords;
 use node_states::NodeStates;
 use nodes::Nodes;
 use replica_sets::ReplicaSets;
+use schedules::Schedules;
 use schemas::Schemas;
 use settings::Settings;
 use std::collections::BTreeMap;
@@ -83,6 +89,8 @@ pub struct Controller {
     /// Shared with readers, and copied on write.
     schemas: Arc<Schemas>,
     kafka_addresses: KafkaAddresses,
+    schedules: Schedules,
+    group_configs: GroupConfigs,
 }
 
 /// The part that every command changes.
@@ -217,7 +225,16 @@ impl Controller {
         &self.schemas
     }
 
-    /// The log index of the last command that changed anything.
+    pub fn schedules(&self) -> &BTreeMap<String, Schedule> {
+        self.schedules.all()
+    }
+
+    /// The Kafka configs of share groups.
+    pub fn group_configs(&self) -> &BTreeMap<GroupId, BTreeMap<String, String>> {
+        self.group_configs.all()
+    }
+
+    /// The log index of the last command that changed anything, except for the runs of schedules.
     pub fn version(&self) -> LogIndex {
         self.head.version
     }
@@ -237,7 +254,12 @@ impl Controller {
             }
             Err(refusal) => Outcome::Refused(refusal),
         };
-        if !changes.is_empty() || self.head != before {
+        // Every node rebuilds its routes for a new version, and a schedule can run every second.
+        let is_run = matches!(
+            command,
+            Command::SetScheduleProgress { next: Some(_), progress: ScheduleProgress { next: Some(_), .. }, .. }
+        );
+        if !is_run && (!changes.is_empty() || self.head != before) {
             self.head.version = at.index;
         }
         self.head.commands = self.head.commands.saturating_add(1);
@@ -276,6 +298,8 @@ impl Controller {
             moves,
             schemas,
             kafka_addresses,
+            schedules,
+            group_configs,
             ..
         } = self;
         match command {
@@ -329,6 +353,7 @@ impl Controller {
                     settings.remove(&topic_restore_setting(*topic), changes);
                     replica_sets.delete(shards, changes);
                     moves.delete(shards, changes);
+                    schedules.delete(|schedule| schedule.definition.topic == *topic, changes);
                 }
             }),
             Command::PlaceReplicas { shard, from, replicas } => {
@@ -370,6 +395,18 @@ impl Controller {
             Command::ChangeKafkaRule { principal, resource, granted, revoked } => {
                 access.change_kafka_rule(principal, resource, (*granted, *revoked), changes)
             }
+            Command::CreateSchedule { name, definition, next, request } => {
+                topics.by_id(definition.topic).ok_or(Refusal::TopicUnknown { topic: definition.topic })?;
+                schedules.create((at, *request), name, definition, *next, changes)
+            }
+            Command::SetScheduleProgress { name, created, next, progress } => {
+                schedules.set_progress(name, (*created, *next), progress, changes)
+            }
+            Command::DeleteSchedule { created } => {
+                schedules.delete(|schedule| schedule.created == *created, changes);
+                Ok(Outcome::ScheduleSet)
+            }
+            Command::SetGroupConfigs { group, values } => group_configs.set(group, values, changes),
             Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, changes),
             Command::ConfigureSubject { subject, settings } => {
                 Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, changes)
@@ -418,6 +455,8 @@ impl Controller {
         self.moves.rows(out);
         self.schemas.rows(out);
         self.kafka_addresses.rows(out);
+        self.schedules.rows(out);
+        self.group_configs.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -431,6 +470,8 @@ impl Controller {
             RowKind::NodeState => self.node_states.load(row),
             RowKind::ShardMove => self.moves.load(row),
             RowKind::KafkaAddress => self.kafka_addresses.load(row),
+            RowKind::Schedule | RowKind::ScheduleProgress => self.schedules.load(row),
+            RowKind::GroupConfigs => self.group_configs.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token

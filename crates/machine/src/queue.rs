@@ -77,7 +77,7 @@ impl Queues {
 
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Outcome {
         let answer = match command {
-            Command::Configure { .. } | Command::Create { .. } | Command::CreatePaused { .. }
+            Command::Configure { .. } | Command::Create { .. } | Command::CreateAt { .. } | Command::CreatePaused { .. }
                 if step.is_compacted =>
             {
                 Err(Refusal::Compacted)
@@ -102,8 +102,16 @@ impl Queues {
             Command::Update { group, changes, .. } => self.change_settings(step, group, changes),
             Command::Skip { group, filter_hash, ranges, .. } => {
                 self.update(step, group, |queue, step, touched| {
-                    queue.skip(step, *filter_hash, ranges, touched)
+                    let is_current = queue.settings.filter_hash() == Some(*filter_hash);
+                    queue.skip(step, if is_current { ranges } else { &[] }, touched)
                 })
+            }
+            Command::Cancel { group, created, ranges, .. } => self.update(step, group, |queue, step, touched| {
+                let is_current = queue.head.created == *created;
+                queue.skip(step, if is_current { ranges } else { &[] }, touched)
+            }),
+            Command::CreateAt { group, settings, policy, paused_until, start, .. } => {
+                self.create_at(step, group, (policy, settings), *paused_until, *start)
             }
             Command::Seek { group, to, rewind, .. } => {
                 self.update(step, group, |queue, step, touched| queue.seek(step, *to, *rewind, touched))
@@ -189,6 +197,22 @@ impl Queues {
         self.configure(step, group, Some(policy))?;
         self.change_settings(step, group, &settings.entries())?;
         self.pause(step, group, paused_until)
+    }
+
+    fn create_at(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        definition: (&Policy, &Settings),
+        paused_until: Option<TimestampMs>,
+        start: Offset,
+    ) -> Result<Outcome, Refusal> {
+        let is_new = !self.0.contains_key(group);
+        let outcome = self.create(step, group, definition, paused_until)?;
+        if is_new {
+            self.update(step, group, |queue, step, touched| queue.seek(step, start, false, touched))?;
+        }
+        Ok(outcome)
     }
 
     fn change_settings(

@@ -21,7 +21,7 @@
 //! | 28 dropped records | group | number of records deleted before the group settled them | by `Discard` |
 //! | 29 time resets | | end offset and time of each reset of the log time | by `ResetTime` |
 //! | 30 queue pause | group | when the pause ends | by `Pause` and `CreatePaused`, until the group is resumed |
-//! | 31 queue settings | group | filter, rate limit, canary share | when set |
+//! | 31 queue settings | group | filter, rate limit, canary share, priorities, fairness, start time | when set |
 //! | 32 controller | | cluster, counters, version | by every command |
 //! | 33 node | node id | endpoints, rack, store | by that node's changes |
 //! | 34 topic | topic id | name, configuration, labels | by that topic's changes |
@@ -43,6 +43,9 @@
 //! | 50 Kafka address | node id | advertised `host:port`, then `,name=host:port` for each named listener | by `SetKafkaAddress`, until the listener is disabled or the node is removed |
 //! | 51 password | mechanism, principal | salt, iterations, stored key, server key | by `SetPassword` |
 //! | 52 Kafka rule | principal, 0, resource | operations that only Kafka has | by `ChangeKafkaRule` |
+//! | 53 schedule | name | topic id, partition, record, rule, creator | by `CreateSchedule`, until it or its topic is deleted |
+//! | 54 schedule progress | name | next time, last run, last error | with row 53, and by `SetScheduleProgress` |
+//! | 55 group configs | group | Kafka configs that are not part of a queue policy | by `SetGroupConfigs`, until the last one is removed |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -122,6 +125,9 @@ pub enum RowKind {
     KafkaAddress = 50,
     Password = 51,
     KafkaRule = 52,
+    Schedule = 53,
+    ScheduleProgress = 54,
+    GroupConfigs = 55,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -155,7 +161,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 69] = [
+    const ALL: [Self; 72] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -195,6 +201,9 @@ impl RowKind {
         Self::KafkaAddress,
         Self::Password,
         Self::KafkaRule,
+        Self::Schedule,
+        Self::ScheduleProgress,
+        Self::GroupConfigs,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use tonic_prost_build::FileDescriptorSet;
 
-const PUBLIC: [&str; 12] = [
+const PUBLIC: [&str; 13] = [
     "admin",
     "archive",
     "cluster",
@@ -13,6 +13,7 @@ const PUBLIC: [&str; 12] = [
     "messaging",
     "queue",
     "records",
+    "schedules",
     "schemas",
     "traces",
     "transactions",

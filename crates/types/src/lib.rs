@@ -49,8 +49,10 @@ pub mod quota;
 pub mod random;
 pub mod rate;
 pub mod record;
+pub mod schedule;
 pub mod schema;
 pub mod scram;
+pub mod selector;
 pub mod share;
 pub mod shell;
 pub mod stored;
@@ -82,6 +84,7 @@ pub use rate::Rate;
 pub use schema::{
     MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaReason, SchemaVersion, SubjectName,
 };
+pub use selector::Selector;
 pub use share::Share;
 pub use stored::StoredBatch;
 pub use time::{Clock, Monotonic, TimestampMs};

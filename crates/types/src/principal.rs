@@ -36,6 +36,17 @@ pub fn check(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+impl Principal {
+    /// The principal that is displayed with this name.
+    pub fn from_name(name: &str) -> Self {
+        match name {
+            ANONYMOUS => Self::Anonymous,
+            ADMINISTRATOR => Self::Administrator,
+            name => Self::Named(name.into()),
+        }
+    }
+}
+
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -26,9 +26,20 @@ impl Reader {
         bound: Offset,
         room: usize,
     ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
+        self.read_committed_as(shard, (from, bound), room, BatchFormat::Native).await
+    }
+
+    /// Like [`Self::read_committed`], in any format.
+    pub(crate) async fn read_committed_as(
+        &self,
+        shard: &Shard,
+        (from, bound): (Offset, Offset),
+        room: usize,
+        format: BatchFormat,
+    ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
         let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
         let page = self.read_isolated(shard, request, Isolation::ReadCommitted).await?;
-        let page = self.convert(page, request, BatchFormat::Native).await?;
+        let page = self.convert(page, request, format).await?;
         Ok((page.batches, page.end.max(from)))
     }
 

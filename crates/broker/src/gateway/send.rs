@@ -11,6 +11,7 @@ use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::produce::{self, NewRecord, Sent};
+use crate::routes::TopicRoute;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Failure, Monotonic, Offset, PartitionId, Reason, TopicName};
 use futures::StreamExt;
@@ -81,6 +82,17 @@ impl Gateway {
             results.insert(*repeat, Sent { is_duplicate: true, ..results[first] });
         }
         Ok(results.into_values().collect())
+    }
+
+    /// Checks a record as its leader would, without storing it.
+    pub(crate) async fn validate_record(&self, topic: &TopicRoute, record: NewRecord) -> Result<(), Error> {
+        let records = [record];
+        let plan = Plan::new(self, topic, &records, None)?;
+        for partition in plan.batches.keys() {
+            let checked = self.writer.validate(plan.request(*partition, &[0]), topic).await;
+            checked.map_err(|error| Error::remote(describe(error.into(), &[0])))?;
+        }
+        Ok(())
     }
 
     /// Checks all batches before the first is stored. A single batch is left to its leader.

@@ -55,6 +55,12 @@ pub mod cause {
     pub const MAX_BACKLOG: &str = "MAX_BACKLOG";
     /// A queue group's topic was restored, and is still read-only.
     pub const RESTORING: &str = "RESTORING";
+    /// Every tenant that has available records has reached its limit of leased records.
+    pub const TENANT_LIMIT: &str = "TENANT_LIMIT";
+    /// A limit keeps records from overtaking those of another priority, tenant or key.
+    pub const LOG_ORDER: &str = "LOG_ORDER";
+    /// A schedule cannot produce its record to one of a queue group's topics.
+    pub const SCHEDULE_FAILING: &str = "SCHEDULE_FAILING";
 }
 
 /// An owner that has records to read and has committed nothing for this long does not seem to read.

@@ -55,6 +55,8 @@ limits! {
     QUEUE_RETRIES = "queue_retries", "fix the failing jobs, or shorten the group's backoff";
     QUEUE_GAPS = "queue_gaps", "move delayed records to a separate topic";
     QUEUE_DEAD_LETTERS = "queue_dead_letters", "check the dead-letter topic";
+    SCHEDULES = "schedules", "delete unused schedules";
+    GROUP_CONFIGS = "group_configs", "delete the Kafka configs of unused share groups";
 }
 
 /// A limit, how much of it is used, and its value.
@@ -169,6 +171,8 @@ fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
         ),
         (PASSWORDS, access.passwords().len(), controller::PASSWORDS_MAX),
         (QUOTAS, access.quotas().len(), controller::QUOTAS_MAX),
+        (SCHEDULES, state.schedules().len(), controller::SCHEDULES_MAX),
+        (GROUP_CONFIGS, state.group_configs().len(), controller::CONFIGURED_GROUPS_MAX),
         (NODE_IDS, state.nodes().len(), controller::NODES_MAX),
         (SCHEMA_BYTES, state.schemas().bytes(), controller::schemas::REGISTRY_MAX_BYTES),
     ]

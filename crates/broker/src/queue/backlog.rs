@@ -1,5 +1,5 @@
-//! Reads a group's backlog without a worker: into its survey and, if the group orders by key, into its lease table,
-//! which alone can determine the blocked records. Neither read proposes anything for ordinary records.
+//! Reads a group's backlog without a worker: into its survey and, if the group orders by key or has priorities or tenants,
+//! into its lease table, which alone can determine the blocked and the urgent records. Neither read proposes anything for ordinary records.
 
 use super::QueueManager;
 use super::batch::BatchCache;
@@ -126,9 +126,9 @@ impl QueueManager {
         Ok(survey.rescan_if_due(self.clock.wall(), self.clock.monotonic()))
     }
 
-    /// Whether a group orders by key and has unsettled records that its lease table lacks.
+    /// Whether a group does not deliver in log order, and has unsettled records that its lease table lacks.
     pub(super) fn has_unscanned_keys(&self, shard: &Shard, group: &GroupId) -> bool {
-        if !read_queue(shard, group, |queue| queue.policy().order_by_key).unwrap_or(false) {
+        if !read_queue(shard, group, |queue| queue.policy().order_by_key || queue.settings().has_classes()).unwrap_or(false) {
             return false;
         }
         let served = self.local.current(shard.id(), group);

@@ -61,6 +61,11 @@ impl DecodedBatch {
         Self { base_offset, end, base_timestamp, append_time, schema_id, body, places }
     }
 
+    /// The size of its decompressed records.
+    pub fn size(&self) -> usize {
+        self.body.len()
+    }
+
     /// A serialized record. It shares the batch's memory.
     pub fn record(&self, offset: Offset) -> Option<Bytes> {
         Some(self.body.slice(self.find(offset)?.bytes.clone()))

@@ -2,21 +2,24 @@
 //! bound of the delivered offsets before it sends a record for the first time.
 
 use super::QueueManager;
-use super::batch::{BatchCache, LogRecord};
+use super::batch::{BatchCache, DecodedBatch, LogRecord};
 use super::error::Error;
-use super::partition::{QueuePartition, Version};
+use super::partition::{QueuePartition, Version, read_queue};
 use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use flotilla_machine::queue::{Cause, DEAD_MAX, End, Queue, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext, correlation_of};
-use flotilla_types::{LogIndex, Offset, TimestampMs};
-use std::collections::BTreeSet;
+use flotilla_types::{GroupId, LogIndex, Offset, ShardId, TimestampMs};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of records that one proposal reclaims from the workers of an earlier leader.
 const RECLAIM_BATCH_MAX: usize = 1_000;
+/// A delivery ends once the batches of its records have this size. Records share the memory of their batch, and those of
+/// different tenants can be far apart.
+const LOADED_MAX_BYTES: usize = 16 << 20;
 /// A delivery stops waiting for dead letters to be stored once none was for this long.
 const DEAD_LETTER_STALL: Duration = Duration::from_secs(2);
 
@@ -131,6 +134,27 @@ impl QueueManager {
         Ok(queue.table.lock().has_ready(side, now))
     }
 
+    /// Orders partitions that this node leads by the priority of their next record, if the group has priorities.
+    pub(super) async fn by_priority(&self, group: &GroupId, shards: &[ShardId], side: Side) -> Vec<ShardId> {
+        let has_priorities = |id: &ShardId| read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some());
+        if shards.len() < 2 || shards.iter().find_map(has_priorities) != Some(true) {
+            return shards.to_vec();
+        }
+        let mut ranked = Vec::with_capacity(shards.len());
+        for shard in shards {
+            let mut priority = None;
+            // The delivery reports the error of a partition.
+            if let Ok(queue) = self.queue_partition(*shard, group, true).await
+                && self.has_records(&queue, side).await == Ok(true)
+            {
+                priority = queue.table.lock().top_priority(side);
+            }
+            ranked.push((*shard, priority));
+        }
+        ranked.sort_by_key(|(_, priority)| std::cmp::Reverse(*priority));
+        ranked.into_iter().map(|(shard, _)| shard).collect()
+    }
+
     /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
     async fn prepare(
         &self,
@@ -140,9 +164,17 @@ impl QueueManager {
     ) -> Result<Version, Error> {
         queue.forget_removed();
         queue.advance_time();
-        queue.reclaim_doubtful().await?;
+        let is_ranked = queue.table.lock().is_ranked();
+        if !is_ranked {
+            queue.reclaim_doubtful(wanted.1).await?;
+        }
         let version = queue.version();
         self.scan_ahead(queue, cache, wanted).await?;
+        queue.check_ranges()?;
+        // Only the scan shows which records of a ranked table are next.
+        if is_ranked {
+            queue.reclaim_doubtful(wanted.1).await?;
+        }
         Ok(version)
     }
 
@@ -165,11 +197,22 @@ impl QueueManager {
     ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut sampled = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, mut loaded_bytes) = (0, 0);
+        let mut loaded: BTreeMap<Offset, Arc<DecodedBatch>> = BTreeMap::new();
         for Assignment { offset, since, failures, returns, confirm_start, trace, .. } in
             records.iter().copied()
         {
-            let batch = self.batch_of(&queue.shard, cache, offset).await?;
+            let mut batch = loaded.range(..=offset).next_back().map(|(_, batch)| Arc::clone(batch));
+            if batch.as_ref().is_none_or(|batch| batch.end <= offset) {
+                if loaded_bytes >= LOADED_MAX_BYTES {
+                    break;
+                }
+                batch = self.batch_of(&queue.shard, cache, offset).await?;
+                if let Some(batch) = &batch {
+                    loaded_bytes += batch.size();
+                    loaded.insert(batch.base_offset, Arc::clone(batch));
+                }
+            }
             let record = batch.as_ref().and_then(|batch| batch.log_record(offset));
             let (Some(batch), Some(LogRecord { timestamp, record, .. })) = (batch, record) else {
                 // Retention has deleted the record, and the replicated state already reflects that.
@@ -297,10 +340,15 @@ impl QueuePartition {
         }
     }
 
+    fn check_ranges(&self) -> Result<(), Error> {
+        let mut table = self.table.lock();
+        self.read_state(|state| table.check_ranges(state))
+    }
+
     /// Releases the records that an earlier leader may have delivered and that no worker claimed in the grace period.
-    async fn reclaim_doubtful(&self) -> Result<(), Error> {
+    async fn reclaim_doubtful(&self, wanted: usize) -> Result<(), Error> {
         let now = self.env.clock.monotonic();
-        let doubtful = self.table.lock().doubtful(now, RECLAIM_BATCH_MAX);
+        let doubtful = self.table.lock().doubtful_for(wanted, now, RECLAIM_BATCH_MAX);
         if doubtful.is_empty() {
             return Ok(());
         }

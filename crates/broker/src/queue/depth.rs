@@ -78,6 +78,8 @@ struct TableView {
     /// Only if the group orders by key: the scan position, and the counts below it.
     cursor: Offset,
     counts: Counts,
+    /// The number of records in the table, if it lacks some blocked records below its cursor.
+    incomplete: Option<usize>,
 }
 
 /// Everything that a count needs besides the replicated state and the survey.
@@ -145,7 +147,8 @@ impl QueueManager {
         let table = queue.table.lock();
         let leased = table.leased().collect();
         if table.policy().order_by_key {
-            TableView { leased, cursor: table.cursor(), counts: table.counts() }
+            let incomplete = table.has_spilled().then(|| table.records());
+            TableView { leased, cursor: table.cursor(), counts: table.counts(), incomplete }
         } else {
             TableView { leased, ..TableView::default() }
         }
@@ -182,7 +185,11 @@ fn count(queue: &Queue, survey: &Survey, inputs: &Inputs) -> (Depth, Offset) {
     let archiving = take(queue.dead().count() as u64 + survey.expired(queue, &table.leased, now));
     let delayed = table.counts.delayed + queue.delayed(table.cursor, log_time);
     let delayed = take(delayed as u64 + survey.delayed(queue, table.cursor, now));
-    let blocked = take(table.counts.blocked as u64);
+    let spilled = table.incomplete.map_or(0, |known| {
+        let dead = queue.dead().take_while(|(offset, _)| *offset < table.cursor).count();
+        queue.open(table.cursor).saturating_sub((known + dead) as u64)
+    });
+    let blocked = take(table.counts.blocked as u64 + spilled);
 
     let scanned_to =
         if queue.policy().order_by_key { survey.cursor.min(table.cursor) } else { survey.cursor };

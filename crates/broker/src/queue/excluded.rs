@@ -46,9 +46,18 @@ impl Excluded {
 }
 
 pub(super) fn excluded_runs(filter: &Filter, from: Offset, batches: &[Arc<DecodedBatch>]) -> Vec<Run> {
+    runs_where(from, batches, |batch, offset| !batch.matches(filter, offset))
+}
+
+/// The records from `from` on that `is_selected` accepts.
+pub(super) fn runs_where(
+    from: Offset,
+    batches: &[Arc<DecodedBatch>],
+    is_selected: impl Fn(&DecodedBatch, Offset) -> bool,
+) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for batch in batches {
-        for offset in batch.offsets(from).filter(|offset| !batch.matches(filter, *offset)) {
+        for offset in batch.offsets(from).filter(|offset| is_selected(batch, *offset)) {
             match runs.last_mut() {
                 Some(last) if last.1 == offset => last.1 = offset.next(),
                 _ => runs.push((offset, offset.next())),

@@ -1,6 +1,7 @@
 //! Explains why a queue group is not making progress, from the statistics of its partitions.
 
 use super::groups::QueueGroup;
+use super::obstacle::Obstacle;
 use super::stats::{PartitionStats, QueueSummary};
 use crate::core::clock::approximately;
 use crate::groups::explain::records_are;
@@ -43,6 +44,7 @@ impl QueueGroup {
                     pause
                         .into_iter()
                         .chain(self.of_workers(summary, has_workers))
+                        .chain(self.of_obstacle(summary))
                         .chain(of_records(summary))
                         .collect()
                 }
@@ -92,6 +94,26 @@ impl QueueGroup {
             _ => None,
         })?;
         Some((cause::CANARY, format!("the canary share is {share}, but no {missing}"), None))
+    }
+
+    fn of_obstacle(&self, summary: &QueueSummary) -> Option<Reason> {
+        let available = records_are(summary.depth.available);
+        let (cause, detail) = match summary.obstacle.filter(|_| summary.depth.available > 0)? {
+            Obstacle::TenantLimit => {
+                let limit = self.settings.max_in_flight_per_tenant?;
+                let detail = format!("{available} available, but each waiting tenant has {limit} leased, which is the group's max_in_flight_per_tenant");
+                (cause::TENANT_LIMIT, detail)
+            }
+            Obstacle::Ranges => (
+                cause::LOG_ORDER,
+                format!("too many records have overtaken the unsettled offset {}, so delivery follows the log until the gaps close", summary.start),
+            ),
+            Obstacle::TableFull { records } => (
+                cause::LOG_ORDER,
+                format!("the leader tracks its limit of {records} records, so later ones wait regardless of their priority, tenant or key"),
+            ),
+        };
+        Some((cause, detail, None))
     }
 
     /// Why the available records of a partition are not delivered, although the group has workers.

@@ -6,6 +6,7 @@ use super::names::{check_group, topic_of};
 use super::partition::QueuePartition;
 use super::policy::{PolicyDto, to_dtos};
 use super::routing::PartitionLeader;
+use super::classes::check_classes;
 use super::stats::PartitionStats;
 use super::warnings::{Facts, Warning, of_divergence, warnings};
 use crate::context::Context;
@@ -137,6 +138,7 @@ impl QueueManager {
         let mut policy = PolicyDto::from(&update.policy);
         policy.paused_until = paused_until(&known);
         let settings = self.settings_among(&update.group, &known).await?.with(&update.changes);
+        check_classes(&update.policy, &settings)?;
         policy.settings = to_dtos(&settings.entries());
         let topics = known.into_iter().map(|partition| partition.topic).chain(update.topics);
         let topics: BTreeSet<TopicName> = topics.collect();
@@ -256,7 +258,7 @@ impl QueueManager {
     ) -> Result<(), Error> {
         let (place, shard) = self.led_place(id)?;
         self.check_uncompacted(&place.topic)?;
-        let (creation, policy) = (policy.creation(&group, self.clock.wall()), Policy::from(policy));
+        let (creation, policy) = (self.creation(&shard, &group, &policy).await?, Policy::from(policy));
         self.forget_deleted(&(id, group.clone())).await;
         if let Some(creation) = creation {
             self.configure_queue(&shard, creation).await?;

@@ -102,7 +102,10 @@ impl QueueManager {
         }
         self.forget_deleted(&(shard, group.clone())).await;
         let now = self.clock.wall();
-        let creation = policy.as_ref().and_then(|dto| dto.creation(group, now));
+        let creation = match &policy {
+            Some(dto) => self.creation(&led, group, dto).await?,
+            None => None,
+        };
         let command = creation.unwrap_or_else(|| Command::Configure {
             group: group.clone(),
             policy: policy.map(Policy::from),

@@ -13,7 +13,7 @@ pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 
 /// Rejects the reserved group name.
-pub(super) fn check_group(group: &GroupId) -> Result<(), Error> {
+pub(crate) fn check_group(group: &GroupId) -> Result<(), Error> {
     if group.as_str() == LETTERS_GROUP {
         return Err(Error::invalid(
             "group_id",

@@ -9,8 +9,9 @@ use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
 use flotilla_machine::queue::{Backoff, Command, Policy, Queue, Setting, Settings};
+use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Rate, Reason, ShardId, Share, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Rate, Reason, Selector, ShardId, Share, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// The wire format of a policy.
@@ -42,21 +43,6 @@ impl PolicyDto {
 
     pub(crate) fn settings(&self) -> Settings {
         Settings::default().with(&from_dtos(&self.settings))
-    }
-
-    /// The command that creates the group with its pause and settings. `None` if it has neither.
-    pub(super) fn creation(&self, group: &GroupId, now: TimestampMs) -> Option<Command> {
-        let (group, policy) = (group.clone(), Policy::from(self.clone()));
-        if self.settings.is_empty() {
-            return self.paused_until.map(|until| Command::CreatePaused { group, policy, until, now });
-        }
-        Some(Command::Create {
-            group,
-            settings: self.settings(),
-            policy,
-            paused_until: self.paused_until,
-            now,
-        })
     }
 }
 
@@ -101,6 +87,10 @@ pub(crate) enum SettingDto {
     Filter(Option<String>),
     MaxRate(Option<Rate>),
     Canary(Option<Share>),
+    PriorityBy(Option<Selector>),
+    FairBy(Option<Selector>),
+    MaxInFlightPerTenant(Option<u32>),
+    StartAfter(Option<TimestampMs>),
 }
 
 pub(crate) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
@@ -108,6 +98,10 @@ pub(crate) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
         Setting::Filter(filter) => SettingDto::Filter(filter),
         Setting::MaxRate(rate) => SettingDto::MaxRate(rate),
         Setting::Canary(share) => SettingDto::Canary(share),
+        Setting::PriorityBy(selector) => SettingDto::PriorityBy(selector),
+        Setting::FairBy(selector) => SettingDto::FairBy(selector),
+        Setting::MaxInFlightPerTenant(limit) => SettingDto::MaxInFlightPerTenant(limit),
+        Setting::StartAfter(time) => SettingDto::StartAfter(time),
     };
     settings.iter().cloned().map(convert).collect()
 }
@@ -117,6 +111,10 @@ pub(super) fn from_dtos(dtos: &[SettingDto]) -> Vec<Setting> {
         SettingDto::Filter(filter) => Setting::Filter(filter),
         SettingDto::MaxRate(rate) => Setting::MaxRate(rate),
         SettingDto::Canary(share) => Setting::Canary(share),
+        SettingDto::PriorityBy(selector) => Setting::PriorityBy(selector),
+        SettingDto::FairBy(selector) => Setting::FairBy(selector),
+        SettingDto::MaxInFlightPerTenant(limit) => Setting::MaxInFlightPerTenant(limit),
+        SettingDto::StartAfter(time) => Setting::StartAfter(time),
     };
     dtos.iter().cloned().map(convert).collect()
 }
@@ -133,6 +131,23 @@ declare_request! {
 }
 
 impl QueueManager {
+    /// The command that creates a group with its pause and settings. `None` if it has neither.
+    pub(super) async fn creation(&self, shard: &Shard, group: &GroupId, dto: &PolicyDto) -> Result<Option<Command>, Error> {
+        let (group, policy, settings) = (group.clone(), Policy::from(dto.clone()), dto.settings());
+        let (paused_until, now) = (dto.paused_until, self.clock.wall());
+        if settings.is_empty() {
+            return Ok(paused_until.map(|until| Command::CreatePaused { group, policy, until, now }));
+        }
+        let Some(time) = settings.start_after else {
+            return Ok(Some(Command::Create { group, settings, policy, paused_until, now }));
+        };
+        // Records that are appended during the search must not be skipped.
+        let end = shard.progress().high_watermark;
+        let found = self.reader.offset_at(shard.id(), time.saturating_add(1)).await?;
+        let start = found.map_or(end, |(offset, _)| offset);
+        Ok(Some(Command::CreateAt { group, settings, policy, paused_until, start, now }))
+    }
+
     /// Requests a group's policy from a partition's leader. Returns `None` if the partition has no such group.
     pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
         Ok(self.definition_of(group, shard).await?.map(|(policy, _)| policy))

@@ -205,7 +205,7 @@ impl QueueManager {
         let mut taken: Vec<Delivery> = Vec::new();
         let mut failed = None;
         let mut served = Vec::new();
-        for shard in shards {
+        for shard in &self.by_priority(group, shards, side).await {
             let size: usize = taken.iter().map(|delivery| delivery.record.len()).sum();
             // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
             // left for a later request.

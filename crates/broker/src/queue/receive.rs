@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settings, Settlement};
-use flotilla_types::{GroupId, Offset, Operation, Resource, limits};
+use flotilla_types::{GroupId, MemberId, Offset, Operation, Resource, ShardId, limits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,7 +89,7 @@ pub struct Receiver {
 impl QueueManager {
     pub async fn receive(self: &Arc<Self>, context: &Context, open: Open) -> Result<Receiver, Error> {
         check_group(&open.group)?;
-        self.require_id_levels(open.member.as_ref().map(flotilla_types::MemberId::level))?;
+        self.require_id_levels(open.member.as_ref().map(MemberId::level))?;
         self.check_side(open.options.side)?;
         let most = self.config.fetch_max_partitions as usize;
         if !(1..=most).contains(&open.partitions.len()) {
@@ -114,21 +114,8 @@ impl QueueManager {
             }
             queues.push(queue);
         }
-        let number = self.local.next_number();
-        let receiver = Receiver {
-            manager: Arc::clone(self),
-            context: context.clone(),
-            group: open.group,
-            holder: open.member.map_or(number, |member| xxh3_64(member.as_str().as_bytes())),
-            number,
-            options: open.options,
-            queues,
-            next: AtomicUsize::new(0),
-            lost: Mutex::default(),
-            created_group,
-            reported: Mutex::default(),
-            is_idle: watch::Sender::new(false),
-        };
+        let mut receiver = Receiver::new(self, context, open.group, open.member.as_ref(), open.options);
+        (receiver.queues, receiver.created_group) = (queues, created_group);
         let mut kept = BTreeSet::new();
         for queue in &receiver.queues {
             kept.extend(receiver.join(queue, &open.held).await?);
@@ -144,6 +131,51 @@ impl QueueManager {
 }
 
 impl Receiver {
+    /// A stream without partitions.
+    pub(super) fn new(manager: &Arc<QueueManager>, context: &Context, group: GroupId, member: Option<&MemberId>, options: StreamOptions) -> Self {
+        let number = manager.local.next_number();
+        Self {
+            manager: Arc::clone(manager),
+            context: context.clone(),
+            group,
+            holder: member.map_or(number, |member| xxh3_64(member.as_str().as_bytes())),
+            number,
+            options,
+            queues: Vec::new(),
+            next: AtomicUsize::new(0),
+            lost: Mutex::default(),
+            created_group: false,
+            reported: Mutex::default(),
+            is_idle: watch::Sender::new(false),
+        }
+    }
+
+    /// Adds a partition, in which the worker holds these records.
+    pub(super) async fn add(&mut self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<(), Error> {
+        self.queues.push(Arc::clone(queue));
+        self.join(queue, held).await.map(drop)
+    }
+
+    /// Removes a partition. The worker's leases remain valid.
+    pub(super) fn remove(&mut self, shard: ShardId) {
+        for queue in self.queues.extract_if(.., |queue| queue.id() == shard) {
+            queue.table.lock().leave(self.holder, self.number);
+        }
+    }
+
+    /// The stream's state in a partition, unless another stream or another leader has taken over.
+    pub(super) fn served(&self, shard: ShardId) -> Option<&Arc<QueuePartition>> {
+        let queue = self.queues.iter().find(|queue| queue.id() == shard)?;
+        (queue.can_serve() && queue.table.lock().is_latest(self.holder, self.number)).then_some(queue)
+    }
+
+    /// Whether the worker may have to settle a record before it receives another.
+    pub(super) fn may_block_itself(&self) -> bool {
+        let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.holder);
+        let may_wait = |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
+        self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait)
+    }
+
     /// Takes the place of the worker's stream before this one. The records that the worker names stay its own; others
     /// that it was given never reached it, and are free. Answers the delivery ids of those that it keeps.
     async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
@@ -214,7 +246,7 @@ impl Receiver {
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
-            match self.take(room).await {
+            match self.take(room, |_| true).await {
                 Ok(records) if records.is_empty() => {
                     drop(first.take());
                     if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
@@ -260,7 +292,8 @@ impl Receiver {
     /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
     /// count, because a steady flow of excluded records would keep the stream from ever being idle.
     fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
-        self.scan_positions()
+        let is_refilling = |queue: &Arc<QueuePartition>| queue.table.lock().next_refill().is_some_and(|refill| refill.is_empty);
+        self.queues.iter().any(is_refilling) || self.scan_positions()
             .iter()
             .zip(before)
             .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
@@ -276,12 +309,13 @@ impl Receiver {
         &self.group
     }
 
-    async fn take(&self, room: Room) -> Result<Vec<Delivery>, Error> {
+    /// The records that are ready now in one of the selected partitions.
+    pub(super) async fn take(&self, room: Room, is_selected: impl Fn(&QueuePartition) -> bool) -> Result<Vec<Delivery>, Error> {
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let must_drain =
             |queue: &Arc<QueuePartition>| queue.table.lock().must_drain(self.holder, self.options.side);
-        if is_alone || (held > 0 && self.queues.iter().any(must_drain)) {
+        if self.queues.is_empty() || is_alone || (held > 0 && self.queues.iter().any(must_drain)) {
             return Ok(Vec::new());
         }
         let request = AcquireRequest {
@@ -296,7 +330,14 @@ impl Receiver {
         };
         let first = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
         let (before, from) = self.queues.split_at(first);
-        for queue in from.iter().chain(before) {
+        let mut queues: Vec<_> = from.iter().chain(before).filter(|queue| is_selected(queue)).collect();
+        if queues.len() > 1 && queues[0].table.lock().settings().priority_by.is_some() {
+            let (manager, group, side) = (Arc::clone(&self.manager), self.group.clone(), self.options.side);
+            let shards: Vec<ShardId> = queues.iter().map(|queue| queue.id()).collect();
+            let order = self.in_task(async move { Ok(manager.by_priority(&group, &shards, side).await) }).await?;
+            queues.sort_by_cached_key(|queue| order.iter().position(|shard| *shard == queue.id()));
+        }
+        for queue in queues {
             let records = self.take_from(queue, request).await?;
             if !records.is_empty() {
                 return Ok(records);
@@ -305,22 +346,26 @@ impl Receiver {
         Ok(Vec::new())
     }
 
-    /// In a task of its own: a worker that does not read its stream would keep the turn of the others. Ends with its
-    /// caller.
     async fn take_from(
         &self,
         queue: &Arc<QueuePartition>,
         request: AcquireRequest,
     ) -> Result<Vec<Delivery>, Error> {
         let (manager, queue) = (Arc::clone(&self.manager), Arc::clone(queue));
-        let mut task = JoinSet::new();
         let deliver = async move {
             let deliveries = manager.deliver(&queue, &request).await?;
-            Ok::<_, Error>(Awaited { queue, deliveries })
+            Ok(Awaited { queue, deliveries })
         };
-        task.spawn_on(deliver, &self.manager.runtime);
+        self.in_task(deliver).await.map(Awaited::arrive)
+    }
+
+    /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
+    /// others. The task ends with its caller.
+    async fn in_task<T: Send + 'static>(&self, work: impl Future<Output = Result<T, Error>> + Send + 'static) -> Result<T, Error> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.manager.runtime);
         match task.join_next().await {
-            Some(Ok(delivered)) => delivered.map(Awaited::arrive),
+            Some(Ok(result)) => result,
             _ => Err(Error::Unavailable("the node is stopping".to_owned())),
         }
     }
@@ -342,7 +387,7 @@ impl Receiver {
     }
 
     /// As many lost leases as fit in one response.
-    fn take_lost(&self) -> Vec<Bytes> {
+    pub(super) fn take_lost(&self) -> Vec<Bytes> {
         let mut lost = std::mem::take(&mut *self.lost.lock());
         for queue in &self.queues {
             let of_queue = queue.table.lock().take_lost(self.holder);

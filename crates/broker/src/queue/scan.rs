@@ -6,9 +6,10 @@ use super::error::Error;
 use super::excluded::Excluded;
 use super::partition::{QueuePartition, in_cluster_time};
 use super::request::Side;
-use super::table::RecordFields;
+use super::table::{Class, RecordFields};
+use super::timeline::Run;
 use crate::fetch::Isolation;
-use flotilla_machine::queue::{Cause, End, Queue, Record, Settlement};
+use flotilla_machine::queue::{Cause, End, Queue, Record, Settings, Settlement};
 use flotilla_types::trace::Carried;
 use flotilla_types::{LogIndex, Offset, Share, record};
 use std::sync::Arc;
@@ -18,6 +19,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 const SCAN_BYTES: usize = 256 << 10;
 /// The maximum number of reads per request, so that a long run of settled or delayed records is scanned in steps.
 const ROUNDS_MAX: usize = 16;
+/// The limit for a ranked table that has kept up so far, so that an urgent record at the end of a burst is delivered first.
+const BURST_ROUNDS_MAX: usize = 256;
+/// The limit on the reads that refill classes before they are empty.
+const EARLY_REFILLS_MAX: usize = 4;
+/// The priority of a record without a valid one.
+const DEFAULT_PRIORITY: u8 = 4;
 /// The memory of the lease tables is divided again whenever one grows past a multiple of this many records.
 const SHARE_EVERY: usize = 16_384;
 /// Makes the canary share independent of other hashes of the key. All nodes must use the same value.
@@ -38,55 +45,96 @@ impl QueueManager {
         if queue.has_stale_settings() {
             queue.rebuild_table()?;
         }
-        for _ in 0..ROUNDS_MAX {
+        for round in 0..=ROUNDS_MAX {
+            let refill = queue.table.lock().start_refill();
+            let Some(refill) = refill.filter(|refill| refill.is_empty || round < EARLY_REFILLS_MAX) else { break };
+            if round == ROUNDS_MAX {
+                queue.notify();
+            } else {
+                self.scan_once(queue, cache, refill.from).await?;
+            }
+        }
+        let rounds = queue.start_scan(side);
+        for round in 0..rounds {
             let cursor = queue.table.lock().scan_from(side, wanted);
             let Some(cursor) = cursor else { return Ok(()) };
-            let progress = queue.shard.progress();
-            let bound = crate::fetch::bound(Isolation::ReadCommitted, &progress);
-            let (from, pieces) = queue.read_state(|state| (state.next_open(cursor), state.pieces()))?;
-            let from = from.max(progress.log_start);
-            if from >= bound {
-                queue.table.lock().scanned_to(bound);
+            if !self.scan_once(queue, cache, cursor).await? {
+                queue.table.lock().is_behind = false;
                 return Ok(());
             }
-            if !queue.table.lock().may_scan(from, pieces) {
-                return Ok(());
+            if round >= ROUNDS_MAX {
+                tokio::task::yield_now().await;
             }
-            let (batches, end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
-            if end <= from {
-                return Ok(());
-            }
-            let settings = queue.table.lock().settings().clone();
-            let excluded = self.find_excluded(settings, from, &batches).await?;
-            // Settle undeliverable records first: once the cursor has passed them, they are not scanned again.
-            self.skip_excluded(queue, &excluded).await?;
-            let (records, left_over) = queue.read_fields((from, end), &batches, &excluded)?;
-            queue.settle_all(left_over).await?;
-            let before = queue.table.lock().records();
-            queue.learn(records, end)?;
-            let after = queue.table.lock().records();
-            if after / SHARE_EVERY > before / SHARE_EVERY {
-                self.local.share_memory(self.config.queues.table_bytes.get());
-            }
-            batches.into_iter().for_each(|batch| cache.insert(batch));
         }
         // The scan is incomplete, so make the worker retry immediately.
         queue.notify();
         Ok(())
     }
+
+    /// Reads the log once, from the first unsettled record at `position` or later. Returns whether there may be more.
+    async fn scan_once(
+        &self,
+        queue: &Arc<QueuePartition>,
+        cache: &mut BatchCache,
+        position: Offset,
+    ) -> Result<bool, Error> {
+        let progress = queue.shard.progress();
+        let bound = crate::fetch::bound(Isolation::ReadCommitted, &progress);
+        let (from, pieces) = queue.read_state(|state| (state.next_open(position), state.pieces()))?;
+        let from = from.max(progress.log_start);
+        if from >= bound {
+            queue.table.lock().add_read((position, bound), |_| ());
+            return Ok(false);
+        }
+        if !queue.table.lock().may_scan(from, pieces) {
+            return Ok(false);
+        }
+        let (batches, end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
+        if end <= from {
+            return Ok(false);
+        }
+        let settings = queue.table.lock().settings().clone();
+        let excluded = self.find_excluded(settings.clone(), from, &batches).await?;
+        // Settle undeliverable records first: once the cursor has passed them, they are not scanned again.
+        self.skip_excluded(queue, &excluded).await?;
+        let (records, left_over) = queue.read_fields((from, end), &batches, &settings, &excluded)?;
+        queue.settle_all(left_over).await?;
+        let before = queue.table.lock().records();
+        queue.learn(records, (position, end))?;
+        let after = queue.table.lock().records();
+        if after / SHARE_EVERY > before / SHARE_EVERY {
+            self.local.share_memory(self.config.queues.table_bytes.get());
+        }
+        batches.into_iter().for_each(|batch| cache.insert(batch));
+        Ok(true)
+    }
 }
 
 impl QueuePartition {
+    /// Returns the number of reads that a scan may use.
+    fn start_scan(&self, side: Side) -> usize {
+        let now = self.now();
+        let mut table = self.table.lock();
+        let was_behind = std::mem::replace(&mut table.is_behind, true);
+        match table.is_ranked() {
+            true if !was_behind => BURST_ROUNDS_MAX,
+            // A backlog with few keys never has enough ready records. The search for other keys must not delay them.
+            false if table.has_spilled() && table.has_ready(side, now) => 1,
+            _ => ROUNDS_MAX,
+        }
+    }
+
     /// Reads the fields of the unsettled records. Also returns settlements for the undeliverable offsets between `from`
     /// and `end`: gaps, such as records of aborted transactions, and unreadable records.
     fn read_fields(
         &self,
         (from, end): (Offset, Offset),
         batches: &[Arc<DecodedBatch>],
+        settings: &Settings,
         excluded: &Excluded,
     ) -> Result<(Vec<Found>, Vec<Settlement>), Error> {
         let by_key = self.table.lock().policy().order_by_key;
-        let share = self.table.lock().settings().canary;
+        let share = settings.canary;
         let mut left_over = Vec::new();
         let mut next = from;
         let mut read = Vec::new();
@@ -100,7 +148,7 @@ impl QueuePartition {
                     |key: Option<&[u8]>| share.is_some_and(|share| self.is_in_share(share, key, offset));
                 read.push((
                     offset,
-                    batch.record(offset).and_then(|record| fields(&record, by_key, is_canary)),
+                    batch.record(offset).and_then(|record| fields(&record, by_key, settings, is_canary)),
                 ));
             }
         }
@@ -132,7 +180,7 @@ impl QueuePartition {
         })
     }
 
-    pub(super) fn learn(&self, records: Vec<Found>, end: Offset) -> Result<(), Error> {
+    pub(super) fn learn(&self, records: Vec<Found>, read: Run) -> Result<(), Error> {
         let now = self.now();
         let mut table = self.table.lock();
         // Workers may have settled some records since they were read. Later settlements will find them in the table.
@@ -141,13 +189,14 @@ impl QueuePartition {
             records.into_iter().filter_map(as_now).collect::<Vec<Found>>()
         })?;
         let ahead = self.log_time_ahead(now);
-        for (offset, mut fields, record) in records {
-            if record.is_replayed {
-                (fields.deliver_at, fields.expire_at, fields.is_excluded) = (None, None, false);
+        table.add_read(read, |table| {
+            for (offset, mut fields, record) in records {
+                if record.is_replayed {
+                    (fields.deliver_at, fields.expire_at, fields.is_excluded) = (None, None, false);
+                }
+                table.learn(offset, fields, &in_cluster_time(record, ahead), now);
             }
-            table.learn(offset, fields, &in_cluster_time(record, ahead), now);
-        }
-        table.scanned_to(end);
+        });
         Ok(())
     }
 }
@@ -164,7 +213,7 @@ pub(super) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlem
 }
 
 /// The fields that affect a record's delivery, or `None` if the record is unreadable.
-fn fields(record: &[u8], by_key: bool, is_canary: impl Fn(Option<&[u8]>) -> bool) -> Option<RecordFields> {
+fn fields(record: &[u8], by_key: bool, settings: &Settings, is_canary: impl Fn(Option<&[u8]>) -> bool) -> Option<RecordFields> {
     let parts = record::Parts::read(record).ok()?;
     let trace = parts.traceparent.and_then(|header| Carried::read(header).context());
     Some(RecordFields {
@@ -174,5 +223,17 @@ fn fields(record: &[u8], by_key: bool, is_canary: impl Fn(Option<&[u8]>) -> bool
         trace: trace.filter(|context| context.sampled),
         is_excluded: false,
         is_canary: is_canary(parts.key),
+        class: if by_key { Class::default() } else { class(record, settings) },
     })
+}
+
+/// Records without a tenant share one.
+fn class(record: &[u8], settings: &Settings) -> Class {
+    let priority = settings.priority_by.as_ref().and_then(|selector| selector.find(record));
+    let tenant = settings.fair_by.as_ref().and_then(|selector| selector.find(record));
+    let priority = match priority {
+        Some(&[digit @ b'0'..=b'9']) => digit - b'0',
+        _ => DEFAULT_PRIORITY,
+    };
+    Class { tenant: tenant.map_or(0, xxh3_64), priority }
 }

@@ -1,6 +1,7 @@
 //! Changes the optional settings of a queue group in all its partitions.
 
 use super::QueueManager;
+use super::classes::check_classes;
 use super::error::Error;
 use super::groups::QueueGroup;
 use super::policy::{SettingDto, from_dtos, to_dtos};
@@ -30,6 +31,7 @@ impl QueueManager {
     ) -> Result<Option<QueueGroup>, Error> {
         let Some(found) = self.get_queue_group(context, group).await? else { return Ok(None) };
         self.check_settings(&changes)?;
+        check_classes(&found.policy, &found.settings.clone().with(&changes))?;
         let shards = self.shards_of(found.partitions.into_iter().map(|partition| partition.topic))?;
         self.send_settings(group, &shards, &changes).await?;
         tracing::info!(%group, ?changes, client = %context.client, "group updated");

@@ -3,6 +3,7 @@
 use super::QueueManager;
 use super::depth::{Depth, is_default};
 use super::error::Error;
+use super::obstacle::Obstacle;
 use super::outcomes::SideStats;
 use super::partition::read_queue;
 use crate::admin::partitions::Placed;
@@ -83,6 +84,9 @@ pub struct QueueSummary {
     /// Whether the topic's restore is not finished.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_restoring: bool,
+    /// The limit that withholds available records or changes their order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
 }
 
 /// A transaction that keeps records from being delivered.
@@ -227,6 +231,7 @@ impl QueueManager {
                 is_throttled,
                 pending_commit: pending_commit(shard, group),
                 is_restoring: self.check_writable(*id).is_err(),
+                obstacle: served.as_ref().and_then(|queue| queue.table.lock().obstacle(end)),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),

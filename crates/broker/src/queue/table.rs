@@ -3,14 +3,18 @@
 //!
 //! 1. The leader scans records in log order ([`Table::learn`]). Each one is ready, delayed, blocked by an earlier
 //!    record of its key, or doubtful because an earlier leader may have delivered it.
-//! 2. Ready records are leased to workers ([`Table::pick`]).
+//! 2. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
 //! 3. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod leases;
+mod order;
 mod pick;
+mod ranking;
+mod spill;
 mod split;
 
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
+pub(super) use ranking::Class;
 
 use super::request::Side;
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
@@ -49,6 +53,8 @@ pub(super) struct RecordFields {
     pub is_excluded: bool,
     /// It is in the canary share.
     pub is_canary: bool,
+    /// Its priority and tenant, if the group has such settings.
+    pub class: Class,
 }
 
 /// A worker's exclusive, time-limited hold on a record.
@@ -70,7 +76,7 @@ enum State {
     Leased(Lease),
     Delayed(TimestampMs),
     /// An earlier leader may have delivered it.
-    Doubtful,
+    Doubtful(Side),
     /// An earlier record of its key is not settled.
     Blocked,
 }
@@ -159,6 +165,14 @@ pub(super) struct Table {
     probes: usize,
     /// How often workers have released each unsettled record.
     releases: BTreeMap<Offset, u32>,
+    /// For each class with records that the scan has skipped, the offset from which the table lacks them.
+    spilled: BTreeMap<Class, Offset>,
+    /// The number of leases of each tenant, if the table is ranked.
+    tenant_leases: BTreeMap<u64, u32>,
+    /// Near the limit on settled ranges, the only records that each side may receive.
+    in_order: Option<[Vec<Offset>; 2]>,
+    /// Whether the previous scan ended before the end of the log.
+    pub is_behind: bool,
 }
 
 impl Table {
@@ -185,6 +199,10 @@ impl Table {
             streams: BTreeMap::new(),
             probes: 0,
             releases: BTreeMap::new(),
+            spilled: BTreeMap::new(),
+            tenant_leases: BTreeMap::new(),
+            in_order: None,
+            is_behind: false,
         }
     }
 
@@ -197,8 +215,13 @@ impl Table {
     }
 
     /// Sets the settings of a table that has not scanned any record.
-    pub fn with_settings(self, settings: Settings) -> Self {
-        Self { settings, ..self }
+    pub fn with_settings(mut self, settings: Settings) -> Self {
+        self.settings = settings;
+        if self.is_ranked() {
+            // The tenants of the leased records are unknown until they are scanned.
+            self.count_lease(Class::default().tenant, self.leases.len() as i32);
+        }
+        self
     }
 
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
@@ -238,17 +261,19 @@ impl Table {
     /// Sets the maximum number of records, and evicts delayed ones above it. Twice `max_in_flight` always fits.
     pub fn set_records_max(&mut self, records: usize) {
         self.records_max = records.max(2 * self.policy.max_in_flight as usize).min(KNOWN_MAX);
+        self.shed();
         while self.entries.len() >= self.records_max && !self.policy.order_by_key && !self.delayed.is_empty()
         {
             self.evict();
         }
     }
 
-    /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached.
+    /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached. A ranked
+    /// table scans the whole log, because its last record may be the next one to deliver.
     pub fn scan_from(&mut self, side: Side, wanted: usize) -> Option<Offset> {
         self.reopened = None;
-        let has_room = self.entries.len() < self.records_max && self.has_room();
-        (self.needs_records(side, wanted) && has_room).then_some(self.cursor)
+        let is_needed = self.is_ranked() || (self.has_room() && self.needs_records(side, wanted));
+        (is_needed && self.entries.len() < self.records_max).then_some(self.cursor)
     }
 
     /// Whether the scan may continue at `from`, given that the settled offsets form `pieces` ranges. Delayed records
@@ -273,7 +298,8 @@ impl Table {
     /// Whether the scan has passed an unsettled record that is not in the table, which means that a result was missed.
     pub fn misses(&self, open: Offset) -> bool {
         let is_evicted = self.evicted.is_some_and(|all| all.from <= open);
-        open < self.cursor && !is_evicted && !self.entries.contains_key(&open)
+        let is_spilled = self.spilled.values().any(|from| *from <= open);
+        open < self.cursor && !is_evicted && !is_spilled && !self.entries.contains_key(&open)
     }
 
     /// Adds an unsettled record, with its replicated state.
@@ -282,14 +308,22 @@ impl Table {
         if fields.is_excluded && self.lease(offset).is_none() {
             return;
         }
+        if !self.entries.contains_key(&offset) && self.spill(offset, &fields) {
+            return;
+        }
         if let Some(key) = fields.key {
             self.keys.entry(key).or_default().insert(offset);
         }
         if let Some(entry) = self.entries.get_mut(&offset) {
             // The entry may stem from a worker's claim that preceded the scan.
+            let counted_for = entry.fields.class.tenant;
             (entry.fields, entry.is_seen) = (fields, !fields.is_excluded);
-            if let (State::Leased(_), Some(key)) = (entry.state, fields.key) {
-                self.out.insert(key, offset);
+            if matches!(entry.state, State::Leased(_)) {
+                self.out.extend(fields.key.map(|key| (key, offset)));
+                if counted_for != fields.class.tenant {
+                    self.count_lease(counted_for, -1);
+                    self.count_lease(fields.class.tenant, 1);
+                }
             }
             return;
         }
@@ -335,7 +369,7 @@ impl Table {
         } else if until > now {
             State::Delayed(until)
         } else if offset < self.takeover.reach && entry.since <= self.takeover.at {
-            State::Doubtful
+            State::Doubtful(self.side_of(entry))
         } else {
             State::Ready(self.side_of(entry))
         };
@@ -358,7 +392,11 @@ impl Table {
         let Some(entry) = self.entries.get_mut(&offset) else { return };
         let goes_alone = goes_alone(entry.failures, self.policy.max_deliveries);
         let (key, offer) = (entry.fields.key, (entry.offered_at, offset));
-        match std::mem::replace(&mut entry.state, state) {
+        let (class, previous) = (entry.fields.class, std::mem::replace(&mut entry.state, state));
+        if self.is_ranked() {
+            self.rank(offset, class, (previous, state), goes_alone);
+        }
+        match previous {
             State::Ready(side) => {
                 self.lanes[side as usize].ready.remove(&offset);
                 self.lanes[side as usize].alone.remove(&offset);
@@ -377,7 +415,7 @@ impl Table {
                 }
             }
             State::Delayed(until) => _ = self.delayed.remove(&(until, offset)),
-            State::Doubtful => _ = self.doubtful.remove(&offset),
+            State::Doubtful(_) => _ = self.doubtful.remove(&offset),
             State::Blocked => self.blocked -= 1,
         }
         match state {
@@ -394,8 +432,29 @@ impl Table {
                 self.out.extend(key.map(|key| (key, offset)));
             }
             State::Delayed(until) => _ = self.delayed.insert((until, offset)),
-            State::Doubtful => _ = self.doubtful.insert(offset),
+            State::Doubtful(_) => _ = self.doubtful.insert(offset),
             State::Blocked => self.blocked += 1,
+        }
+    }
+
+    /// Updates the rankings for a record's change of state.
+    fn rank(&mut self, offset: Offset, class: Class, (previous, state): (State, State), goes_alone: bool) {
+        if let State::Ready(side) | State::Doubtful(side) = previous {
+            self.lanes[side as usize].ranking.remove(class, offset);
+        }
+        match (previous, state) {
+            (State::Leased(_), State::Leased(_)) => {}
+            (State::Leased(_), _) => self.count_lease(class.tenant, -1),
+            (_, State::Leased(_)) => self.count_lease(class.tenant, 1),
+            _ => {}
+        }
+        match state {
+            State::Ready(_) if goes_alone => {}
+            State::Ready(side) | State::Doubtful(side) => {
+                let leases = self.leases_of(class.tenant);
+                self.lanes[side as usize].ranking.insert(class, offset, leases);
+            }
+            _ => {}
         }
     }
 
@@ -417,8 +476,12 @@ impl Table {
     /// were any.
     pub fn trim(&mut self, start: Offset, now: TimestampMs) -> bool {
         self.releases = self.releases.split_off(&start);
-        let removed = self.entries.range(..start);
-        let free = removed.filter(|(_, entry)| !matches!(entry.state, State::Leased(_)));
+        self.remove_unleased((Offset(0), start), now)
+    }
+
+    /// Removes the records of a range that are not leased. Returns whether there were any.
+    pub fn remove_unleased(&mut self, (from, to): (Offset, Offset), now: TimestampMs) -> bool {
+        let free = self.entries.range(from..to).filter(|(_, entry)| !matches!(entry.state, State::Leased(_)));
         let gone: Vec<Offset> = free.map(|(offset, _)| *offset).collect();
         gone.iter().for_each(|offset| self.settled(*offset, now));
         !gone.is_empty()
@@ -426,7 +489,7 @@ impl Table {
 
     /// Whether a record can be delivered now, or might be after scanning up to `end`.
     pub fn may_have_records(&self, end: Offset) -> bool {
-        self.has_room() && (self.cursor < end || !self.lanes.iter().all(Lane::is_empty))
+        self.has_room() && (self.cursor < end || self.has_spilled() || !self.lanes.iter().all(Lane::is_empty))
     }
 
     fn has_room(&self) -> bool {
@@ -505,9 +568,9 @@ impl Table {
         Counts { acquired: self.leases.len(), delayed, blocked: self.blocked }
     }
 
-    /// When the first lease expires or, if there are doubtful records, the grace period ends.
+    /// When the first lease expires or, if deliveries wait for doubtful records, the grace period ends.
     pub fn next_due(&self) -> Option<Monotonic> {
-        let grace = (!self.doubtful.is_empty()).then_some(self.takeover.grace_until);
+        let grace = self.awaits_release().then_some(self.takeover.grace_until);
         self.next_expiry().into_iter().chain(grace).min()
     }
 

@@ -65,7 +65,7 @@ pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> O
     let (_, first) = digests.next()?;
     let (PartitionStats { topic, partition, .. }, _) = digests.find(|(_, digest)| *digest != first)?;
     let message = format!(
-        "group {group} has a different filter, rate limit or canary share in partition {topic}/{partition}; \
+        "group {group} has a different filter, rate limit, canary share, priority or tenant setting in partition {topic}/{partition}; \
          set it again with `{}`",
         flotilla_types::shell::command("group update", &[group.as_str()], &[])
     );

@@ -353,6 +353,10 @@ flotilla_types::metrics! {
         register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
         register("flotilla_queue_canary_outcomes", "Completed deliveries of a queue group with a canary, by side and outcome");
+    queue_cancelled: Counter = register("flotilla_queue_cancelled_records", "Records that were cancelled before their delivery");
+    schedule_runs: Counter = register("flotilla_schedule_runs", "Records that schedules produced when they were due");
+    schedules_failing: Gauge =
+        register("flotilla_schedules_failing", "Schedules whose due record could not be produced, on the controller's leader");
     queue_leases_expired: Counter =
         register("flotilla_queue_leases_expired", "Leases that expired before the worker settled the record");
     queue_dead_letters: Family<CauseLabel, Counter> =

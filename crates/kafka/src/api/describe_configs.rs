@@ -1,4 +1,4 @@
-//! DescribeConfigs: lists the configs of topics and of this node.
+//! DescribeConfigs: lists the configs of topics, of share groups and of this node.
 
 use crate::admin;
 use crate::call::{Call, Handler, Reply};
@@ -48,6 +48,7 @@ impl Handler for DescribeConfigsRequest {
                 )),
                 configs::TOPIC => describe_topic(&call, stale.as_ref(), name),
                 configs::BROKER => describe_broker(&call, name),
+                configs::GROUP => configs::group::describe(&call, name).await,
                 other => Err(configs::unsupported_resource(other)),
             };
             let mut described = DescribeConfigsResult::default()

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: changes individual configs of topics.
+//! IncrementalAlterConfigs: changes individual configs of topics, brokers and share groups.
 
 use crate::call::{Call, Handler, Reply};
 use crate::configs::{self, Alteration};

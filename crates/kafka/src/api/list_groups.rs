@@ -1,9 +1,11 @@
 //! ListGroups: lists the groups that this node coordinates. Clients query every node.
 
 use crate::call::{Call, Handler, Reply};
+use crate::errors::Error;
 use crate::groups::text;
 use crate::guard::Kind::{Array, Text};
 use crate::guard::{Field, field};
+use crate::share;
 use flotilla_broker::groups::classic::Listed;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -16,16 +18,26 @@ pub(super) const LAYOUT: &[Field] =
 impl Handler for ListGroupsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = ListGroupsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        match call.service.broker.list_kafka_groups(&call.context).await {
+        let (has_state, has_type) = (matcher(&self.states_filter), matcher(&self.types_filter));
+        match list(&call, has_type("share")).await {
             Ok(mut groups) => {
-                let (has_state, has_type) = (matcher(&self.states_filter), matcher(&self.types_filter));
                 groups.retain(|group| has_state(group.state) && has_type(group.group_type));
                 response.groups = groups.into_iter().map(describe).collect();
             }
-            Err(error) => response.error_code = call.report(error.into()),
+            Err(error) => response.error_code = call.report(error),
         }
         call.respond(&response)
     }
+}
+
+/// Listing share groups queries every node.
+async fn list(call: &Call<'_>, with_share_groups: bool) -> Result<Vec<Listed>, Error> {
+    let broker = &call.service.broker;
+    let mut groups = broker.list_kafka_groups(&call.context).await?;
+    if with_share_groups {
+        groups.extend(broker.list_share_groups(&call.context).await.map_err(|error| share::group_error(&error))?);
+    }
+    Ok(groups)
 }
 
 /// A filter ignores case, and an empty one matches everything.

@@ -9,6 +9,7 @@ pub(crate) enum Source {
     DynamicDefault = 3,
     StaticBroker = 4,
     Default = 5,
+    Group = 8,
 }
 
 pub(crate) struct Entry {

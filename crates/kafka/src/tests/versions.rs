@@ -200,6 +200,13 @@ async fn an_unknown_version_of_api_versions_gets_the_supported_ranges() {
             (50, 0, 0),
             (43, 0, 2),
             (46, 0, 0),
+            (76, 1, 1),
+            (77, 1, 1),
+            (78, 1, 2),
+            (79, 1, 2),
+            (90, 0, 1),
+            (91, 0, 0),
+            (92, 0, 0),
         ]
     );
 }

@@ -4,6 +4,7 @@
 use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
+use super::schedules::{ScheduleDefinition, ScheduleProgress};
 use super::schemas::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::access::KafkaOperations;
@@ -11,10 +12,11 @@ use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
 use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
-    ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
+    ClusterId, GroupId, LogIndex, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
     TokenHash, TokenId, TopicId, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A command for the controller. `now` is the leader's clock when it proposed.
 #[derive(Clone, Debug, PartialEq)]
@@ -175,6 +177,14 @@ pub enum Command {
         granted: KafkaOperations,
         revoked: KafkaOperations,
     },
+    /// Creates a schedule that is first due at `next`, or paused. A repeat with the same `request` succeeds.
+    CreateSchedule { name: String, definition: Arc<ScheduleDefinition>, next: Option<TimestampMs>, request: u128 },
+    /// Records a run, a pause or a resumption. Refused unless `created` and `next` are still the schedule's.
+    SetScheduleProgress { name: String, created: LogIndex, next: Option<TimestampMs>, progress: ScheduleProgress },
+    /// Deletes the schedule that this entry created.
+    DeleteSchedule { created: LogIndex },
+    /// Sets or removes some Kafka configs of a share group. Only the broker interprets them.
+    SetGroupConfigs { group: GroupId, values: BTreeMap<String, Option<String>> },
 }
 
 /// A node as an operator describes it.
@@ -229,6 +239,10 @@ mod kind {
     pub const SET_PASSWORD: u8 = 129;
     pub const CHANGE_KAFKA_RULE: u8 = 130;
     pub const RESTORE_TOPIC: u8 = 131;
+    pub const CREATE_SCHEDULE: u8 = 132;
+    pub const SET_SCHEDULE_PROGRESS: u8 = 133;
+    pub const DELETE_SCHEDULE: u8 = 134;
+    pub const SET_GROUP_CONFIGS: u8 = 135;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -307,6 +321,18 @@ impl Command {
             Self::ChangeKafkaRule { principal, resource, granted, revoked } => {
                 put!(out, kind::CHANGE_KAFKA_RULE, principal, resource, granted, revoked);
             }
+            Self::CreateSchedule { name, definition, next, request } => {
+                put!(out, kind::CREATE_SCHEDULE, name, definition, next, request);
+            }
+            Self::SetScheduleProgress { name, created, next, progress } => {
+                put!(out, kind::SET_SCHEDULE_PROGRESS, name, created, next, progress);
+            }
+            Self::DeleteSchedule { created } => {
+                put!(out, kind::DELETE_SCHEDULE, created);
+            }
+            Self::SetGroupConfigs { group, values } => {
+                put!(out, kind::SET_GROUP_CONFIGS, group, values);
+            }
             Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
             Self::ConfigureSubject { subject, settings } => {
                 put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
@@ -362,6 +388,10 @@ impl Command {
             kind::ALTER_QUOTA => take!(r, AlterQuota { principal, produce_bytes, fetch_bytes }),
             kind::SET_PASSWORD => take!(r, SetPassword { principal, mechanism, credential }),
             kind::CHANGE_KAFKA_RULE => take!(r, ChangeKafkaRule { principal, resource, granted, revoked }),
+            kind::CREATE_SCHEDULE => take!(r, CreateSchedule { name, definition, next, request }),
+            kind::SET_SCHEDULE_PROGRESS => take!(r, SetScheduleProgress { name, created, next, progress }),
+            kind::DELETE_SCHEDULE => take!(r, DeleteSchedule { created }),
+            kind::SET_GROUP_CONFIGS => take!(r, SetGroupConfigs { group, values }),
             _ => return Ok(None),
         }))
     }

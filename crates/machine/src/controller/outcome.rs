@@ -83,6 +83,7 @@ pub enum Outcome {
         version: SchemaVersion,
     },
     SubjectUpdated,
+    ScheduleSet,
     /// Nothing was changed.
     Refused(Refusal),
 }
@@ -157,6 +158,10 @@ pub enum Refusal {
         "the schema registry would have {bytes} bytes, limit {limit}; permanently delete unused versions"
     )]
     RegistryFull { bytes: usize, limit: usize },
+    #[error("schedule {name} already exists; delete it first, or choose another name")]
+    ScheduleExists { name: String },
+    #[error("schedule {name} was changed at the same time; retry the request")]
+    ScheduleChanged { name: String },
 }
 
 impl Describe for Refusal {
@@ -180,19 +185,20 @@ impl Describe for Refusal {
             Self::RegistryFull { .. } => {
                 return Failure::new(Reason::QuotaExceeded, self.to_string()).action(Action::Fail);
             }
-            Self::SubjectChanged { .. } => Reason::Overloaded,
+            Self::SubjectChanged { .. } | Self::ScheduleChanged { .. } => Reason::Overloaded,
             Self::NodeUnknown { .. }
             | Self::TopicUnknown { .. }
             | Self::ShardUnknown { .. }
             | Self::SubjectUnknown { .. }
             | Self::VersionUnknown { .. }
             | Self::TokenUnknown { .. } => Reason::NotFound,
-            Self::TopicExists { .. } | Self::TokenExists { .. } => Reason::AlreadyExists,
+            Self::TopicExists { .. } | Self::TokenExists { .. } | Self::ScheduleExists { .. } => Reason::AlreadyExists,
         };
         let failure = Failure::new(reason, self.to_string());
         match self {
             Self::SubjectUnknown { .. } => failure.with("resource", "subject"),
             Self::VersionUnknown { .. } => failure.with("resource", "schema"),
+            Self::ScheduleExists { .. } => failure.with("resource", "schedule"),
             _ => failure,
         }
     }

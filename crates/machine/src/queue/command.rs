@@ -114,6 +114,32 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Settles records that a caller has cancelled. Has no effect if the group was recreated or rewound.
+    Cancel {
+        /// The group.
+        group: GroupId,
+        /// [`super::Queue::created`] when the leader selected the records.
+        created: LogIndex,
+        /// The first offset of each range, and the offset after its last record.
+        ranges: Vec<(Offset, Offset)>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Like `Create`, for a group that starts at an offset.
+    CreateAt {
+        /// The group.
+        group: GroupId,
+        /// Its settings.
+        settings: Settings,
+        /// Its policy.
+        policy: Policy,
+        /// The end of its pause in other partitions, in cluster time.
+        paused_until: Option<TimestampMs>,
+        /// The first offset to deliver, which is clamped to the log.
+        start: Offset,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
 }
 
 /// One decision about a record, or a range of them.
@@ -187,6 +213,8 @@ mod kind {
     pub const UPDATE: u8 = 120;
     pub const SKIP: u8 = 121;
     pub const STAGE: u8 = 122;
+    pub const CANCEL: u8 = 123;
+    pub const CREATE_AT: u8 = 124;
 }
 
 /// Writes the number and the fields in the order given.
@@ -210,6 +238,8 @@ impl Command {
             | Self::Expire { now, .. }
             | Self::Create { now, .. }
             | Self::Update { now, .. }
+            | Self::Cancel { now, .. }
+            | Self::CreateAt { now, .. }
             | Self::Skip { now, .. } => *now,
             Self::Stage(stage) => stage.now,
         }
@@ -236,6 +266,10 @@ impl Command {
             Self::Update { group, changes, now } => put!(out, kind::UPDATE, group, changes, now),
             Self::Skip { group, filter_hash, ranges, now } => {
                 put!(out, kind::SKIP, group, filter_hash, ranges, now);
+            }
+            Self::Cancel { group, created, ranges, now } => put!(out, kind::CANCEL, group, created, ranges, now),
+            Self::CreateAt { group, settings, policy, paused_until, start, now } => {
+                put!(out, kind::CREATE_AT, group, settings, policy, paused_until, start, now);
             }
         }
     }
@@ -285,6 +319,20 @@ impl Command {
                 group: Field::take(r)?,
                 filter_hash: Field::take(r)?,
                 ranges: Field::take(r)?,
+                now: Field::take(r)?,
+            },
+            kind::CANCEL => Self::Cancel {
+                group: Field::take(r)?,
+                created: Field::take(r)?,
+                ranges: Field::take(r)?,
+                now: Field::take(r)?,
+            },
+            kind::CREATE_AT => Self::CreateAt {
+                group: Field::take(r)?,
+                settings: Field::take(r)?,
+                policy: Field::take(r)?,
+                paused_until: Field::take(r)?,
+                start: Field::take(r)?,
                 now: Field::take(r)?,
             },
             kind::STAGE => Self::Stage(Box::new(Field::take(r)?)),

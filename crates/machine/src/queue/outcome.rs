@@ -30,7 +30,7 @@ pub enum Outcome {
         /// The target, clamped to the log.
         to: Offset,
     },
-    /// Records that the filter excludes were settled.
+    /// Excluded or cancelled records were settled.
     Skipped {
         /// Their number.
         records: u64,

@@ -4,7 +4,7 @@
 //! They are stored as a list of tagged values, so a new setting changes no bytes until it is set.
 
 use crate::encoding::{Bad, Field, Reader};
-use flotilla_types::{FeatureLevel, Rate, Share};
+use flotilla_types::{FeatureLevel, Rate, Selector, Share, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The settings of a group. Each partition has its own copy.
@@ -16,6 +16,14 @@ pub struct Settings {
     pub max_rate: Option<Rate>,
     /// The share of the records that canary workers receive.
     pub canary: Option<Share>,
+    /// The header that holds a record's priority.
+    pub priority_by: Option<Selector>,
+    /// The key or the header that identifies a record's tenant.
+    pub fair_by: Option<Selector>,
+    /// The limit on the leased records of one tenant in one partition.
+    pub max_in_flight_per_tenant: Option<u32>,
+    /// When the group is added to a partition, it skips the records that were appended until this time.
+    pub start_after: Option<TimestampMs>,
 }
 
 /// The new value of one setting. `None` removes it.
@@ -27,6 +35,14 @@ pub enum Setting {
     MaxRate(Option<Rate>),
     /// See [`Settings::canary`].
     Canary(Option<Share>),
+    /// See [`Settings::priority_by`].
+    PriorityBy(Option<Selector>),
+    /// See [`Settings::fair_by`].
+    FairBy(Option<Selector>),
+    /// See [`Settings::max_in_flight_per_tenant`].
+    MaxInFlightPerTenant(Option<u32>),
+    /// See [`Settings::start_after`].
+    StartAfter(Option<TimestampMs>),
 }
 
 impl Setting {
@@ -35,6 +51,9 @@ impl Setting {
         match self {
             Self::Filter(_) => FeatureLevel::FILTERS,
             Self::MaxRate(_) | Self::Canary(_) => FeatureLevel::ROLLOUT,
+            Self::PriorityBy(_) | Self::FairBy(_) | Self::MaxInFlightPerTenant(_) | Self::StartAfter(_) => {
+                FeatureLevel::V0_2
+            }
         }
     }
 }
@@ -61,6 +80,10 @@ impl Settings {
                 Setting::Filter(filter) => self.filter.clone_from(filter),
                 Setting::MaxRate(rate) => self.max_rate = *rate,
                 Setting::Canary(share) => self.canary = *share,
+                Setting::PriorityBy(selector) => self.priority_by.clone_from(selector),
+                Setting::FairBy(selector) => self.fair_by.clone_from(selector),
+                Setting::MaxInFlightPerTenant(limit) => self.max_in_flight_per_tenant = *limit,
+                Setting::StartAfter(time) => self.start_after = *time,
             }
         }
         self
@@ -72,8 +95,17 @@ impl Settings {
             self.filter.clone().map(Some).map(Setting::Filter),
             self.max_rate.map(Some).map(Setting::MaxRate),
             self.canary.map(Some).map(Setting::Canary),
+            self.priority_by.clone().map(Some).map(Setting::PriorityBy),
+            self.fair_by.clone().map(Some).map(Setting::FairBy),
+            self.max_in_flight_per_tenant.map(Some).map(Setting::MaxInFlightPerTenant),
+            self.start_after.map(Some).map(Setting::StartAfter),
         ];
         entries.into_iter().flatten().collect()
+    }
+
+    /// Whether records are delivered by priority or by tenant instead of in log order.
+    pub const fn has_classes(&self) -> bool {
+        self.priority_by.is_some() || self.fair_by.is_some()
     }
 
     /// Identifies the filter in a [`super::Command::Skip`].
@@ -123,6 +155,22 @@ impl Field for Setting {
                 out.push(3);
                 share.put(out);
             }
+            Self::PriorityBy(selector) => {
+                out.push(4);
+                selector.put(out);
+            }
+            Self::FairBy(selector) => {
+                out.push(5);
+                selector.put(out);
+            }
+            Self::MaxInFlightPerTenant(limit) => {
+                out.push(6);
+                limit.put(out);
+            }
+            Self::StartAfter(time) => {
+                out.push(7);
+                time.put(out);
+            }
         }
     }
 
@@ -131,6 +179,10 @@ impl Field for Setting {
             1 => Field::take(reader).map(Self::Filter),
             2 => Field::take(reader).map(Self::MaxRate),
             3 => Field::take(reader).map(Self::Canary),
+            4 => Field::take(reader).map(Self::PriorityBy),
+            5 => Field::take(reader).map(Self::FairBy),
+            6 => Field::take(reader).map(Self::MaxInFlightPerTenant),
+            7 => Field::take(reader).map(Self::StartAfter),
             _ => Err(Bad("a queue setting unknown to this build")),
         }
     }
@@ -153,5 +205,15 @@ impl Field for Share {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         Self::try_from(u32::take(reader)?).map_err(|_| Bad("an invalid share"))
+    }
+}
+
+impl Field for Selector {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.to_string().put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        String::take(reader)?.parse().map_err(|_| Bad("an invalid selector"))
     }
 }

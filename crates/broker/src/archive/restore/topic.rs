@@ -9,13 +9,14 @@ use crate::core::control::{self, ControllerLeader, ShardLeader, read_state};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::membership::placement::place;
 use crate::recovery::amend::Amendment;
-use flotilla_machine::controller::{Command, Outcome, Topic};
+use flotilla_machine::controller::{Command, Outcome, Schedule, ScheduleDefinition, Topic};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
 use flotilla_types::{
     GroupId, LogId, LogIndex, Offset, PartitionId, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A request to restore a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -185,6 +186,8 @@ impl Archiver {
         let archived = replayed.as_ref().and_then(|replayed| replayed.state.controller());
         let found = archived
             .and_then(|state| Some((state.topic_by_id(source)?.1.clone(), state::restored_factors(state))));
+        let schedules = archived.into_iter().flat_map(|state| state.schedules().clone());
+        let schedules = schedules.filter(|(_, schedule)| schedule.definition.topic == source).collect();
         let absent =
             || Error::NoPoint(format!("restore point {} does not have topic {source}", point.number));
         let (Topic { config, labels, partitions, .. }, pending) = found.ok_or_else(absent)?;
@@ -216,9 +219,25 @@ impl Archiver {
             .command(Command::RestoreTopic { name, config, labels, placement, now, request, source })
             .await?
         {
-            Outcome::TopicCreated { topic, .. } => Ok((Some(topic), replication_factor)),
+            Outcome::TopicCreated { topic, .. } => {
+                self.restore_schedules(schedules, topic, request).await?;
+                Ok((Some(topic), replication_factor))
+            }
             _ => Err(control::Error::unexpected("a restore").into()),
         }
+    }
+
+    /// A schedule whose name is in use is left out, as when the original topic still exists.
+    async fn restore_schedules(&self, schedules: Vec<(String, Schedule)>, topic: TopicId, request: u128) -> Result<(), Error> {
+        for (name, Schedule { definition, progress, .. }) in schedules {
+            let definition = Arc::new(ScheduleDefinition { topic, ..(*definition).clone() });
+            let create = Command::CreateSchedule { name: name.clone(), definition, next: progress.next, request };
+            match self.core.command(create).await {
+                Err(control::Error::Rules(refusal)) => tracing::warn!(schedule = name, %refusal, "a schedule was not restored"),
+                result => drop(result?),
+            }
+        }
+        Ok(())
     }
 }
 

@@ -8,6 +8,7 @@ use crate::groups::OffsetCommit;
 use crate::groups::classic::{
     Description, Error, FetchedOffset, Identity, Join, Joined, Listed, SyncGroup, Synced,
 };
+use flotilla_types::error::Describe;
 use flotilla_types::{Failure, FeatureLevel, GroupId, InstanceId, Operation, Reason, Resource};
 use std::collections::BTreeSet;
 
@@ -126,11 +127,14 @@ impl Broker {
         result
     }
 
-    /// Deletes an empty consumer group and its offsets.
+    /// Deletes an empty consumer group and its offsets, or a share group without workers.
     #[crate::boxed]
     pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
         let result = match self.permit_kafka_group(context, Operation::Delete, id) {
-            Ok(()) => self.groups.delete_kafka_group(context, id).await,
+            Ok(()) => match self.groups.delete_kafka_group(context, id).await {
+                Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => self.delete_share_group(context, id).await,
+                result => result,
+            },
             Err(error) => Err(error),
         };
         if let Some(entry) = Entry::new(context, "delete_group", [group(Operation::Delete, id)]) {
@@ -159,6 +163,21 @@ impl Broker {
         listed
             .retain(|group| self.core.may(context, Operation::Describe, &Resource::group(group.id.as_str())));
         Ok(listed)
+    }
+
+    async fn delete_share_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
+        if !self.is_queue_group(id).await {
+            return Err(Error::GroupIdNotFound);
+        }
+        let deleted = async {
+            self.check_share_group_empty(context, id).await?;
+            self.queues.delete_queue_group(context, id, false).await
+        };
+        deleted.await.map_err(|error| match error.describe() {
+            failure if failure.reason == Reason::NonEmptyGroup => Error::NonEmptyGroup,
+            failure if failure.reason == Reason::NotFound => Error::GroupIdNotFound,
+            failure => Error::Other(failure),
+        })
     }
 
     pub(super) fn permit_kafka_group(

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::groups::{self, Holder, ListGroups};
 use crate::monitor::{LetterCounts, NODE_TIMEOUT};
 use crate::queue::{
-    Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
+    Cancel, CancelPage, Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
     QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
 use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
@@ -124,6 +124,10 @@ impl Broker {
         /// workers can then no longer settle.
         delete_queue_group(group_id: &GroupId, force: bool) -> Result<(), Error>,
             needs [group(Operation::Delete, group_id)];
+        /// Cancels one page of the records that no worker holds.
+        cancel_records(cancel: &Cancel) -> Result<CancelPage, Error>,
+            needs [group(Operation::Alter, &cancel.group), topic(Operation::Read, &cancel.topic)],
+            about &cancel.target, dry_run cancel.validate_only;
         /// Replays dead letters at up to `rate`. With `validate_only` it only counts them.
         replay_dead_letters(selection: LetterSelection, to: ReplayTo, rate: Option<Rate>, validate_only: bool)
             -> Result<LetterRun, Error>, needs selection.permissions(Some(to)), dry_run validate_only;

@@ -93,7 +93,7 @@ pub struct DescribedMember {
 pub struct Listed {
     /// The group id.
     pub id: GroupId,
-    /// `classic`, or `consumer` for server-side assignment.
+    /// `classic`, `consumer` for server-side assignment, or `share`.
     pub group_type: &'static str,
     /// Kafka's name of the state, which depends on the type.
     pub state: &'static str,

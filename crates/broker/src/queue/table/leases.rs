@@ -99,7 +99,17 @@ impl Table {
 
     /// Whether a worker holds a record, or may still claim it from an earlier leader.
     pub fn may_be_held(&self, offset: Offset, now: Monotonic) -> bool {
-        self.lease(offset).is_some() || (offset < self.takeover.reach && now < self.takeover.grace_until)
+        self.lease(offset).is_some() || self.awaits_claims(offset, now)
+    }
+
+    /// Whether workers may still claim records from `offset` on that an earlier leader delivered.
+    pub fn awaits_claims(&self, offset: Offset, now: Monotonic) -> bool {
+        offset < self.takeover.reach && now < self.takeover.grace_until
+    }
+
+    /// Whether records may be waiting for a lease to end.
+    pub fn may_wait_for_leases(&self) -> bool {
+        self.policy.order_by_key || !self.has_room() || !self.lanes.iter().all(|lane| lane.is_empty())
     }
 
     /// The leased records.

@@ -1,12 +1,11 @@
 //! Chooses the records for a worker and leases them.
 
+use super::order::PICKED_MAX;
 use super::{Entry, Holder, Lease, State, Table, goes_alone};
 use crate::queue::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
-/// The maximum number of records that one call picks, including expired ones.
-const PICKED_MAX: usize = 2_000;
 /// The backoff before an expired record is picked again, in case it could not be dead-lettered.
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
 /// The number of ready records among which a probe is chosen.
@@ -94,7 +93,8 @@ impl Table {
         let StreamOptions { side, probe, confirms_start, .. } = acquire.options;
         let mut places =
             (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
-        if self.lane(side).alone.is_empty() {
+        let alone = self.next_alone(side);
+        if alone.is_none() {
             self.lanes[side as usize].reserved = None;
         }
         let may_probe = probe.is_some() && acquire.is_idle && places > 0;
@@ -102,10 +102,9 @@ impl Table {
         if fresh.is_some() || probe == Some(Probe::FreshOnly) {
             return fresh.into_iter().collect();
         }
-        let lane = &mut self.lanes[side as usize];
-        if acquire.is_idle && !lane.alone.is_empty() {
-            lane.reserved.take_if(|reserved| *reserved == acquire.holder);
-            return lane.alone.iter().copied().take(places.min(1)).collect();
+        if acquire.is_idle && alone.is_some() {
+            self.lanes[side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
+            return alone.into_iter().take(places).collect();
         }
         if acquire.is_stream && self.must_drain(acquire.holder, side) {
             return Vec::new();
@@ -121,8 +120,8 @@ impl Table {
             places -= usize::from(fits && !is_over);
             fits
         };
-        let candidates = self.lane(side).ready.iter().copied().chain(self.overdue_for(side, now));
-        candidates.take_while(is_picked).take(PICKED_MAX).collect()
+        let candidates = self.ready(side).chain(self.overdue_for(side, now)).take(PICKED_MAX);
+        candidates.filter(self.tenant_filter()).take_while(is_picked).collect()
     }
 
     fn is_expired(&self, offset: Offset, now: TimestampMs) -> bool {
@@ -134,7 +133,7 @@ impl Table {
     fn next_probe(&mut self, side: Side) -> Option<Offset> {
         /// Positions in quarters of the candidates, from the newest.
         const QUARTERS: [usize; 4] = [0, 2, 1, 3];
-        let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0);
+        let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0) && self.tenant_filter()(offset);
         let fresh: Vec<Offset> =
             self.lane(side).ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
         let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;
@@ -145,8 +144,7 @@ impl Table {
     /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
     /// Only one worker at a time is reserved for that.
     pub fn must_drain(&mut self, holder: Holder, side: Side) -> bool {
-        let lane = &mut self.lanes[side as usize];
-        !lane.alone.is_empty() && *lane.reserved.get_or_insert(holder) == holder
+        self.next_alone(side).is_some() && *self.lanes[side as usize].reserved.get_or_insert(holder) == holder
     }
 
     /// The number of records that a worker holds, and whether one of them was delivered alone.

@@ -7,6 +7,7 @@
 //! | in the share, without a failed attempt | canary, unless it is absent; an idle stable worker takes it after a lease duration |
 //! | in the share, with a failed attempt | stable, unless it is absent, so that a share of 100% needs no stable worker |
 
+use super::ranking::Ranking;
 use super::{Entry, Holder, Table};
 use crate::queue::request::Side;
 use flotilla_types::{Offset, Share, TimestampMs};
@@ -28,6 +29,8 @@ pub(super) struct Lane {
     pub alone: BTreeSet<Offset>,
     /// The worker that receives the next record of `alone`, once it has settled its current records.
     pub reserved: Option<Holder>,
+    /// The records of `ready` and the doubtful ones, if the table is ranked.
+    pub ranking: Ranking,
 }
 
 impl Lane {
@@ -67,7 +70,7 @@ impl Table {
             return false;
         }
         let ready: Vec<Offset> =
-            self.lanes.iter().flat_map(|lane| lane.ready.iter().chain(&lane.alone)).copied().collect();
+            self.lanes.iter().flat_map(|lane| lane.ready.iter().chain(&lane.alone)).chain(&self.doubtful).copied().collect();
         for offset in ready {
             self.place(offset, now);
         }
@@ -88,7 +91,7 @@ impl Table {
 
     /// Whether a record can be delivered to a side now.
     pub fn has_ready(&self, side: Side, now: TimestampMs) -> bool {
-        self.has_room() && (!self.lane(side).is_empty() || self.overdue_for(side, now).next().is_some())
+        self.has_room() && (self.top_priority(side).is_some() || self.overdue_for(side, now).next().is_some())
     }
 
     pub(super) fn lane(&self, side: Side) -> &Lane {

@@ -323,7 +323,7 @@ impl Table {
             let lane = self.lane(Side::Stable);
             let is_ready = lane.ready.contains(offset) || lane.alone.contains(offset);
             assert_eq!(is_ready, entry.state == State::Ready(Side::Stable), "{offset}: {entry:?}");
-            assert_eq!(self.doubtful.contains(offset), entry.state == State::Doubtful, "{offset}");
+            assert_eq!(self.doubtful.contains(offset), matches!(entry.state, State::Doubtful(_)), "{offset}");
             match entry.state {
                 State::Leased(lease) => {
                     counts.acquired += 1;
@@ -335,7 +335,7 @@ impl Table {
                     assert!(self.delayed.contains(&(until, *offset)));
                 }
                 State::Blocked => counts.blocked += 1,
-                State::Ready(_) | State::Doubtful => {}
+                State::Ready(_) | State::Doubtful(_) => {}
             }
         }
         assert_eq!(self.counts(), counts);

@@ -1,5 +1,5 @@
-//! Settles the records that a group's filter excludes. Pending dead letters and replayed records are never skipped,
-//! because that would lose a dead letter.
+//! Settles records that a group's filter excludes or that a caller has cancelled. Pending dead letters and replayed
+//! records are never skipped, because that would lose a dead letter.
 
 use super::{Queue, Touched};
 use crate::queue::Step;
@@ -41,17 +41,14 @@ impl Queue {
     pub(in crate::queue) fn skip(
         &mut self,
         step: &Step<'_>,
-        filter_hash: u64,
         ranges: &[(Offset, Offset)],
         touched: &mut Touched,
     ) -> Outcome {
         let mut records = 0;
-        if self.settings.filter_hash() == Some(filter_hash) {
-            for &(from, to) in ranges {
-                for part in self.skippable((from, to.min(step.next_offset)), &BTreeSet::new()) {
-                    records += self.open_between(part.0, part.1);
-                    self.close(part, touched);
-                }
+        for &(from, to) in ranges {
+            for part in self.skippable((from, to.min(step.next_offset)), &BTreeSet::new()) {
+                records += self.open_between(part.0, part.1);
+                self.close(part, touched);
             }
         }
         Outcome::Skipped { records }

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::explain::backlog_finding;
 use crate::groups::filter::SetFilter;
-use crate::groups::{Error, Finding, Seek, SeekTo, Seeked, UpdateGroup};
+use crate::groups::{Error, Finding, Seek, SeekTo, Seeked, UpdateGroup, cause};
 use crate::queue;
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
@@ -34,6 +34,14 @@ impl Broker {
         findings.extend(found.partitions.iter().filter_map(|stats| {
             let depth = &stats.summary.as_ref().ok().filter(|summary| summary.is_there)?.depth;
             backlog_finding(&routes, &stats.topic, stats.partition, depth.total() - depth.in_transaction)
+        }));
+        let mut failing = self.scheduler.failing();
+        failing.retain(|schedule| found.partitions.iter().any(|stats| stats.topic == schedule.spec.topic));
+        findings.extend(failing.into_iter().map(|schedule| Finding {
+            detail: format!("schedule {} cannot produce its record; `flotilla schedule list` shows why", schedule.spec.name),
+            partition: schedule.spec.partition.map(|partition| (schedule.spec.topic, partition)),
+            cause: cause::SCHEDULE_FAILING.to_owned(),
+            since: schedule.upcoming.first().copied(),
         }));
         findings
     }

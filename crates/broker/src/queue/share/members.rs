@@ -1,0 +1,206 @@
+//! The members of the share groups that a node coordinates. A new coordinator knows none, and they join again.
+
+use crate::queue::error::Error;
+use flotilla_types::limits::SUBSCRIPTION_MAX_TOPICS;
+use flotilla_types::{GroupId, MemberId, Monotonic, TimestampMs, TopicId, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+/// The limit on the members of all groups that a node coordinates, and on their subscriptions together.
+const MEMBERS_MAX: usize = 16_384;
+const SUBSCRIPTIONS_MAX: usize = 100_000;
+/// The member epochs with which a member joins and leaves.
+const JOIN: i32 = 0;
+const LEAVE: i32 = -1;
+
+/// Joins a group, renews a member's session, or leaves.
+#[derive(Clone, Debug)]
+pub struct ShareHeartbeat {
+    /// The group.
+    pub group: GroupId,
+    /// The id that the client has generated.
+    pub member: MemberId,
+    /// 0 joins, and -1 leaves.
+    pub epoch: i32,
+    /// The client's name.
+    pub client_id: String,
+    /// `None` if the subscription is unchanged.
+    pub topics: Option<BTreeSet<TopicName>>,
+}
+
+/// The response to a [`ShareHeartbeat`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareHeartbeatResponse {
+    /// The member's epoch.
+    pub epoch: i32,
+    /// The time until its next heartbeat.
+    pub interval: Duration,
+    /// `None` if the member has it already.
+    pub assignment: Option<Vec<AssignedTopic>>,
+}
+
+impl ShareHeartbeatResponse {
+    pub(super) const fn left() -> Self {
+        Self { epoch: LEAVE, interval: Duration::ZERO, assignment: None }
+    }
+}
+
+/// All partitions of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AssignedTopic {
+    /// Its name.
+    pub name: TopicName,
+    /// Its id.
+    pub id: TopicId,
+    /// The number of its partitions.
+    pub partitions: u32,
+}
+
+/// A member of a share group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareMember {
+    /// Its id.
+    pub id: MemberId,
+    /// The group's epoch when its assignment last changed.
+    pub epoch: i32,
+    /// The client's name.
+    pub client_id: String,
+    /// The client's address.
+    pub client_host: String,
+    /// Its subscription.
+    pub topics: BTreeSet<TopicName>,
+    /// Those of its topics that exist.
+    pub assigned: Vec<AssignedTopic>,
+    seen_at: Monotonic,
+}
+
+/// Why a heartbeat failed.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum HeartbeatError {
+    /// The member must join again.
+    #[error("the group has no such member; join again")]
+    UnknownMember,
+    /// The member must join again.
+    #[error("the member's epoch is not one that the coordinator has assigned; join again")]
+    FencedEpoch,
+    /// The coordinator has reached a limit.
+    #[error("the node coordinates its limit of {MEMBERS_MAX} share group members or {SUBSCRIPTIONS_MAX} subscriptions")]
+    Full,
+    /// Any other error.
+    #[error(transparent)]
+    Queue(#[from] Error),
+}
+
+/// The state of a member after its heartbeat.
+pub(super) struct Renewed {
+    pub topics: BTreeSet<TopicName>,
+    pub assigned: Vec<AssignedTopic>,
+    /// When the group's first current member joined.
+    pub since: TimestampMs,
+    /// Whether this heartbeat checks that the queue group still exists.
+    pub must_check: bool,
+}
+
+struct Group {
+    epoch: i32,
+    since: TimestampMs,
+    checked_at: Monotonic,
+    members: BTreeMap<MemberId, ShareMember>,
+}
+
+#[derive(Default)]
+pub(super) struct Members(BTreeMap<GroupId, Group>);
+
+impl Members {
+    /// Returns `None` if the member has left.
+    pub fn renew(&mut self, request: &ShareHeartbeat, host: &str, (now, wall): (Monotonic, TimestampMs)) -> Result<Option<Renewed>, HeartbeatError> {
+        if request.epoch == LEAVE {
+            self.remove(request);
+            return Ok(None);
+        }
+        self.check_limits(request)?;
+        if request.epoch == JOIN {
+            let new = || Group { epoch: 0, since: wall, checked_at: now, members: BTreeMap::new() };
+            let member = ShareMember {
+                id: request.member.clone(),
+                epoch: JOIN,
+                client_id: request.client_id.clone(),
+                client_host: host.to_owned(),
+                topics: BTreeSet::new(),
+                assigned: Vec::new(),
+                seen_at: now,
+            };
+            self.0.entry(request.group.clone()).or_insert_with(new).members.insert(member.id.clone(), member);
+        }
+        let group = self.0.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
+        let member = group.members.get_mut(&request.member).ok_or(HeartbeatError::UnknownMember)?;
+        if !(JOIN..=member.epoch).contains(&request.epoch) {
+            return Err(HeartbeatError::FencedEpoch);
+        }
+        member.seen_at = now;
+        if let Some(topics) = &request.topics {
+            member.topics.clone_from(topics);
+        }
+        let must_check = now.since(group.checked_at) >= HEARTBEAT_INTERVAL;
+        if must_check {
+            group.checked_at = now;
+        }
+        Ok(Some(Renewed { topics: member.topics.clone(), assigned: member.assigned.clone(), since: group.since, must_check }))
+    }
+
+    /// A member that has missed a response has an earlier epoch, and gets its assignment again.
+    pub fn assign(&mut self, request: &ShareHeartbeat, assigned: Vec<AssignedTopic>) -> Result<ShareHeartbeatResponse, HeartbeatError> {
+        let group = self.0.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
+        let member = group.members.get_mut(&request.member).ok_or(HeartbeatError::UnknownMember)?;
+        if member.epoch == JOIN || member.assigned != assigned {
+            group.epoch = group.epoch.saturating_add(1);
+            (member.epoch, member.assigned) = (group.epoch, assigned);
+        }
+        let needs_assignment = request.epoch != member.epoch || request.topics.is_some();
+        let assignment = needs_assignment.then(|| member.assigned.clone());
+        Ok(ShareHeartbeatResponse { epoch: member.epoch, interval: HEARTBEAT_INTERVAL, assignment })
+    }
+
+    /// Removes a member whose first heartbeat has failed.
+    pub fn abort_join(&mut self, request: &ShareHeartbeat) {
+        if request.epoch == JOIN {
+            self.remove(request);
+        }
+    }
+
+    pub fn describe(&self, group: &GroupId) -> (i32, Vec<ShareMember>) {
+        self.0.get(group).map(|group| (group.epoch, group.members.values().cloned().collect())).unwrap_or_default()
+    }
+
+    pub fn expire(&mut self, now: Monotonic) {
+        self.0.retain(|_, group| {
+            group.members.retain(|_, member| now.since(member.seen_at) < SESSION_TIMEOUT);
+            !group.members.is_empty()
+        });
+    }
+
+    fn remove(&mut self, request: &ShareHeartbeat) {
+        if let Some(group) = self.0.get_mut(&request.group) {
+            group.members.remove(&request.member);
+            if group.members.is_empty() {
+                self.0.remove(&request.group);
+            }
+        }
+    }
+
+    fn check_limits(&self, request: &ShareHeartbeat) -> Result<(), HeartbeatError> {
+        let Some(topics) = &request.topics else {
+            let missing = || Error::invalid("subscribed_topic_names", format_args!("absent"), "a list of topics, to join the group");
+            return if request.epoch == JOIN { Err(missing().into()) } else { Ok(()) };
+        };
+        if topics.len() > SUBSCRIPTION_MAX_TOPICS {
+            let expected = format!("at most {SUBSCRIPTION_MAX_TOPICS} topics");
+            return Err(Error::invalid("subscribed_topic_names", topics.len(), expected).into());
+        }
+        let others = self.0.values().flat_map(|group| group.members.values()).filter(|member| member.id != request.member);
+        let (members, subscriptions) = others.fold((1, topics.len()), |(count, sum), member| (count + 1, sum + member.topics.len()));
+        if members > MEMBERS_MAX || subscriptions > SUBSCRIPTIONS_MAX { Err(HeartbeatError::Full) } else { Ok(()) }
+    }
+}

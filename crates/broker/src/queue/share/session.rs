@@ -1,0 +1,338 @@
+//! A share session: a worker's stream whose partitions come and go, and fail one by one.
+//!
+//! | Event | Settlement of the records that the session holds |
+//! | --- | --- |
+//! | it is closed or replaced, or forgets a partition | release |
+//! | its connection is lost | retry without a delay, so that a record that crashes its worker reaches the dead letters |
+
+use crate::access::quotas::Used;
+use crate::context::Context;
+use crate::fetch::FetchedBatch;
+use crate::queue::QueueManager;
+use crate::queue::delivery_id::DeliveryId;
+use crate::queue::error::Error;
+use crate::queue::partition::QueuePartition;
+use crate::queue::pull::SETTLEMENTS_MAX;
+use crate::queue::receive::{Event, Receiver, Room};
+use crate::queue::request::{Delivery, Outcome, Settlement, StreamOptions};
+use bytes::Bytes;
+use flotilla_machine::queue::{Policy, Refusal};
+use flotilla_types::error::Describe;
+use flotilla_types::{Action, Failure, GroupId, MemberId, Offset, Operation, PartitionId, Resource, ShardId, TopicId, TopicName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A client cannot acknowledge while its fetch waits, so this is the longest wait while its own leases may block records.
+const BLOCKED_WAIT: Duration = Duration::from_millis(20);
+/// The longest wait while a partition has an error, which the client must act on.
+const ERROR_WAIT: Duration = Duration::from_millis(100);
+const CONNECTION_LOST: &str = "the connection of the share consumer was lost";
+
+/// A partition of a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SharePartition {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Distinguishes a recreated topic.
+    pub topic_id: TopicId,
+    /// Its number.
+    pub partition: PartitionId,
+}
+
+/// The acknowledgements of consecutive offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AckBatch {
+    /// The first offset.
+    pub first: Offset,
+    /// The last offset, inclusive.
+    pub last: Offset,
+    /// One outcome for all offsets, or one for each. `None` marks an offset without a record.
+    pub outcomes: Vec<Option<Outcome>>,
+}
+
+/// The records that a fetch has leased in one partition.
+#[derive(Debug, Default)]
+pub struct Acquired {
+    /// In Kafka's format and in log order, with no other records.
+    pub batches: Vec<FetchedBatch>,
+    /// The first and the last offset of each range, and its delivery count, in log order.
+    pub ranges: Vec<(Offset, Offset, u32)>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Set once the partition has been added to the receiver.
+    shard: Option<ShardId>,
+    /// The delivery id of each record that the client has not settled.
+    delivered: BTreeMap<Offset, Bytes>,
+}
+
+/// The state of one share consumer on one connection.
+#[derive(Debug)]
+pub struct ShareSession {
+    manager: Arc<QueueManager>,
+    receiver: Receiver,
+    partitions: BTreeMap<SharePartition, State>,
+    lease_ms: u64,
+}
+
+type Results<T> = BTreeMap<SharePartition, Result<T, Failure>>;
+
+impl ShareSession {
+    pub(crate) fn new(manager: &Arc<QueueManager>, context: &Context, group: GroupId, member: &MemberId) -> Self {
+        let receiver = Receiver::new(manager, context, group, Some(member), StreamOptions::default());
+        Self { manager: Arc::clone(manager), receiver, partitions: BTreeMap::new(), lease_ms: Policy::default().lease_ms }
+    }
+
+    /// Its group.
+    pub fn group(&self) -> &GroupId {
+        self.receiver.group()
+    }
+
+    /// The group's lease duration, in milliseconds.
+    pub const fn lease_ms(&self) -> u64 {
+        self.lease_ms
+    }
+
+    /// Adds a partition to fetch from.
+    pub fn add(&mut self, partition: SharePartition) -> Result<(), Error> {
+        let limit = self.manager.config.fetch_max_partitions as usize;
+        if self.partitions.len() >= limit && !self.partitions.contains_key(&partition) {
+            return Err(Error::Full { what: "partitions in the share session", limit });
+        }
+        self.partitions.entry(partition).or_default();
+        Ok(())
+    }
+
+    /// Removes the selected partitions, and releases their records.
+    #[crate::boxed]
+    pub async fn forget(&mut self, is_selected: &(dyn Fn(&SharePartition) -> bool + Sync)) {
+        let mut settlements = Vec::new();
+        for (_, state) in self.partitions.extract_if(.., |partition, _| is_selected(partition)) {
+            state.shard.into_iter().for_each(|shard| self.receiver.remove(shard));
+            settlements.extend(state.delivered.into_values().map(|id| settlement(id, Outcome::Release)));
+        }
+        settle(&self.manager, self.receiver.group(), settlements).await;
+    }
+
+    /// Settles records. The batches of a partition must be in log order and must not overlap. If one record cannot be
+    /// settled, its partition has an error, and the others are still settled.
+    #[crate::boxed]
+    pub async fn acknowledge(&mut self, context: &Context, requests: BTreeMap<SharePartition, Vec<AckBatch>>) -> Results<()> {
+        let (mut results, mut settled, mut settlements) = (Results::new(), Vec::new(), Vec::new());
+        for (partition, batches) in requests {
+            let mut result = self.permit(context, &partition).map_err(|error| error.describe());
+            let none = BTreeMap::new();
+            let delivered = self.partitions.get(&partition).map_or(&none, |state| &state.delivered);
+            let is_permitted = result.is_ok();
+            for batch in batches.iter().filter(|_| is_permitted) {
+                if let Some(offset) = batch.first_unknown(delivered) {
+                    result = Err(Refusal::Stale { offset }.describe());
+                }
+                for (offset, id) in delivered.range(batch.first..=batch.last) {
+                    let outcome = batch.outcome(*offset).unwrap_or(Outcome::Acknowledge);
+                    settled.push((partition.clone(), *offset, outcome));
+                    settlements.push(settlement(id.clone(), outcome));
+                }
+            }
+            results.insert(partition, result);
+        }
+        let failures = settle(&self.manager, self.receiver.group(), settlements).await;
+        for ((partition, offset, outcome), failure) in settled.into_iter().zip(failures) {
+            let is_held = failure.as_ref().map_or(outcome == Outcome::Extend, |failure| failure.outcome_unknown || failure.action != Action::Fail);
+            if let Some(state) = self.partitions.get_mut(&partition).filter(|_| !is_held) {
+                state.delivered.remove(&offset);
+            }
+            if let Some(failure) = failure {
+                results.insert(partition, Err(failure));
+            }
+        }
+        results
+    }
+
+    /// Leases records as soon as there are any, and charges them to the caller's quota. Returns the partitions that have
+    /// records or an error, and the throttle time.
+    #[crate::boxed]
+    pub async fn fetch(&mut self, context: &Context, room: Room, max_wait: Duration) -> (Results<Acquired>, Duration) {
+        let manager = Arc::clone(&self.manager);
+        let mut wait = max_wait.min(manager.config.fetch_wait_max);
+        let throttle = manager.await_quota_for(&context.principal, Used::Fetched, wait).await;
+        if !throttle.is_zero() {
+            return (Results::new(), throttle);
+        }
+        let mut results = self.join_partitions(context).await;
+        self.remove_lost(&self.receiver.take_lost());
+        if self.receiver.may_block_itself() {
+            wait = wait.min(BLOCKED_WAIT);
+        } else if !results.is_empty() {
+            wait = wait.min(ERROR_WAIT);
+        }
+        let (mut room, mut bytes) = (room, 0);
+        let mut next = self.first_records(room, wait).await;
+        while let Ok(deliveries) = &mut next
+            && !deliveries.is_empty()
+        {
+            let size: usize = deliveries.iter().map(|delivery| delivery.record.len()).sum();
+            (room.records, room.bytes) = (room.records.saturating_sub(deliveries.len()), room.bytes.saturating_sub(size));
+            bytes += size;
+            results.extend(self.acquire(std::mem::take(deliveries)).await);
+            if room.records > 0 && room.bytes > 0 {
+                next = self.receiver.take(room, |queue| !results.contains_key(&partition_of(queue))).await;
+            }
+        }
+        if let Err(error) = next {
+            self.report(&error, &mut results);
+        }
+        (results, manager.charge(&context.principal, Used::Fetched, bytes as u64))
+    }
+
+    /// Adds the partitions that this node leads to the receiver. Returns the errors of the others.
+    async fn join_partitions(&mut self, context: &Context) -> Results<Acquired> {
+        let mut failures = Results::new();
+        for partition in self.partitions.keys().cloned().collect::<Vec<_>>() {
+            if let Err(error) = self.join_partition(context, &partition).await {
+                let shard = self.partitions.get_mut(&partition).and_then(|state| state.shard.take());
+                shard.into_iter().for_each(|shard| self.receiver.remove(shard));
+                failures.insert(partition, Err(error.describe()));
+            }
+        }
+        failures
+    }
+
+    async fn join_partition(&mut self, context: &Context, partition: &SharePartition) -> Result<(), Error> {
+        self.permit(context, partition)?;
+        let Some(state) = self.partitions.get_mut(partition) else { return Ok(()) };
+        if let Some(queue) = state.shard.and_then(|shard| self.receiver.served(shard)) {
+            self.lease_ms = queue.table.lock().policy().lease_ms;
+            return Ok(());
+        }
+        let (manager, routes) = (&self.manager, self.manager.routes());
+        let shard = manager.locate(&routes, &partition.topic, partition.partition, Some(partition.topic_id))?.shard.id();
+        // The member's heartbeat creates the group, with its configs.
+        manager.ensure_group(shard, self.receiver.group(), true).await?;
+        let queue = manager.queue_partition(shard, self.receiver.group(), false).await?;
+        self.lease_ms = queue.table.lock().policy().lease_ms;
+        state.shard = Some(shard);
+        self.receiver.remove(shard);
+        self.receiver.add(&queue, &state.delivered.values().cloned().collect::<Vec<_>>()).await
+    }
+
+    /// The wait does not limit the first attempt, which may have to read the log.
+    async fn first_records(&mut self, room: Room, wait: Duration) -> Result<Vec<Delivery>, Error> {
+        let ready = self.receiver.take(room, |_| true).await?;
+        if !ready.is_empty() {
+            return Ok(ready);
+        }
+        let next = async {
+            loop {
+                match self.receiver.next(room).await? {
+                    Event::Records(deliveries) => return Ok(deliveries),
+                    Event::Lost(ids) => self.remove_lost(&ids),
+                    Event::Idle(_) | Event::Group { .. } => {}
+                }
+            }
+        };
+        tokio::time::timeout(wait, next).await.unwrap_or(Ok(Vec::new()))
+    }
+
+    /// Records the deliveries of one partition, and reads their batches.
+    async fn acquire(&mut self, mut deliveries: Vec<Delivery>) -> Option<(SharePartition, Result<Acquired, Failure>)> {
+        let shard = DeliveryId::decode(&deliveries.first()?.id)?.shard;
+        let (partition, state) = self.partitions.iter_mut().find(|(_, state)| state.shard == Some(shard))?;
+        // Clients skip the records of a range that is out of order.
+        deliveries.sort_unstable_by_key(|delivery| delivery.offset);
+        state.delivered.extend(deliveries.iter().map(|delivery| (delivery.offset, delivery.id.clone())));
+        let read = match self.receiver.served(shard) {
+            Some(queue) => self.manager.kafka_batches(queue, &deliveries).await,
+            None => Err(Error::Moved),
+        };
+        let result = match read {
+            Ok(batches) => {
+                let runs = deliveries.chunk_by(|a, b| a.offset.next() == b.offset && a.delivery_count == b.delivery_count);
+                let ranges = runs.map(|run| (run[0].offset, run[run.len() - 1].offset, run[0].delivery_count));
+                Ok(Acquired { batches, ranges: ranges.collect() })
+            }
+            Err(error) => {
+                let ids = deliveries.iter().filter_map(|delivery| state.delivered.remove(&delivery.offset));
+                let unsent = ids.map(|id| Settlement { unprocessed: true, ..settlement(id, Outcome::Release) }).collect();
+                settle(&self.manager, self.receiver.group(), unsent).await;
+                Err(error.describe())
+            }
+        };
+        Some((partition.clone(), result))
+    }
+
+    /// Reports an error of the receiver for the partitions that have moved or, if none has, for all without records.
+    fn report(&self, error: &Error, results: &mut Results<Acquired>) {
+        let joined = || self.partitions.iter().filter_map(|(partition, state)| Some((partition, self.receiver.served(state.shard?).is_none())));
+        let has_moved = joined().any(|(_, is_moved)| is_moved);
+        for (partition, _) in joined().filter(|(_, is_moved)| *is_moved == has_moved) {
+            let error = if has_moved { &Error::Moved } else { error };
+            results.entry(partition.clone()).or_insert_with(|| Err(error.describe()));
+        }
+    }
+
+    fn remove_lost(&mut self, ids: &[Bytes]) {
+        for (id, decoded) in ids.iter().filter_map(|id| Some((id, DeliveryId::decode(id)?))) {
+            let state = self.partitions.values_mut().find(|state| state.shard == Some(decoded.shard));
+            if let Some(state) = state.filter(|state| state.delivered.get(&decoded.offset) == Some(id)) {
+                state.delivered.remove(&decoded.offset);
+            }
+        }
+    }
+
+    fn permit(&self, context: &Context, partition: &SharePartition) -> Result<(), Error> {
+        Ok(self.manager.permit(context, [(Operation::Read, Resource::topic(partition.topic.as_str()))])?)
+    }
+}
+
+impl Drop for ShareSession {
+    fn drop(&mut self) {
+        let lost = |id| {
+            if self.manager.is_draining() {
+                return Settlement { unprocessed: true, ..settlement(id, Outcome::Release) };
+            }
+            Settlement { delay: Some(Duration::ZERO), reason: CONNECTION_LOST.to_owned(), ..settlement(id, Outcome::Retry) }
+        };
+        let settlements: Vec<_> = self.partitions.values().flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
+        if !settlements.is_empty() {
+            let (manager, group) = (Arc::clone(&self.manager), self.group().clone());
+            self.manager.background.spawn(async move { settle(&manager, &group, settlements).await });
+        }
+    }
+}
+
+impl AckBatch {
+    fn outcome(&self, offset: Offset) -> Option<Outcome> {
+        let index = if self.outcomes.len() == 1 { 0 } else { offset.get() - self.first.get() };
+        self.outcomes.get(index as usize).copied().flatten()
+    }
+
+    /// The first offset with an outcome that was not delivered. A range of gaps is not expanded.
+    fn first_unknown(&self, delivered: &BTreeMap<Offset, Bytes>) -> Option<Offset> {
+        if self.outcomes.iter().all(Option::is_none) {
+            return None;
+        }
+        (self.first.get()..=self.last.get()).map(Offset).find(|offset| self.outcome(*offset).is_some() && !delivered.contains_key(offset))
+    }
+}
+
+fn partition_of(queue: &QueuePartition) -> SharePartition {
+    SharePartition { topic: queue.place.topic.clone(), topic_id: queue.place.topic_id, partition: queue.place.partition }
+}
+
+/// Kafka's acknowledgements have no reason.
+const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
+    Settlement { id, outcome, delay: None, reason: String::new(), unprocessed: false }
+}
+
+/// Returns the failure of each settlement.
+async fn settle(manager: &QueueManager, group: &GroupId, settlements: Vec<Settlement>) -> Vec<Option<Failure>> {
+    let mut failures = Vec::with_capacity(settlements.len());
+    for chunk in settlements.chunks(SETTLEMENTS_MAX) {
+        let settled = manager.settle(&Context::internal(), group, chunk.to_vec()).await;
+        failures.extend(settled.unwrap_or_else(|error| vec![Some(error.describe()); chunk.len()]));
+    }
+    failures
+}

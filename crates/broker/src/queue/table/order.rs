@@ -1,0 +1,157 @@
+//! The order in which ready records are delivered: log order, or by priority and tenant.
+//!
+//! A record that overtakes others adds a range to the settled offsets. Near the limit on ranges, the table delivers only
+//! records that extend an existing one, in log order.
+
+use super::{PIECES_MAX, State, Table};
+use crate::queue::obstacle::Obstacle;
+use crate::queue::request::Side;
+use flotilla_machine::queue::Queue;
+use flotilla_types::{LogIndex, Monotonic, Offset};
+use std::collections::BTreeMap;
+
+/// The maximum number of records that are considered for one delivery, including expired ones.
+pub(super) const PICKED_MAX: usize = 2_000;
+
+type Offsets<'a> = Box<dyn Iterator<Item = Offset> + 'a>;
+
+impl Table {
+    /// Whether records are delivered by priority or by tenant.
+    pub fn is_ranked(&self) -> bool {
+        !self.policy.order_by_key && self.settings.has_classes()
+    }
+
+    /// The priority of the next record of a side.
+    pub fn top_priority(&self, side: Side) -> Option<u8> {
+        let next = self.next_alone(side).or_else(|| self.ready(side).next())?;
+        self.entries.get(&next).map(|entry| entry.fields.class.priority)
+    }
+
+    /// Enters or leaves the fallback to log order. Call it before each delivery.
+    pub fn check_ranges(&mut self, state: &Queue) {
+        let may_overtake = self.is_ranked() || self.policy.order_by_key;
+        self.in_order = None;
+        if !may_overtake || state.pieces() < PIECES_MAX {
+            return;
+        }
+        let mut lanes: [Vec<Offset>; 2] = Default::default();
+        for (offset, entry) in &self.entries {
+            let (State::Ready(side) | State::Doubtful(side)) = entry.state else { continue };
+            let lane = &mut lanes[side as usize];
+            let extends_range = offset.get().checked_sub(1).map(Offset).is_none_or(|previous| {
+                lane.last() == Some(&previous) || state.is_settled(previous) || self.lease(previous).is_some()
+            });
+            if extends_range && lane.len() < PICKED_MAX {
+                lane.push(*offset);
+            }
+        }
+        self.in_order = Some(lanes);
+    }
+
+    /// Why records that are available may not be delivered, given that the log ends at `end`.
+    pub fn obstacle(&self, end: Offset) -> Option<Obstacle> {
+        let is_full = self.entries.len() >= self.records_max && self.cursor < end;
+        let is_limited = |side: Side| !self.lane(side).is_empty() && self.top_priority(side).is_none();
+        if self.in_order.is_some() {
+            Some(Obstacle::Ranges)
+        } else if is_full && (self.is_ranked() || self.policy.order_by_key) {
+            Some(Obstacle::TableFull { records: self.records_max as u64 })
+        } else if self.tenant_max().is_some() && Side::BOTH.into_iter().any(is_limited) && !self.awaits_release() {
+            Some(Obstacle::TenantLimit)
+        } else {
+            None
+        }
+    }
+
+    /// Like [`Table::doubtful`], for a worker that wants this many records. After an urgent record, the whole backlog is
+    /// doubtful, so a ranked table returns only those that are next, and none while enough others precede them.
+    pub fn doubtful_for(&self, wanted: usize, now: Monotonic, max: usize) -> Vec<(Offset, LogIndex)> {
+        if !self.is_ranked() || self.doubtful.is_empty() {
+            return self.doubtful(now, max);
+        }
+        let mut found = BTreeMap::new();
+        let with_since = |offset: Offset| {
+            let entry = self.entries.get(&offset)?;
+            matches!(entry.state, State::Doubtful(_)).then_some((offset, entry.since))
+        };
+        for side in Side::BOTH.into_iter().filter(|_| now >= self.takeover.grace_until) {
+            let needed: Vec<_> = self.waiting(side).take(wanted.clamp(1, max)).filter_map(with_since).collect();
+            if !needed.is_empty() {
+                let ahead = self.lane(side).ranking.walk(u32::MAX).take(max);
+                found.extend(needed.into_iter().chain(ahead.filter_map(|(_, offset)| with_since(offset))));
+            }
+        }
+        found.into_iter().collect()
+    }
+
+    /// Whether a delivery has to wait for the release of a doubtful record.
+    pub(super) fn awaits_release(&self) -> bool {
+        let is_next = |side: Side| self.waiting(side).next().is_some_and(|offset| self.doubtful.contains(&offset));
+        !self.doubtful.is_empty() && (!self.is_ranked() || Side::BOTH.into_iter().any(is_next))
+    }
+
+    /// The ready records of a side, in the order of their delivery, without those that are delivered alone.
+    pub(super) fn ready(&self, side: Side) -> Offsets<'_> {
+        let ready = &self.lane(side).ready;
+        if self.in_order.is_none() && !self.is_ranked() {
+            return Box::new(ready.iter().copied());
+        }
+        Box::new(self.waiting(side).take(PICKED_MAX).filter(move |offset| ready.contains(offset)))
+    }
+
+    /// The next record that is delivered alone. It precedes the other records of its priority.
+    pub(super) fn next_alone(&self, side: Side) -> Option<Offset> {
+        let alone = &self.lane(side).alone;
+        if alone.is_empty() || !self.is_ranked() {
+            return alone.first().copied();
+        }
+        let priority = |offset: Offset| self.entries.get(&offset).map(|entry| entry.fields.class.priority);
+        let top = self.ready(side).next().and_then(priority);
+        alone.iter().copied().find(|offset| priority(*offset) >= top && self.tenant_filter()(offset))
+    }
+
+    /// Accepts the records of each tenant until they would exceed its limit.
+    pub(super) fn tenant_filter(&self) -> impl FnMut(&Offset) -> bool {
+        let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
+        move |offset| {
+            let Some((max, entry)) = self.tenant_max().and_then(|max| Some((max, self.entries.get(offset)?))) else {
+                return true;
+            };
+            let tenant = entry.fields.class.tenant;
+            let count = counts.entry(tenant).or_insert_with(|| self.leases_of(tenant));
+            *count += 1;
+            *count <= max
+        }
+    }
+
+    pub(super) fn leases_of(&self, tenant: u64) -> u32 {
+        self.tenant_leases.get(&tenant).copied().unwrap_or(0)
+    }
+
+    pub(super) fn count_lease(&mut self, tenant: u64, change: i32) {
+        let leases = self.leases_of(tenant).saturating_add_signed(change);
+        if leases == 0 {
+            self.tenant_leases.remove(&tenant);
+        } else {
+            self.tenant_leases.insert(tenant, leases);
+        }
+        self.lanes.iter_mut().for_each(|lane| lane.ranking.set_leases(tenant, leases));
+    }
+
+    fn tenant_max(&self) -> Option<u32> {
+        self.settings.max_in_flight_per_tenant.filter(|_| self.settings.fair_by.is_some() && self.is_ranked())
+    }
+
+    /// The ready and the doubtful records of a side, unless the table delivers in plain log order.
+    fn waiting(&self, side: Side) -> Offsets<'_> {
+        if let Some(lanes) = &self.in_order {
+            return Box::new(lanes[side as usize].iter().copied());
+        }
+        let limit = self.tenant_max().unwrap_or(u32::MAX);
+        // Lower priorities wait until a spilled class has been refilled.
+        let spilled = self.spilled.iter().filter(|(class, from)| **from < self.cursor && self.leases_of(class.tenant) < limit);
+        let lowest = spilled.map(|(class, _)| class.priority).max().unwrap_or(0);
+        let ranked = self.lane(side).ranking.walk(limit);
+        Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))
+    }
+}
