@@ -32,6 +32,8 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
             "dead-letter-copy-value false",
             "max-rate 10/m",
             "canary 5%",
+            "priority-by header:priority",
+            "fair-by key",
         ],
     ),
 ];

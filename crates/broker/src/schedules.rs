@@ -13,7 +13,9 @@ use crate::core::control::{ControlComponent, ControllerLeader, Error, Version, f
 use crate::forward::{Component, Handler, RequestError, Retry, Wire, declare_request};
 use crate::gateway::Gateway;
 use crate::produce::{NewRecord, Sent};
-use flotilla_machine::controller::{Command, Controller, Refusal, Schedule, ScheduleDefinition, ScheduleProgress};
+use flotilla_machine::controller::{
+    Command, Controller, Refusal, Schedule, ScheduleDefinition, ScheduleProgress,
+};
 use flotilla_types::schedule::{NAME_HEADER, TIME_HEADER};
 use flotilla_types::text::abbreviate;
 use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName, name};
@@ -120,7 +122,12 @@ impl ControlComponent for Scheduler {
 }
 
 impl Scheduler {
-    pub async fn create_schedule(&self, context: &Context, spec: &ScheduleSpec, validate_only: bool) -> Result<ScheduleInfo, Error> {
+    pub async fn create_schedule(
+        &self,
+        context: &Context,
+        spec: &ScheduleSpec,
+        validate_only: bool,
+    ) -> Result<ScheduleInfo, Error> {
         self.core.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         check_spec(spec)?;
         let rule = Rule::parse(&spec.recurrence)?;
@@ -128,7 +135,8 @@ impl Scheduler {
         let first = rule.first(self.core.clock.wall()).ok_or_else(never)?;
         self.core.freshen().await?;
         let topic = Arc::clone(find_topic(&self.core.routes(), &spec.topic)?);
-        let sample = NewRecord { key: spec.key.clone(), message_id: Some(spec.name.clone()), ..NewRecord::default() };
+        let sample =
+            NewRecord { key: spec.key.clone(), message_id: Some(spec.name.clone()), ..NewRecord::default() };
         let partition = spec.partition.or_else(|| sample.hashed_partition(topic.partitions.len() as u32));
         let (spec, creator) = (ScheduleSpec { partition, ..spec.clone() }, context.principal.to_string());
         self.gateway.validate_record(&topic, record(&spec, first)).await?;
@@ -137,7 +145,14 @@ impl Scheduler {
                 return Err(Error::Rules(Box::new(Refusal::ScheduleExists { name: spec.name })));
             }
             let upcoming = upcoming(&rule, Some(first));
-            return Ok(ScheduleInfo { spec, creator, upcoming, last_run: None, error: None, created: LogIndex(0) });
+            return Ok(ScheduleInfo {
+                spec,
+                creator,
+                upcoming,
+                last_run: None,
+                error: None,
+                created: LogIndex(0),
+            });
         }
         let (name, random) = (spec.name.clone(), &self.core.random);
         let request = (u128::from(random.bits()) << 64) | u128::from(random.bits());
@@ -162,7 +177,12 @@ impl Scheduler {
         self.read(|_, schedule| schedule.progress.error.is_some()).unwrap_or_default()
     }
 
-    pub async fn change(&self, context: &Context, found: &ScheduleInfo, change: ScheduleChange) -> Result<(), Error> {
+    pub async fn change(
+        &self,
+        context: &Context,
+        found: &ScheduleInfo,
+        change: ScheduleChange,
+    ) -> Result<(), Error> {
         let request = ChangeSchedule { name: found.spec.name.clone(), created: found.created, change };
         self.call_for(context, request).await.map(drop)
     }
@@ -179,7 +199,8 @@ impl Scheduler {
         let describe = |(spec, schedule): (ScheduleSpec, Schedule)| {
             let ScheduleProgress { next, last_run, error } = schedule.progress;
             // This node may lack a time zone that the creating node had.
-            let upcoming = Rule::parse(&spec.recurrence).map_or_else(|_| next.into_iter().collect(), |rule| upcoming(&rule, next));
+            let upcoming = Rule::parse(&spec.recurrence)
+                .map_or_else(|_| next.into_iter().collect(), |rule| upcoming(&rule, next));
             let creator = schedule.definition.creator.clone();
             ScheduleInfo { spec, creator, upcoming, last_run, error, created: schedule.created }
         };
@@ -197,7 +218,9 @@ impl Scheduler {
         let ScheduleProgress { next, last_run, .. } = schedule.progress;
         let changed = match (change, next) {
             (ScheduleChange::Pause, Some(_)) => None,
-            (ScheduleChange::Resume, None) => Rule::parse(&schedule.definition.recurrence)?.first(self.core.clock.wall()),
+            (ScheduleChange::Resume, None) => {
+                Rule::parse(&schedule.definition.recurrence)?.first(self.core.clock.wall())
+            }
             _ => return Ok(()),
         };
         let progress = ScheduleProgress { next: changed, last_run, error: None };
@@ -211,33 +234,58 @@ pub(crate) fn not_found(name: &str) -> Error {
 
 fn check_spec(spec: &ScheduleSpec) -> Result<(), Error> {
     name::check(&spec.name).map_err(|_| {
-        Error::invalid("name", abbreviate(&spec.name, 80), "expected 1 to 249 characters of A-Z a-z 0-9 . _ -")
+        Error::invalid(
+            "name",
+            abbreviate(&spec.name, 80),
+            "expected 1 to 249 characters of A-Z a-z 0-9 . _ -",
+        )
     })?;
-    if let Some((name, _)) = spec.headers.iter().find(|(name, _)| name == NAME_HEADER || name == TIME_HEADER) {
-        return Err(Error::invalid("headers", name, "expected another name, because the schedule sets this header"));
+    if let Some((name, _)) = spec.headers.iter().find(|(name, _)| name == NAME_HEADER || name == TIME_HEADER)
+    {
+        return Err(Error::invalid(
+            "headers",
+            name,
+            "expected another name, because the schedule sets this header",
+        ));
     }
     let content = spec.key.iter().chain(&spec.value).map(Vec::len);
     let bytes: usize = content.chain(spec.headers.iter().map(|(name, value)| name.len() + value.len())).sum();
     if bytes > RECORD_MAX_BYTES {
-        let expected = format!("expected at most {RECORD_MAX_BYTES}; store the content elsewhere and refer to it");
+        let expected =
+            format!("expected at most {RECORD_MAX_BYTES}; store the content elsewhere and refer to it");
         return Err(Error::invalid("record", format_args!("{bytes} bytes"), expected));
     }
     Ok(())
 }
 
-fn select(state: &Controller, is_selected: impl Fn(&str, &Schedule) -> bool) -> Vec<(ScheduleSpec, Schedule)> {
+fn select(
+    state: &Controller,
+    is_selected: impl Fn(&str, &Schedule) -> bool,
+) -> Vec<(ScheduleSpec, Schedule)> {
     let selected = state.schedules().iter().filter(|(name, schedule)| is_selected(name, schedule));
     let with_spec = |(name, schedule): (&String, &Schedule)| {
-        let ScheduleDefinition { topic, partition, key, value, headers, recurrence, .. } = (*schedule.definition).clone();
+        let ScheduleDefinition { topic, partition, key, value, headers, recurrence, .. } =
+            (*schedule.definition).clone();
         let (name, topic) = (name.clone(), state.topic_by_id(topic)?.0.clone());
-        Some((ScheduleSpec { name, topic, partition: Some(partition), recurrence, key, value, headers }, schedule.clone()))
+        Some((
+            ScheduleSpec { name, topic, partition: Some(partition), recurrence, key, value, headers },
+            schedule.clone(),
+        ))
     };
     selected.filter_map(with_spec).collect()
 }
 
 fn definition(spec: ScheduleSpec, topic: TopicId, creator: String) -> ScheduleDefinition {
     let ScheduleSpec { partition, recurrence, key, value, headers, .. } = spec;
-    ScheduleDefinition { topic, partition: partition.unwrap_or(PartitionId(0)), key, value, headers, recurrence, creator }
+    ScheduleDefinition {
+        topic,
+        partition: partition.unwrap_or(PartitionId(0)),
+        key,
+        value,
+        headers,
+        recurrence,
+        creator,
+    }
 }
 
 fn upcoming(rule: &Rule, next: Option<TimestampMs>) -> Vec<TimestampMs> {
@@ -247,7 +295,8 @@ fn upcoming(rule: &Rule, next: Option<TimestampMs>) -> Vec<TimestampMs> {
 /// The record for a due time.
 fn record(spec: &ScheduleSpec, due: TimestampMs) -> NewRecord {
     let own = [(NAME_HEADER, spec.name.clone()), (TIME_HEADER, flotilla_types::format::rfc3339(due))];
-    let headers = spec.headers.iter().cloned().chain(own.map(|(name, value)| (name.to_owned(), value.into_bytes())));
+    let headers =
+        spec.headers.iter().cloned().chain(own.map(|(name, value)| (name.to_owned(), value.into_bytes())));
     NewRecord {
         partition: spec.partition,
         key: spec.key.clone(),

@@ -9,7 +9,7 @@ use crate::session::Session;
 use crate::warnings::warn;
 use crate::{
     access, archive, catalog, cert, cluster, completion_script, consume, dead_letters, groups, load, node,
-    produce, profile, queue, quota, retries, schema, token, topics, trace, transactions,
+    produce, profile, queue, quota, retries, schedules, schema, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -50,6 +50,9 @@ pub enum Command {
     /// List, replay and purge the dead letters of a queue group
     #[command(subcommand, visible_alias = "dlq")]
     DeadLetter(dead_letters::Command),
+    /// Produce records at recurring times
+    #[command(subcommand)]
+    Schedule(schedules::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(transactions::Command),
@@ -177,6 +180,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Group(command) => groups::run(session, command).await,
         Command::Queue(command) => queue::run(session, command).await,
         Command::DeadLetter(command) => dead_letters::run(session, command).await,
+        Command::Schedule(command) => schedules::run(session, command).await,
         Command::Txn(command) => transactions::run(session, command).await,
         Command::Schema(command) => schema::run(session, command).await,
         Command::Catalog(arguments) => catalog::run(session, arguments).await,

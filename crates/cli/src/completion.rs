@@ -27,6 +27,15 @@ pub fn subjects() -> ArgValueCandidates {
     })
 }
 
+/// The names of the schedules.
+pub fn schedules() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| {
+        names(async |admin: Admin| {
+            Ok(admin.list_schedules(None).await?.into_iter().map(|found| found.spec.name).collect())
+        })
+    })
+}
+
 /// The groups there are.
 pub fn groups() -> ArgValueCandidates {
     ArgValueCandidates::new(|| group_names(&[GroupType::Consumer, GroupType::Queue]))

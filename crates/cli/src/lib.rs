@@ -70,6 +70,7 @@ mod retries;
 mod runtime;
 #[cfg(test)]
 mod saved_files;
+pub mod schedules;
 pub mod schema;
 mod send_target;
 pub mod session;

@@ -28,6 +28,7 @@ pub(crate) const EXPLAIN: &str = "/console/groups/explain";
 pub(crate) const SEEK: &str = "/console/groups/seek";
 pub(crate) const PAUSE: &str = "/console/groups/pause";
 pub(crate) const RESUME: &str = "/console/groups/resume";
+pub(crate) const CANCEL: &str = "/console/groups/cancel";
 pub(crate) const DELETE: &str = "/console/groups/delete";
 
 /// Long enough for a leader election, and shorter than the script's timeout for an update.
@@ -180,6 +181,7 @@ impl Header<'_> {
             @if let Some(filter) = self.filter { " · filter " code { (ui::text(filter)) } }
         };
         let actions = html! {
+            @if self.is_queue && may(request, Operation::Alter, group) { a.button href=(url(CANCEL, group)) { "Cancel records" } }
             @for (label, path, operation) in ACTIONS {
                 @if may(request, operation, group) { a.button href=(url(path, group)) { (label) } }
             }

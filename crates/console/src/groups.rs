@@ -1,6 +1,7 @@
 //! Groups: the list, a consumer group's assignment and lag, and the pages and actions that both group types have.
 
 mod assignment;
+mod cancel;
 mod consumer;
 mod delete;
 mod detail;
@@ -31,6 +32,8 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<pause::Pause>(),
         Route::form::<pause::Resume>(),
         Route::action::<pause::Resume>(),
+        Route::form::<cancel::CancelRecords>(),
+        Route::action::<cancel::CancelRecords>(),
         Route::form::<delete::Delete>(),
         Route::action::<delete::Delete>(),
     ],

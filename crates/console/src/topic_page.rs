@@ -19,14 +19,16 @@ pub(crate) const RECORDS: &str = "/console/topics/records";
 pub(crate) const RECORD: &str = "/console/topics/record";
 pub(crate) const PARTITIONS: &str = "/console/topics/partitions";
 pub(crate) const GROUPS: &str = "/console/topics/groups";
+pub(crate) const SCHEDULES: &str = "/console/topics/schedules";
 pub(crate) const SETTINGS: &str = "/console/topics/settings";
 pub(crate) const ACCESS: &str = "/console/topics/access";
 pub(crate) const PRODUCE: &str = "/console/topics/produce";
 
-const TABS: [(&str, &str); 5] = [
+const TABS: [(&str, &str); 6] = [
     ("Records", RECORDS),
     ("Partitions", PARTITIONS),
     ("Groups", GROUPS),
+    ("Schedules", SCHEDULES),
     ("Access", ACCESS),
     ("Settings", SETTINGS),
 ];

@@ -7,6 +7,7 @@ mod fields;
 mod list;
 pub(crate) mod partitions;
 mod produce;
+mod schedules;
 mod settings;
 pub(crate) mod totals;
 mod trim;
@@ -28,6 +29,7 @@ pub(crate) const SECTION: Section = Section {
         Route::get(records::export::PATH, |request| Box::pin(records::export::download(request))),
         Route::get(topic_page::PARTITIONS, |request| Box::pin(partitions::show(request))),
         Route::get(topic_page::GROUPS, |request| Box::pin(groups::of_topic(request))),
+        Route::get(topic_page::SCHEDULES, |request| Box::pin(schedules::show(request))),
         Route::get(topic_page::SETTINGS, |request| Box::pin(std::future::ready(settings::show(request)))),
         Route::get(topic_page::ACCESS, |request| Box::pin(crate::access::of_topic(request))),
         Route::form::<create::Create>(),
@@ -40,5 +42,15 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<delete::Delete>(),
         Route::form::<produce::Produce>(),
         Route::action::<produce::Produce>(),
+        Route::form::<schedules::Create>(),
+        Route::action::<schedules::Create>(),
+        Route::form::<schedules::Change<schedules::Pause>>(),
+        Route::action::<schedules::Change<schedules::Pause>>(),
+        Route::form::<schedules::Change<schedules::Resume>>(),
+        Route::action::<schedules::Change<schedules::Resume>>(),
+        Route::form::<schedules::Change<schedules::Run>>(),
+        Route::action::<schedules::Change<schedules::Run>>(),
+        Route::form::<schedules::Change<schedules::Delete>>(),
+        Route::action::<schedules::Change<schedules::Delete>>(),
     ],
 };

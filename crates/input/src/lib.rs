@@ -2,6 +2,7 @@
 
 pub mod access;
 mod amount;
+pub mod position;
 pub mod rate;
 pub mod seek;
 pub mod trace_target;

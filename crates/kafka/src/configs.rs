@@ -121,7 +121,8 @@ pub(crate) fn check_level(call: &Call<'_>, edit: TopicEdit) -> Result<TopicEdit,
 }
 
 pub(crate) fn unsupported_resource(resource_type: i8) -> Error {
-    let message =
-        format!("resource type {resource_type} is not supported; only topics, brokers and share groups have configs");
+    let message = format!(
+        "resource type {resource_type} is not supported; only topics, brokers and share groups have configs"
+    );
     Error::new(Code::InvalidRequest, message)
 }

@@ -21,8 +21,11 @@ pub(crate) const BASE_VERSION: i16 = 1;
 pub(crate) const OPEN: i32 = 0;
 pub(crate) const CLOSE: i32 = -1;
 
-pub(crate) const ACKNOWLEDGEMENT_BATCH: &[Field] =
-    &[field("first_offset", Fixed(8)), field("last_offset", Fixed(8)), field("acknowledge_types", Array(&Fixed(1)))];
+pub(crate) const ACKNOWLEDGEMENT_BATCH: &[Field] = &[
+    field("first_offset", Fixed(8)),
+    field("last_offset", Fixed(8)),
+    field("acknowledge_types", Array(&Fixed(1))),
+];
 
 /// A partition as a request names it.
 pub(crate) type Key = (Uuid, i32);
@@ -45,17 +48,28 @@ pub(crate) struct Identity<'a> {
 
 impl Session {
     /// Continues the connection's session, or replaces it.
-    pub async fn select<'a>(call: &Call<'_>, slot: &'a mut Option<Self>, identity: &Identity<'_>) -> Result<&'a mut Self, Error> {
+    pub async fn select<'a>(
+        call: &Call<'_>,
+        slot: &'a mut Option<Self>,
+        identity: &Identity<'_>,
+    ) -> Result<&'a mut Self, Error> {
         let broker = &call.service.broker;
         let group = groups::group_id(identity.group.unwrap_or_default())?;
         let member = member_id(identity.member.unwrap_or_default())?;
         broker.permit_share_session(&call.context, &group).map_err(|error| group_error(&error))?;
         if identity.epoch == OPEN {
             Self::close(slot).await;
-            return Ok(slot.insert(Self { inner: broker.open_share_session(&call.context, group, &member), member, next_epoch: 1 }));
+            return Ok(slot.insert(Self {
+                inner: broker.open_share_session(&call.context, group, &member),
+                member,
+                next_epoch: 1,
+            }));
         }
-        let session = slot.as_mut().filter(|session| *session.inner.group() == group && session.member == member);
-        let session = session.ok_or_else(|| Error::new(Code::ShareSessionNotFound, "the connection has no share session of this member"))?;
+        let session =
+            slot.as_mut().filter(|session| *session.inner.group() == group && session.member == member);
+        let session = session.ok_or_else(|| {
+            Error::new(Code::ShareSessionNotFound, "the connection has no share session of this member")
+        })?;
         if identity.epoch != CLOSE && identity.epoch != session.next_epoch {
             let message = format!("the session epoch is {}, expected {}", identity.epoch, session.next_epoch);
             return Err(Error::new(Code::InvalidShareSessionEpoch, message));
@@ -72,14 +86,21 @@ impl Session {
     }
 
     /// Returns a result for each partition that has acknowledgements.
-    pub async fn acknowledge(&mut self, call: &Call<'_>, requests: Vec<(Key, Batches<'_>)>, is_closing: bool) -> BTreeMap<Key, Result<(), Error>> {
+    pub async fn acknowledge(
+        &mut self,
+        call: &Call<'_>,
+        requests: Vec<(Key, Batches<'_>)>,
+        is_closing: bool,
+    ) -> BTreeMap<Key, Result<(), Error>> {
         let mut merged: BTreeMap<Key, Batches<'_>> = BTreeMap::new();
         for (key, batches) in requests.into_iter().filter(|(_, batches)| !batches.is_empty()) {
             merged.entry(key).or_default().extend(batches);
         }
         let (mut results, mut checked) = (BTreeMap::new(), BTreeMap::new());
         for (key, batches) in merged {
-            match partition(call, key).and_then(|partition| Ok((partition, parse_batches(&batches, call.version, is_closing)?))) {
+            match partition(call, key)
+                .and_then(|partition| Ok((partition, parse_batches(&batches, call.version, is_closing)?)))
+            {
                 Ok((partition, batches)) => _ = checked.insert(partition, batches),
                 Err(error) => _ = results.insert(key, Err(error)),
             }
@@ -113,7 +134,11 @@ pub(crate) fn by_topic<T>(results: BTreeMap<Key, T>) -> BTreeMap<Uuid, Vec<(i32,
 }
 
 /// Checks the order and the lengths before any range is expanded.
-fn parse_batches(batches: &[(i64, i64, &[i8])], version: i16, is_closing: bool) -> Result<Vec<AckBatch>, Error> {
+fn parse_batches(
+    batches: &[(i64, i64, &[i8])],
+    version: i16,
+    is_closing: bool,
+) -> Result<Vec<AckBatch>, Error> {
     let invalid = |why: String| Error::new(Code::InvalidRequest, why);
     let outcome = |kind: &i8| match kind {
         0 => Ok(None),
@@ -128,10 +153,15 @@ fn parse_batches(batches: &[(i64, i64, &[i8])], version: i16, is_closing: bool) 
     let mut previous = -1;
     let parse = |&(first, last, kinds): &(i64, i64, &[i8])| {
         if first <= std::mem::replace(&mut previous, last) || last < first {
-            return Err(invalid(format!("the acknowledged offsets {first} to {last} are out of order or overlap others")));
+            return Err(invalid(format!(
+                "the acknowledged offsets {first} to {last} are out of order or overlap others"
+            )));
         }
         if kinds.is_empty() || (kinds.len() > 1 && kinds.len() as i64 - 1 != last - first) {
-            return Err(invalid(format!("offsets {first} to {last} have {} acknowledge types, expected one, or one for each", kinds.len())));
+            return Err(invalid(format!(
+                "offsets {first} to {last} have {} acknowledge types, expected one, or one for each",
+                kinds.len()
+            )));
         }
         let outcomes = kinds.iter().map(outcome).collect::<Result<_, _>>()?;
         Ok(AckBatch { first: Offset(first as u64), last: Offset(last as u64), outcomes })
@@ -142,7 +172,9 @@ fn parse_batches(batches: &[(i64, i64, &[i8])], version: i16, is_closing: bool) 
 fn acknowledge_error(failure: Failure) -> Error {
     let code = match failure.reason {
         _ if failure.outcome_unknown => Code::RequestTimedOut,
-        Reason::LeaseExpired | Reason::InvalidRecordState | Reason::OffsetOutOfRange => Code::InvalidRecordState,
+        Reason::LeaseExpired | Reason::InvalidRecordState | Reason::OffsetOutOfRange => {
+            Code::InvalidRecordState
+        }
         _ => return Scope::Read.failure(failure),
     };
     Error { code, failure: Box::new(failure) }
@@ -151,7 +183,8 @@ fn acknowledge_error(failure: Failure) -> Error {
 /// Converts the error of a request about a whole group.
 pub(crate) fn group_error(error: &impl Describe) -> Error {
     let error = groups::coordinator_error(error.describe());
-    let is_about_topic = error.failure.metadata.iter().any(|(key, value)| *key == "resource" && value.starts_with("topic"));
+    let is_about_topic =
+        error.failure.metadata.iter().any(|(key, value)| *key == "resource" && value.starts_with("topic"));
     let code = match error.failure.reason {
         _ if error.failure.outcome_unknown => error.code,
         Reason::PermissionDenied if is_about_topic => Code::TopicAuthorizationFailed,
@@ -165,7 +198,11 @@ pub(crate) fn group_error(error: &impl Describe) -> Error {
 
 /// Decodes a request that starts with the group and the member id. After them and `before` more bytes, version 2 has `N`
 /// bytes that version 1 lacks. The guard has checked the lengths.
-pub(crate) fn decode<R: Decodable, const N: usize>(body: &mut Bytes, version: i16, before: usize) -> Result<(R, [u8; N]), ConnectionError> {
+pub(crate) fn decode<R: Decodable, const N: usize>(
+    body: &mut Bytes,
+    version: i16,
+    before: usize,
+) -> Result<(R, [u8; N]), ConnectionError> {
     let mut inserted = [0; N];
     if version > BASE_VERSION {
         let mut rest = &body[..];
@@ -175,7 +212,8 @@ pub(crate) fn decode<R: Decodable, const N: usize>(body: &mut Bytes, version: i1
         inserted.copy_from_slice(&body[at..at + N]);
         *body = [&body[..at], &body[at + N..]].concat().into();
     }
-    let request = R::decode(body, BASE_VERSION).map_err(|error| ConnectionError::Malformed(error.to_string()))?;
+    let request =
+        R::decode(body, BASE_VERSION).map_err(|error| ConnectionError::Malformed(error.to_string()))?;
     Ok((request, inserted))
 }
 

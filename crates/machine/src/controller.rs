@@ -51,8 +51,8 @@ use bytes::Bytes;
 use coordinators::Coordinators;
 use features::Features;
 use flotilla_types::{
-    ChangeSet, ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
-    TopicId, TopicName,
+    ChangeSet, ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId,
+    ShardId, TopicId, TopicName,
 };
 use group_configs::GroupConfigs;
 use kafka_addresses::KafkaAddresses;
@@ -257,7 +257,11 @@ impl Controller {
         // Every node rebuilds its routes for a new version, and a schedule can run every second.
         let is_run = matches!(
             command,
-            Command::SetScheduleProgress { next: Some(_), progress: ScheduleProgress { next: Some(_), .. }, .. }
+            Command::SetScheduleProgress {
+                next: Some(_),
+                progress: ScheduleProgress { next: Some(_), .. },
+                ..
+            }
         );
         if !is_run && (!changes.is_empty() || self.head != before) {
             self.head.version = at.index;

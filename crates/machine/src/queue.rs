@@ -77,7 +77,10 @@ impl Queues {
 
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Outcome {
         let answer = match command {
-            Command::Configure { .. } | Command::Create { .. } | Command::CreateAt { .. } | Command::CreatePaused { .. }
+            Command::Configure { .. }
+            | Command::Create { .. }
+            | Command::CreateAt { .. }
+            | Command::CreatePaused { .. }
                 if step.is_compacted =>
             {
                 Err(Refusal::Compacted)
@@ -106,10 +109,12 @@ impl Queues {
                     queue.skip(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
-            Command::Cancel { group, created, ranges, .. } => self.update(step, group, |queue, step, touched| {
-                let is_current = queue.head.created == *created;
-                queue.skip(step, if is_current { ranges } else { &[] }, touched)
-            }),
+            Command::Cancel { group, created, ranges, .. } => {
+                self.update(step, group, |queue, step, touched| {
+                    let is_current = queue.head.created == *created;
+                    queue.skip(step, if is_current { ranges } else { &[] }, touched)
+                })
+            }
             Command::CreateAt { group, settings, policy, paused_until, start, .. } => {
                 self.create_at(step, group, (policy, settings), *paused_until, *start)
             }

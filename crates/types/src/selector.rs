@@ -21,7 +21,9 @@ pub enum Selector {
 
 /// A selector is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected key or header:NAME, with a name of 1 to {HEADER_NAME_MAX_BYTES} bytes, such as header:tenant")]
+#[error(
+    "expected key or header:NAME, with a name of 1 to {HEADER_NAME_MAX_BYTES} bytes, such as header:tenant"
+)]
 pub struct InvalidSelector;
 
 impl Selector {

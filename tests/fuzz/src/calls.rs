@@ -82,6 +82,12 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/VerifyArchive", false),
     ("/flotilla.v1.Cluster/RestoreTopic", false),
     ("/flotilla.v1.Cluster/FinishRestore", false),
+    ("/flotilla.v1.Queue/Cancel", false),
+    ("/flotilla.v1.Queue/CreateSchedule", false),
+    ("/flotilla.v1.Queue/ListSchedules", false),
+    ("/flotilla.v1.Queue/PauseSchedule", false),
+    ("/flotilla.v1.Queue/RunSchedule", false),
+    ("/flotilla.v1.Queue/DeleteSchedule", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

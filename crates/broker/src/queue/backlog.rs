@@ -128,7 +128,9 @@ impl QueueManager {
 
     /// Whether a group does not deliver in log order, and has unsettled records that its lease table lacks.
     pub(super) fn has_unscanned_keys(&self, shard: &Shard, group: &GroupId) -> bool {
-        if !read_queue(shard, group, |queue| queue.policy().order_by_key || queue.settings().has_classes()).unwrap_or(false) {
+        if !read_queue(shard, group, |queue| queue.policy().order_by_key || queue.settings().has_classes())
+            .unwrap_or(false)
+        {
             return false;
         }
         let served = self.local.current(shard.id(), group);

@@ -79,15 +79,23 @@ impl QueueManager {
         let shards = self.shards_of([cancel.topic.clone()].into_iter())?;
         let remaining = match (cancel.page_token.as_str(), &cancel.target) {
             (_, CancelTarget::Offsets(offsets)) if !(1..=OFFSETS_MAX).contains(&offsets.len()) => {
-                return Err(Error::invalid("offsets", offsets.len(), format!("1 to {OFFSETS_MAX} positions")));
+                return Err(Error::invalid(
+                    "offsets",
+                    offsets.len(),
+                    format!("1 to {OFFSETS_MAX} positions"),
+                ));
             }
-            ("", CancelTarget::Offsets(offsets)) => offsets.iter().map(|(partition, _)| (*partition, None)).collect(),
+            ("", CancelTarget::Offsets(offsets)) => {
+                offsets.iter().map(|(partition, _)| (*partition, None)).collect()
+            }
             ("", _) => (0..shards.len() as u32).map(|partition| (PartitionId(partition), None)).collect(),
-            (token, _) => parse_token(token).ok_or_else(|| Error::invalid("page_token", token, "a token from the previous response"))?,
+            (token, _) => parse_token(token)
+                .ok_or_else(|| Error::invalid("page_token", token, "a token from the previous response"))?,
         };
         let mut requests = Vec::with_capacity(remaining.len());
         for (partition, range) in &remaining {
-            let unknown = || Error::invalid("partition", partition.get(), format!("0 to {}", shards.len() - 1));
+            let unknown =
+                || Error::invalid("partition", partition.get(), format!("0 to {}", shards.len() - 1));
             requests.push(CancelRecords {
                 group: cancel.group.clone(),
                 shard: *shards.get(partition.get() as usize).ok_or_else(unknown)?,
@@ -128,7 +136,10 @@ impl QueueManager {
             }
         }
         let message = format!("queue group {group} does not exist in topic {topic}");
-        Err(Error::remote(unknown.unwrap_or_else(|| Failure::new(Reason::NotFound, message).with("resource", "queue group"))))
+        Err(Error::remote(
+            unknown
+                .unwrap_or_else(|| Failure::new(Reason::NotFound, message).with("resource", "queue group")),
+        ))
     }
 }
 
@@ -137,7 +148,9 @@ impl CancelTarget {
         match self {
             Self::Key(key) => Match::Key(key.clone().into()),
             Self::Filter(filter) => Match::Filter(filter.as_str().to_owned()),
-            Self::Offsets(all) => Match::Offsets(all.iter().filter(|(of, _)| *of == partition).map(|(_, offset)| *offset).collect()),
+            Self::Offsets(all) => Match::Offsets(
+                all.iter().filter(|(of, _)| *of == partition).map(|(_, offset)| *offset).collect(),
+            ),
         }
     }
 }
@@ -153,9 +166,14 @@ fn format_token(remaining: &Remaining) -> String {
 
 fn parse_token(token: &str) -> Option<Remaining> {
     let parse = |part: &str| {
-        let Some((partition, range)) = part.split_once(':') else { return Some((PartitionId(part.parse().ok()?), None)) };
+        let Some((partition, range)) = part.split_once(':') else {
+            return Some((PartitionId(part.parse().ok()?), None));
+        };
         let (from, to) = range.split_once('-')?;
-        Some((PartitionId(partition.parse().ok()?), Some((Offset(from.parse().ok()?), Offset(to.parse().ok()?)))))
+        Some((
+            PartitionId(partition.parse().ok()?),
+            Some((Offset(from.parse().ok()?), Offset(to.parse().ok()?))),
+        ))
     };
     token.split(',').map(parse).collect()
 }

@@ -136,7 +136,9 @@ impl QueueManager {
 
     /// Orders partitions that this node leads by the priority of their next record, if the group has priorities.
     pub(super) async fn by_priority(&self, group: &GroupId, shards: &[ShardId], side: Side) -> Vec<ShardId> {
-        let has_priorities = |id: &ShardId| read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some());
+        let has_priorities = |id: &ShardId| {
+            read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some())
+        };
         if shards.len() < 2 || shards.iter().find_map(has_priorities) != Some(true) {
             return shards.to_vec();
         }

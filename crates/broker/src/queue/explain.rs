@@ -101,16 +101,23 @@ impl QueueGroup {
         let (cause, detail) = match summary.obstacle.filter(|_| summary.depth.available > 0)? {
             Obstacle::TenantLimit => {
                 let limit = self.settings.max_in_flight_per_tenant?;
-                let detail = format!("{available} available, but each waiting tenant has {limit} leased, which is the group's max_in_flight_per_tenant");
+                let detail = format!(
+                    "{available} available, but each waiting tenant has {limit} leased, which is the group's max_in_flight_per_tenant"
+                );
                 (cause::TENANT_LIMIT, detail)
             }
             Obstacle::Ranges => (
                 cause::LOG_ORDER,
-                format!("too many records have overtaken the unsettled offset {}, so delivery follows the log until the gaps close", summary.start),
+                format!(
+                    "too many records have overtaken the unsettled offset {}, so delivery follows the log until the gaps close",
+                    summary.start
+                ),
             ),
             Obstacle::TableFull { records } => (
                 cause::LOG_ORDER,
-                format!("the leader tracks its limit of {records} records, so later ones wait regardless of their priority, tenant or key"),
+                format!(
+                    "the leader tracks its limit of {records} records, so later ones wait regardless of their priority, tenant or key"
+                ),
             ),
         };
         Some((cause, detail, None))

@@ -1,12 +1,12 @@
 //! Queue groups as a whole: their policy, which every partition has, and their end.
 
 use super::QueueManager;
+use super::classes::check_classes;
 use super::error::Error;
 use super::names::{check_group, topic_of};
 use super::partition::QueuePartition;
 use super::policy::{PolicyDto, to_dtos};
 use super::routing::PartitionLeader;
-use super::classes::check_classes;
 use super::stats::PartitionStats;
 use super::warnings::{Facts, Warning, of_divergence, warnings};
 use crate::context::Context;

@@ -132,7 +132,12 @@ declare_request! {
 
 impl QueueManager {
     /// The command that creates a group with its pause and settings. `None` if it has neither.
-    pub(super) async fn creation(&self, shard: &Shard, group: &GroupId, dto: &PolicyDto) -> Result<Option<Command>, Error> {
+    pub(super) async fn creation(
+        &self,
+        shard: &Shard,
+        group: &GroupId,
+        dto: &PolicyDto,
+    ) -> Result<Option<Command>, Error> {
         let (group, policy, settings) = (group.clone(), Policy::from(dto.clone()), dto.settings());
         let (paused_until, now) = (dto.paused_until, self.clock.wall());
         if settings.is_empty() {

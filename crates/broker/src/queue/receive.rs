@@ -132,7 +132,13 @@ impl QueueManager {
 
 impl Receiver {
     /// A stream without partitions.
-    pub(super) fn new(manager: &Arc<QueueManager>, context: &Context, group: GroupId, member: Option<&MemberId>, options: StreamOptions) -> Self {
+    pub(super) fn new(
+        manager: &Arc<QueueManager>,
+        context: &Context,
+        group: GroupId,
+        member: Option<&MemberId>,
+        options: StreamOptions,
+    ) -> Self {
         let number = manager.local.next_number();
         Self {
             manager: Arc::clone(manager),
@@ -172,7 +178,8 @@ impl Receiver {
     /// Whether the worker may have to settle a record before it receives another.
     pub(super) fn may_block_itself(&self) -> bool {
         let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.holder);
-        let may_wait = |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
+        let may_wait =
+            |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
         self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait)
     }
 
@@ -292,11 +299,15 @@ impl Receiver {
     /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
     /// count, because a steady flow of excluded records would keep the stream from ever being idle.
     fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
-        let is_refilling = |queue: &Arc<QueuePartition>| queue.table.lock().next_refill().is_some_and(|refill| refill.is_empty);
-        self.queues.iter().any(is_refilling) || self.scan_positions()
-            .iter()
-            .zip(before)
-            .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
+        let is_refilling = |queue: &Arc<QueuePartition>| {
+            queue.table.lock().next_refill().is_some_and(|refill| refill.is_empty)
+        };
+        self.queues.iter().any(is_refilling)
+            || self
+                .scan_positions()
+                .iter()
+                .zip(before)
+                .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
     }
 
     /// The options that the stream was opened with.
@@ -310,7 +321,11 @@ impl Receiver {
     }
 
     /// The records that are ready now in one of the selected partitions.
-    pub(super) async fn take(&self, room: Room, is_selected: impl Fn(&QueuePartition) -> bool) -> Result<Vec<Delivery>, Error> {
+    pub(super) async fn take(
+        &self,
+        room: Room,
+        is_selected: impl Fn(&QueuePartition) -> bool,
+    ) -> Result<Vec<Delivery>, Error> {
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let must_drain =
@@ -334,7 +349,8 @@ impl Receiver {
         if queues.len() > 1 && queues[0].table.lock().settings().priority_by.is_some() {
             let (manager, group, side) = (Arc::clone(&self.manager), self.group.clone(), self.options.side);
             let shards: Vec<ShardId> = queues.iter().map(|queue| queue.id()).collect();
-            let order = self.in_task(async move { Ok(manager.by_priority(&group, &shards, side).await) }).await?;
+            let order =
+                self.in_task(async move { Ok(manager.by_priority(&group, &shards, side).await) }).await?;
             queues.sort_by_cached_key(|queue| order.iter().position(|shard| *shard == queue.id()));
         }
         for queue in queues {
@@ -361,7 +377,10 @@ impl Receiver {
 
     /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
     /// others. The task ends with its caller.
-    async fn in_task<T: Send + 'static>(&self, work: impl Future<Output = Result<T, Error>> + Send + 'static) -> Result<T, Error> {
+    async fn in_task<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
         let mut task = JoinSet::new();
         task.spawn_on(work, &self.manager.runtime);
         match task.join_next().await {

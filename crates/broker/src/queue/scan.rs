@@ -47,7 +47,9 @@ impl QueueManager {
         }
         for round in 0..=ROUNDS_MAX {
             let refill = queue.table.lock().start_refill();
-            let Some(refill) = refill.filter(|refill| refill.is_empty || round < EARLY_REFILLS_MAX) else { break };
+            let Some(refill) = refill.filter(|refill| refill.is_empty || round < EARLY_REFILLS_MAX) else {
+                break;
+            };
             if round == ROUNDS_MAX {
                 queue.notify();
             } else {
@@ -213,7 +215,12 @@ pub(super) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlem
 }
 
 /// The fields that affect a record's delivery, or `None` if the record is unreadable.
-fn fields(record: &[u8], by_key: bool, settings: &Settings, is_canary: impl Fn(Option<&[u8]>) -> bool) -> Option<RecordFields> {
+fn fields(
+    record: &[u8],
+    by_key: bool,
+    settings: &Settings,
+    is_canary: impl Fn(Option<&[u8]>) -> bool,
+) -> Option<RecordFields> {
     let parts = record::Parts::read(record).ok()?;
     let trace = parts.traceparent.and_then(|header| Carried::read(header).context());
     Some(RecordFields {

@@ -41,18 +41,24 @@ impl ShareGroups {
     }
 
     /// This node must lead the group's coordinator. The first member creates the queue group.
-    pub async fn heartbeat(&self, context: &Context, request: ShareHeartbeat) -> Result<ShareHeartbeatResponse, HeartbeatError> {
+    pub async fn heartbeat(
+        &self,
+        context: &Context,
+        request: ShareHeartbeat,
+    ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
         let (queues, group) = (&self.queues, request.group.clone());
         self.check_coordinator(&group)?;
         let clock = &queues.clock;
-        let renewed = self.members.lock().renew(&request, &context.client, (clock.monotonic(), clock.wall()))?;
+        let renewed =
+            self.members.lock().renew(&request, &context.client, (clock.monotonic(), clock.wall()))?;
         let Some(renewed) = renewed else { return Ok(ShareHeartbeatResponse::left()) };
         let routes = queues.routes();
-        let assigned = renewed.topics.iter().filter_map(|name| routes.topics.get(name)).map(|topic| AssignedTopic {
-            name: topic.name.clone(),
-            id: topic.id,
-            partitions: topic.partitions.len() as u32,
-        });
+        let assigned =
+            renewed.topics.iter().filter_map(|name| routes.topics.get(name)).map(|topic| AssignedTopic {
+                name: topic.name.clone(),
+                id: topic.id,
+                partitions: topic.partitions.len() as u32,
+            });
         let assigned: Vec<AssignedTopic> = assigned.collect();
         if !assigned.is_empty() && (renewed.must_check || assigned != renewed.assigned) {
             let topics = assigned.iter().map(|topic| topic.name.clone()).collect();
@@ -74,7 +80,13 @@ impl ShareGroups {
     }
 
     /// Creates the queue group from its configs unless it exists. Without a `since`, it starts at the first record.
-    pub async fn ensure_exists(&self, context: &Context, group: &GroupId, topics: Vec<TopicName>, since: Option<TimestampMs>) -> Result<(), Error> {
+    pub async fn ensure_exists(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        topics: Vec<TopicName>,
+        since: Option<TimestampMs>,
+    ) -> Result<(), Error> {
         let queues = &self.queues;
         topics.iter().try_for_each(|topic| queues.check_uncompacted(topic))?;
         if queues.groups.find_queue(group).await.map_err(Error::Unavailable)?.is_some() {
@@ -91,7 +103,9 @@ impl ShareGroups {
             None => None,
         };
         let changes = start.map(Some).map(Setting::StartAfter).into_iter().collect();
-        queues.update_queue_group(context, UpdateQueue { group: group.clone(), topics, policy, changes }).await?;
+        queues
+            .update_queue_group(context, UpdateQueue { group: group.clone(), topics, policy, changes })
+            .await?;
         configs::remove_policy(queues, group, &stored).await
     }
 

@@ -77,8 +77,10 @@ impl QueueManager {
                 let started = self.clock.monotonic();
                 // Workers scan the keys themselves, and then find the batches in the cache. An urgent record must be found
                 // while they are busy.
-                let has_workers =
-                    self.local.current(shard.id(), group).is_some_and(|queue| queue.is_polled() && !queue.table.lock().is_ranked());
+                let has_workers = self
+                    .local
+                    .current(shard.id(), group)
+                    .is_some_and(|queue| queue.is_polled() && !queue.table.lock().is_ranked());
                 let has_more = self.read_backlog(shard, group, !has_workers, &mut room).await;
                 steps.push(self.finish_step(shard, group, has_more));
                 busy += self.clock.monotonic().since(started);

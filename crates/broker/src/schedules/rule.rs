@@ -36,9 +36,11 @@ impl Rule {
             Recurrence::Every(interval) if (INTERVAL_MIN..=INTERVAL_MAX).contains(interval) => {
                 Ok(Self::Every { interval_ms: interval.as_millis() as i64 })
             }
-            Recurrence::Every(interval) => {
-                Err(Error::invalid("every", format_args!("{}", duration::format(*interval)), "expected 1s to 366d"))
-            }
+            Recurrence::Every(interval) => Err(Error::invalid(
+                "every",
+                format_args!("{}", duration::format(*interval)),
+                "expected 1s to 366d",
+            )),
             Recurrence::Cron { expression, zone } => {
                 let invalid = |field, text: &str, why| Error::invalid(field, abbreviate(text, 80), why);
                 let cron = parse_cron(expression).map_err(|why| invalid("cron", expression, why))?;
@@ -73,16 +75,22 @@ fn parse_cron(expression: &str) -> Result<Cron, String> {
     // As in Vixie cron, a rule without a wildcard in its time runs once a day, also when the clocks change.
     let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
     let fields: Vec<&str> = expression.split_whitespace().collect();
-    let position = |field: &str| expression[..field.as_ptr().addr() - expression.as_ptr().addr()].chars().count() + 1;
+    let position =
+        |field: &str| expression[..field.as_ptr().addr() - expression.as_ptr().addr()].chars().count() + 1;
     if let [name] = fields[..]
         && name.starts_with('@')
     {
-        return parser.parse(name).map_err(|_| "expected @hourly, @daily, @weekly, @monthly or @yearly at position 1".to_owned());
+        return parser
+            .parse(name)
+            .map_err(|_| "expected @hourly, @daily, @weekly, @monthly or @yearly at position 1".to_owned());
     }
     if fields.len() != FIELDS.len() {
         let at = fields.get(FIELDS.len()).map_or(expression.chars().count() + 1, |extra| position(extra));
-        let problem = if fields.len() < FIELDS.len() { "a field is missing" } else { "there is an extra field" };
-        return Err(format!("but {problem} at position {at}; expected minute, hour, day of month, month and day of week"));
+        let problem =
+            if fields.len() < FIELDS.len() { "a field is missing" } else { "there is an extra field" };
+        return Err(format!(
+            "but {problem} at position {at}; expected minute, hour, day of month, month and day of week"
+        ));
     }
     for (index, (field, (name, values))) in fields.iter().zip(FIELDS).enumerate() {
         let mut alone = ["*"; FIELDS.len()];
@@ -103,11 +111,15 @@ fn parse_zone(name: &str) -> Result<TimeZone, String> {
     if let Some(zone) = ZONES.get(name).ok().filter(|zone| !zone.is_unknown()) {
         return Ok(zone);
     }
-    let common = |known: &str| known.chars().zip(name.chars()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
+    let common =
+        |known: &str| known.chars().zip(name.chars()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
     let closest = ZONES.available().map(|known| known.to_string()).max_by_key(|known| common(known));
     let length = closest.as_deref().map_or(0, common);
     let example = closest.filter(|_| length > 2).unwrap_or_else(|| "Europe/Berlin".to_owned());
-    Err(format!("but no time zone matches at position {}; expected an IANA name such as {example}", length + 1))
+    Err(format!(
+        "but no time zone matches at position {}; expected an IANA name such as {example}",
+        length + 1
+    ))
 }
 
 #[cfg(test)]
@@ -125,18 +137,44 @@ mod tests {
         let cases: [(&str, &str, &str, [&str; 3]); 8] = [
             ("0 3 * * *", "UTC", "2025-01-01T03:00:00Z", ["01-02T03:00", "01-03T03:00", "01-04T03:00"]),
             ("@weekly", "UTC", "2025-01-01T00:00:00Z", ["01-05T00:00", "01-12T00:00", "01-19T00:00"]),
-            (" 0 9\t* *  mon-fri ", "asia/tokyo", "2025-01-02T12:00:00.5Z", ["01-03T00:00", "01-06T00:00", "01-07T00:00"]),
+            (
+                " 0 9\t* *  mon-fri ",
+                "asia/tokyo",
+                "2025-01-02T12:00:00.5Z",
+                ["01-03T00:00", "01-06T00:00", "01-07T00:00"],
+            ),
             // A day of month and a day of week are alternatives.
             ("0 0 13 * 5", "UTC", "2025-01-04T00:00:00Z", ["01-10T00:00", "01-13T00:00", "01-17T00:00"]),
-            ("30 2 * * *", "Europe/Berlin", "2025-03-29T00:00:00Z", ["03-29T01:30", "03-30T01:00", "03-31T00:30"]),
-            ("30 2 * * *", "Europe/Berlin", "2025-10-25T12:00:00Z", ["10-26T00:30", "10-27T01:30", "10-28T01:30"]),
-            ("30 2,14 * * *", "Europe/Berlin", "2025-10-25T20:00:00Z", ["10-26T00:30", "10-26T13:30", "10-27T01:30"]),
-            ("30 * * * *", "Europe/Berlin", "2025-10-26T00:00:00Z", ["10-26T00:30", "10-26T01:30", "10-26T02:30"]),
+            (
+                "30 2 * * *",
+                "Europe/Berlin",
+                "2025-03-29T00:00:00Z",
+                ["03-29T01:30", "03-30T01:00", "03-31T00:30"],
+            ),
+            (
+                "30 2 * * *",
+                "Europe/Berlin",
+                "2025-10-25T12:00:00Z",
+                ["10-26T00:30", "10-27T01:30", "10-28T01:30"],
+            ),
+            (
+                "30 2,14 * * *",
+                "Europe/Berlin",
+                "2025-10-25T20:00:00Z",
+                ["10-26T00:30", "10-26T13:30", "10-27T01:30"],
+            ),
+            (
+                "30 * * * *",
+                "Europe/Berlin",
+                "2025-10-26T00:00:00Z",
+                ["10-26T00:30", "10-26T01:30", "10-26T02:30"],
+            ),
         ];
         for (expression, zone, from, expected) in cases {
             let rule = cron(expression, zone).unwrap();
             let first = rule.first(from.parse::<Timestamp>().unwrap().as_millisecond());
-            let times: Vec<String> = std::iter::successors(first, |due| rule.after(*due, *due)).take(3).map(rfc3339).collect();
+            let times: Vec<String> =
+                std::iter::successors(first, |due| rule.after(*due, *due)).take(3).map(rfc3339).collect();
             assert_eq!(times, expected.map(|time| format!("2025-{time}:00Z")), "{expression} in {zone}");
         }
         assert_eq!(cron("0 0 30 2 *", "UTC").unwrap().first(0), None);

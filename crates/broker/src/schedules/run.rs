@@ -74,9 +74,12 @@ impl Scheduler {
         let core = &self.core;
         // A deposed leader may not know that the schedule was paused.
         let controller = core.confirmed_controller().await?;
-        let is_current = read_state(&controller, |state| state.schedules().get(&spec.name) == Some(schedule))?;
+        let is_current =
+            read_state(&controller, |state| state.schedules().get(&spec.name) == Some(schedule))?;
         let is_restoring = core.routes().topics.get(&spec.topic).is_some_and(|topic| topic.is_restoring);
-        let Some(due) = schedule.progress.next.filter(|_| is_current && !is_restoring) else { return Ok(false) };
+        let Some(due) = schedule.progress.next.filter(|_| is_current && !is_restoring) else {
+            return Ok(false);
+        };
         let now = core.clock.wall();
         let progress = match self.produce(spec, schedule, due, now).await {
             Ok(next) => ScheduleProgress { next, last_run: Some(now), error: None },
@@ -97,9 +100,16 @@ impl Scheduler {
     }
 
     /// Produces one record for `due` and all later times up to `now`, and returns the next time.
-    async fn produce(&self, spec: &ScheduleSpec, schedule: &Schedule, due: TimestampMs, now: TimestampMs) -> Result<Option<TimestampMs>, Error> {
+    async fn produce(
+        &self,
+        spec: &ScheduleSpec,
+        schedule: &Schedule,
+        due: TimestampMs,
+        now: TimestampMs,
+    ) -> Result<Option<TimestampMs>, Error> {
         let next = Rule::parse(&spec.recurrence)?.after(due, now);
-        let context = Context { principal: Principal::from_name(&schedule.definition.creator), ..Context::internal() };
+        let context =
+            Context { principal: Principal::from_name(&schedule.definition.creator), ..Context::internal() };
         self.core.permit(&context, [(Operation::Write, Resource::topic(spec.topic.as_str()))])?;
         let message_id = Some(format!("schedule:{}:{due}", schedule.created));
         let records = [NewRecord { message_id, ..record(spec, due) }];

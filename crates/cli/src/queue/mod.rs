@@ -1,6 +1,8 @@
 //! `flotilla queue`: work queues from the command line.
 
 pub(crate) mod canary;
+pub(crate) mod cancel;
+mod classes;
 mod exec;
 pub(crate) mod policy;
 mod preview;
@@ -30,6 +32,10 @@ pub enum Command {
     Create(policy::CreateArguments),
     /// Update a queue group's policy or add topics to it
     Update(policy::UpdateArguments),
+    /// Cancel records that no worker has received yet, or that wait for a retry
+    ///
+    /// The group settles them without a delivery and without a dead letter. Other groups are not affected.
+    Cancel(cancel::Arguments),
 }
 
 /// Runs the command.
@@ -41,5 +47,6 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Describe(arguments) => policy::describe(session, &arguments).await,
         Command::Create(arguments) => policy::create(session, &arguments).await,
         Command::Update(arguments) => policy::update(session, &arguments).await,
+        Command::Cancel(arguments) => cancel::run(session, &arguments).await,
     }
 }

@@ -1,5 +1,6 @@
 //! `flotilla queue describe`, `create` and `update`: a queue group's policy, the same in all its topics.
 
+use super::classes::ClassArgs;
 use super::rollout::RolloutArgs;
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
@@ -11,6 +12,7 @@ use clap::{Args, ValueEnum};
 use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings, Share};
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 /// `flotilla queue describe`.
@@ -28,7 +30,9 @@ pub struct DescribeArguments {
 #[command(after_help = "Examples:
   flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key
   # Deliver only records whose routing key starts with eu
-  flotilla queue create orders -g billing-eu --route 'eu.#'")]
+  flotilla queue create orders -g billing-eu --route 'eu.#'
+  # Deliver urgent records first, and share the workers between tenants
+  flotilla queue create jobs -g render --priority-by header:priority --fair-by header:tenant")]
 pub struct CreateArguments {
     /// Topics that the group receives records from
     #[arg(required = true, add = crate::completion::topics())]
@@ -42,6 +46,8 @@ pub struct CreateArguments {
     filter: FilterArgs,
     #[command(flatten)]
     rollout: RolloutArgs,
+    #[command(flatten)]
+    classes: ClassArgs,
     /// Do not fail if the group already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
@@ -68,6 +74,8 @@ pub struct UpdateArguments {
     filter: FilterArgs,
     #[command(flatten)]
     rollout: RolloutArgs,
+    #[command(flatten)]
+    classes: ClassArgs,
     /// Reset these settings to their defaults (comma-separated)
     #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<Setting>,
@@ -134,6 +142,9 @@ enum Setting {
     Filter,
     MaxRate,
     Canary,
+    PriorityBy,
+    FairBy,
+    MaxInFlightPerTenant,
 }
 
 pub(crate) const POLICY: Shape = Shape {
@@ -160,6 +171,12 @@ pub(crate) const POLICY: Shape = Shape {
         Column::new("filter", "filter that selects the records to deliver; empty if the group has none"),
         Column::new("max_rate", "limit on the deliveries of the whole group; empty if there is none"),
         Column::new("canary_percent", "share of the records for canary workers; empty if there is none"),
+        Column::wide("priority_by", "header that holds a record's priority; empty if there is none"),
+        Column::wide("fair_by", "key or header that identifies a record's tenant; empty if there is none"),
+        Column::wide(
+            "max_in_flight_per_tenant",
+            "maximum number of in-flight records per tenant and partition; empty if there is none",
+        ),
     ],
 };
 
@@ -238,14 +255,34 @@ impl Setting {
             Self::BackoffJitter => policy.backoff_jitter = None,
             Self::DeadLetterTopic => policy.dead_letter_topic = None,
             Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
-            Self::Filter | Self::MaxRate | Self::Canary => {}
+            Self::Filter
+            | Self::MaxRate
+            | Self::Canary
+            | Self::PriorityBy
+            | Self::FairBy
+            | Self::MaxInFlightPerTenant => {}
         }
     }
 }
 
 /// The changes to the settings that are not part of the policy.
-fn changes(filter: &FilterArgs, rollout: &RolloutArgs, unset: &[Setting]) -> Result<QueueChanges, Failed> {
-    let changes = rollout.changes(unset.contains(&Setting::MaxRate), unset.contains(&Setting::Canary));
+fn changes(
+    filter: &FilterArgs,
+    rollout: &RolloutArgs,
+    classes: &ClassArgs,
+    unset: &[Setting],
+) -> Result<QueueChanges, Failed> {
+    let mut changes = rollout.changes(unset.contains(&Setting::MaxRate), unset.contains(&Setting::Canary));
+    if classes.priority_by.is_some() || unset.contains(&Setting::PriorityBy) {
+        changes = changes.priority_by(classes.priority_by.clone());
+    }
+    if classes.fair_by.is_some() || unset.contains(&Setting::FairBy) {
+        changes = changes.fair_by(classes.fair_by.clone());
+    }
+    if classes.max_in_flight_per_tenant.is_some() || unset.contains(&Setting::MaxInFlightPerTenant) {
+        changes =
+            changes.max_in_flight_per_tenant(classes.max_in_flight_per_tenant.and_then(NonZeroU32::new));
+    }
     match (filter.filter()?, unset.contains(&Setting::Filter)) {
         (Some(_), true) => {
             Err(Failed::Usage("--unset filter cannot be used with --route or --where".to_owned()))
@@ -268,7 +305,7 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let policy = arguments.settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, &arguments.rollout, &[])?;
+    let changes = changes(&arguments.filter, &arguments.rollout, &arguments.classes, &[])?;
     let admin = session.client().await?.admin();
     let created = admin.create_queue_group_with(&arguments.group, &arguments.topics, &policy, &changes).await;
     let (made, settings) = match created {
@@ -286,7 +323,7 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let printer = arguments.output.printer(&POLICY)?;
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
     let specified = settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, &arguments.rollout, unset)?;
+    let changes = changes(&arguments.filter, &arguments.rollout, &arguments.classes, unset)?;
     if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
@@ -300,6 +337,9 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let is_specified = |setting| match setting {
         Setting::MaxRate => arguments.rollout.max_rate.is_some(),
         Setting::Canary => arguments.rollout.canary.is_some(),
+        Setting::PriorityBy => arguments.classes.priority_by.is_some(),
+        Setting::FairBy => arguments.classes.fair_by.is_some(),
+        Setting::MaxInFlightPerTenant => arguments.classes.max_in_flight_per_tenant.is_some(),
         other => other.is_set(&specified),
     };
     let overridden =
@@ -331,6 +371,9 @@ fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
         "filter": settings.filter,
         "max_rate": settings.max_rate,
         "canary_percent": settings.canary.map(Share::percent),
+        "priority_by": settings.priority_by,
+        "fair_by": settings.fair_by,
+        "max_in_flight_per_tenant": settings.max_in_flight_per_tenant,
     })
 }
 

@@ -45,10 +45,7 @@ impl GroupView {
 
     /// The policy, if recreating the group requires an administrative request.
     fn policy_to_restore(&self) -> Option<QueuePolicy> {
-        let has_settings = self
-            .settings
-            .as_ref()
-            .is_some_and(|settings| settings.max_rate.is_some() || settings.canary.is_some());
+        let has_settings = self.settings.as_ref().is_some_and(QueueSettings::needs_update);
         self.custom_policy.clone().or_else(|| has_settings.then(QueuePolicy::default))
     }
 
@@ -71,7 +68,7 @@ pub(super) fn confirm_canary(first: &v1::ReceiveResponse) -> Result<(), Error> {
 
 /// Records what a leader reports about the group.
 pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
-    let settings = QueueSettings::from_wire(state.filter.as_ref(), state.max_rate, state.canary_percent);
+    let settings = QueueSettings::of_state(&state);
     let previous = shared.look(|inside| {
         inside.group.requested_filter = None;
         inside.group.settings.replace(settings.clone())

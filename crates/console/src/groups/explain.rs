@@ -96,6 +96,11 @@ fn advice(name: &str) -> (Tone, &'static str) {
         }
         cause::NO_CREDIT => (Warning, "Check the workers' logs and the services that they depend on."),
         cause::KEY_BLOCKED => (Warning, "Fix or skip the earlier record."),
+        cause::TENANT_LIMIT => {
+            (Info, "Raise max_in_flight_per_tenant if tenants should use the idle workers.")
+        }
+        cause::LOG_ORDER => (Warning, "Add workers, or cancel part of the backlog."),
+        cause::SCHEDULE_FAILING => (Warning, "Fix the cause, or pause the schedule."),
         cause::RESTORING => (Warning, "Check the restored records, and finish the restore."),
         cause::UNASSIGNED => {
             (Info, "Wait for the rebalance. If this persists, check the next owner's process.")

@@ -2,7 +2,7 @@
 
 use crate::ui::{self, Tone};
 use flotilla_broker::queue::{Backoff, Policy, QueueGroup, QueueSummary};
-use flotilla_types::{duration, shell};
+use flotilla_types::{Selector, duration, shell};
 use maud::{Markup, html};
 use std::time::Duration;
 
@@ -22,8 +22,23 @@ fn delivery(group: &QueueGroup, is_throttled: bool) -> Markup {
         |rate| html! { (rate.to_string()) @if is_throttled { " " (ui::badge(Tone::Info, "Throttling")) } },
     );
     let canary = settings.canary.map(|share| html! { (share.to_string()) });
+    let selector = |selector: &Selector| html! { code { (ui::text(&selector.to_string())) } };
+    let tenants = settings.fair_by.as_ref().map(|tenant| {
+        html! {
+            (selector(tenant))
+            @if let Some(limit) = settings.max_in_flight_per_tenant { ", each with at most " (limit) " in flight per partition" }
+        }
+    });
+    let priority = settings.priority_by.as_ref().map(selector);
+    let optional = [
+        ("Filter", filter),
+        ("Rate limit", rate),
+        ("Canary share", canary),
+        ("Priority", priority),
+        ("Tenants", tenants),
+    ];
     ui::properties(html! {
-        @for (name, value) in [("Filter", filter), ("Rate limit", rate), ("Canary share", canary)] {
+        @for (name, value) in optional {
             (ui::property(name, value.unwrap_or_else(|| html! { span.muted { "None" } })))
         }
         (ui::property("Order", if policy.order_by_key { "By key" } else { "Unordered" }))

@@ -9,7 +9,8 @@ use flotilla_broker::groups::OffsetCommit;
 use flotilla_types::{Operation, Resource, TopicId};
 use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as RequestedPartition;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
-    AlterShareGroupOffsetsResponsePartition as PartitionResult, AlterShareGroupOffsetsResponseTopic as TopicResult,
+    AlterShareGroupOffsetsResponsePartition as PartitionResult,
+    AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 use std::collections::BTreeMap;
@@ -20,7 +21,8 @@ const PARTITION: &[Field] = &[field("partition_index", Fixed(4)), field("start_o
 
 impl Handler for AlterShareGroupOffsetsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
-        let mut response = AlterShareGroupOffsetsResponse::default().with_throttle_time_ms(call.throttle_ms());
+        let mut response =
+            AlterShareGroupOffsetsResponse::default().with_throttle_time_ms(call.throttle_ms());
         match alter(&call, &self).await {
             Ok(failures) => {
                 for topic in &self.topics {
@@ -38,17 +40,23 @@ impl Handler for AlterShareGroupOffsetsRequest {
                     response.responses.push(altered);
                 }
             }
-            Err(error) => (response.error_code, response.error_message) = admin::status(&mut call, Err(error)),
+            Err(error) => {
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+            }
         }
         call.respond(&response)
     }
 }
 
 /// Moves the partitions that pass the check. Returns the errors of those that could not be moved.
-async fn alter(call: &Call<'_>, request: &AlterShareGroupOffsetsRequest) -> Result<BTreeMap<(String, i32), Error>, Error> {
+async fn alter(
+    call: &Call<'_>,
+    request: &AlterShareGroupOffsetsRequest,
+) -> Result<BTreeMap<(String, i32), Error>, Error> {
     let (id, mut offsets) = (groups::group_id(&request.group_id)?, Vec::new());
     for topic in &request.topics {
-        let valid = topic.partitions.iter().filter(|partition| check(call, &topic.topic_name, partition).is_ok());
+        let valid =
+            topic.partitions.iter().filter(|partition| check(call, &topic.topic_name, partition).is_ok());
         offsets.extend(valid.map(|partition| OffsetCommit {
             topic: topic.topic_name.to_string(),
             partition: partition.partition_index,
@@ -65,11 +73,18 @@ async fn alter(call: &Call<'_>, request: &AlterShareGroupOffsetsRequest) -> Resu
 
 fn check(call: &Call<'_>, topic: &str, partition: &RequestedPartition) -> Result<TopicId, Error> {
     let (broker, name) = (&call.service.broker, ids::topic(topic)?);
-    broker.authorize(&call.context, Operation::Read, Resource::topic(topic)).map_err(|denied| Scope::Read.error(&denied))?;
+    broker
+        .authorize(&call.context, Operation::Read, Resource::topic(topic))
+        .map_err(|denied| Scope::Read.error(&denied))?;
     let routes = broker.routes();
-    let (route, _) = routes.find(&name, ids::partition(partition.partition_index)?, None).map_err(|error| Scope::Read.error(&error))?;
+    let (route, _) = routes
+        .find(&name, ids::partition(partition.partition_index)?, None)
+        .map_err(|error| Scope::Read.error(&error))?;
     if partition.start_offset < 0 {
-        return Err(Error::new(Code::InvalidRequest, format!("the start offset is {}, expected at least 0", partition.start_offset)));
+        return Err(Error::new(
+            Code::InvalidRequest,
+            format!("the start offset is {}, expected at least 0", partition.start_offset),
+        ));
     }
     Ok(route.id)
 }

@@ -16,17 +16,21 @@ const TOPIC: &[Field] = &[field("topic_name", Text)];
 
 impl Handler for DeleteShareGroupOffsetsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
-        let mut response = DeleteShareGroupOffsetsResponse::default().with_throttle_time_ms(call.throttle_ms());
+        let mut response =
+            DeleteShareGroupOffsetsResponse::default().with_throttle_time_ms(call.throttle_ms());
         match check_group(&call, &self.group_id).await {
             Ok(group) => {
                 for (topic, _) in admin::unique(&self.topics, |topic| topic.topic_name.to_string()) {
                     let mut deleted = TopicResult::default().with_topic_name(topic.topic_name.clone());
-                    let result = delete(&call, &group, &topic.topic_name).await.map(|id| deleted.topic_id = id);
+                    let result =
+                        delete(&call, &group, &topic.topic_name).await.map(|id| deleted.topic_id = id);
                     (deleted.error_code, deleted.error_message) = admin::status(&mut call, result);
                     response.responses.push(deleted);
                 }
             }
-            Err(error) => (response.error_code, response.error_message) = admin::status(&mut call, Err(error)),
+            Err(error) => {
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+            }
         }
         call.respond(&response)
     }
@@ -34,7 +38,9 @@ impl Handler for DeleteShareGroupOffsetsRequest {
 
 async fn check_group(call: &Call<'_>, id: &str) -> Result<GroupId, Error> {
     let (broker, context, group) = (&call.service.broker, &call.context, groups::group_id(id)?);
-    broker.authorize(context, Operation::Delete, Resource::group(id)).map_err(|denied| share::group_error(&denied))?;
+    broker
+        .authorize(context, Operation::Delete, Resource::group(id))
+        .map_err(|denied| share::group_error(&denied))?;
     // This fails for a consumer group, whose offsets must not be deleted.
     broker.describe_share_group(context, &group).await.map_err(|error| share::group_error(&error))?;
     broker.check_share_group_empty(context, &group).await.map_err(|error| share::group_error(&error))?;
@@ -46,5 +52,9 @@ async fn delete(call: &Call<'_>, group: &GroupId, topic: &str) -> Result<Uuid, E
     let broker = &call.service.broker;
     let delete = DeleteOffsets { group: group.clone(), topic: ids::topic(topic)?, partitions: Vec::new() };
     broker.delete_offsets(&call.context, delete).await.map_err(|error| share::group_error(&error))?;
-    Ok(broker.routes().topics.get(topic).map_or(Uuid::nil(), |route| ids::topic_uuid(broker.cluster(), route.id)))
+    Ok(broker
+        .routes()
+        .topics
+        .get(topic)
+        .map_or(Uuid::nil(), |route| ids::topic_uuid(broker.cluster(), route.id)))
 }

@@ -54,8 +54,11 @@ async fn describe(call: &Call<'_>, request: &RequestedGroup) -> Result<Offsets, 
     let (broker, id) = (&call.service.broker, groups::group_id(&request.group_id)?);
     let permit = |topic: &str| broker.authorize(&call.context, Operation::Describe, Resource::topic(topic));
     let mut known = Offsets::new();
-    for stats in broker.queue_stats(&call.context, &id, None).await.map_err(|error| share::group_error(&error))? {
-        let position = stats.summary.map(|summary| (summary.start.get() as i64, summary.depth.total() as i64));
+    for stats in
+        broker.queue_stats(&call.context, &id, None).await.map_err(|error| share::group_error(&error))?
+    {
+        let position =
+            stats.summary.map(|summary| (summary.start.get() as i64, summary.depth.total() as i64));
         let position = position.map_err(|failure| Scope::Read.failure(failure));
         known.entry(stats.topic.to_string()).or_default().insert(stats.partition.get() as i32, position);
     }
@@ -67,8 +70,13 @@ async fn describe(call: &Call<'_>, request: &RequestedGroup) -> Result<Offsets, 
     for topic in topics {
         let name = groups::topic_name(&topic.topic_name);
         let permitted = permit(&name).map_err(|denied| Scope::Read.error(&denied));
-        let position = |index: &i32| known.get(&name).and_then(|of| of.get(index)).cloned().unwrap_or(Ok(UNKNOWN));
-        let partitions: Vec<_> = topic.partitions.iter().map(|index| (*index, permitted.clone().and_then(|()| position(index)))).collect();
+        let position =
+            |index: &i32| known.get(&name).and_then(|of| of.get(index)).cloned().unwrap_or(Ok(UNKNOWN));
+        let partitions: Vec<_> = topic
+            .partitions
+            .iter()
+            .map(|index| (*index, permitted.clone().and_then(|()| position(index))))
+            .collect();
         offsets.entry(name).or_default().extend(partitions);
     }
     Ok(offsets)

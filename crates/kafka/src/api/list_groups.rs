@@ -35,7 +35,9 @@ async fn list(call: &Call<'_>, with_share_groups: bool) -> Result<Vec<Listed>, E
     let broker = &call.service.broker;
     let mut groups = broker.list_kafka_groups(&call.context).await?;
     if with_share_groups {
-        groups.extend(broker.list_share_groups(&call.context).await.map_err(|error| share::group_error(&error))?);
+        groups.extend(
+            broker.list_share_groups(&call.context).await.map_err(|error| share::group_error(&error))?,
+        );
     }
     Ok(groups)
 }

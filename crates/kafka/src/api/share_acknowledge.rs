@@ -29,7 +29,8 @@ const PARTITION: &[Field] =
 const EMPTY_LISTS_BYTES: usize = 3;
 
 pub(super) fn decode(body: &mut Bytes, version: i16) -> Decoded {
-    let (request, [_is_renewal]) = share::decode::<ShareAcknowledgeRequest, 1>(body, version, size_of::<i32>())?;
+    let (request, [_is_renewal]) =
+        share::decode::<ShareAcknowledgeRequest, 1>(body, version, size_of::<i32>())?;
     Ok(Box::new(request))
 }
 
@@ -48,7 +49,11 @@ impl Handler for ShareAcknowledgeRequest {
                 (partition.error_code, partition.error_message) = admin::status(&mut call, result);
                 partition
             });
-            topics.push(ShareAcknowledgeTopicResponse::default().with_topic_id(topic).with_partitions(partitions.collect()));
+            topics.push(
+                ShareAcknowledgeTopicResponse::default()
+                    .with_topic_id(topic)
+                    .with_partitions(partitions.collect()),
+            );
         }
         let body = encode(response, topics, lease_ms, call.version);
         call.respond_with(body)
@@ -56,20 +61,33 @@ impl Handler for ShareAcknowledgeRequest {
 }
 
 /// Returns the lease duration, and the result of each listed partition.
-async fn acknowledge(call: &Call<'_>, request: &ShareAcknowledgeRequest) -> Result<(u64, BTreeMap<Key, Result<(), Error>>), Error> {
+async fn acknowledge(
+    call: &Call<'_>,
+    request: &ShareAcknowledgeRequest,
+) -> Result<(u64, BTreeMap<Key, Result<(), Error>>), Error> {
     let epoch = request.share_session_epoch;
     if epoch == share::OPEN {
         return Err(Error::new(Code::InvalidShareSessionEpoch, "only a fetch can open a share session"));
     }
-    let identity = Identity { group: request.group_id.as_ref().map(|id| id.as_str()), member: request.member_id.as_deref(), epoch };
+    let identity = Identity {
+        group: request.group_id.as_ref().map(|id| id.as_str()),
+        member: request.member_id.as_deref(),
+        epoch,
+    };
     let mut slot = call.share_session.lock().await;
     let session = Session::select(call, &mut slot, &identity).await?;
     let (mut results, mut acknowledgements) = (BTreeMap::new(), Vec::new());
     for topic in &request.topics {
         for partition in &topic.partitions {
-            let (key, batches) = ((topic.topic_id, partition.partition_index), partition.acknowledgement_batches.iter());
+            let (key, batches) =
+                ((topic.topic_id, partition.partition_index), partition.acknowledgement_batches.iter());
             results.insert(key, Ok(()));
-            acknowledgements.push((key, batches.map(|batch| (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..])).collect()));
+            acknowledgements.push((
+                key,
+                batches
+                    .map(|batch| (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..]))
+                    .collect(),
+            ));
         }
     }
     results.extend(session.acknowledge(call, acknowledgements, epoch == share::CLOSE).await);
@@ -81,7 +99,12 @@ async fn acknowledge(call: &Call<'_>, request: &ShareAcknowledgeRequest) -> Resu
 }
 
 /// Version 2 has the lease duration before the topics.
-fn encode(head: ShareAcknowledgeResponse, topics: Vec<ShareAcknowledgeTopicResponse>, lease_ms: u64, version: i16) -> Result<Output, ConnectionError> {
+fn encode(
+    head: ShareAcknowledgeResponse,
+    topics: Vec<ShareAcknowledgeTopicResponse>,
+    lease_ms: u64,
+    version: i16,
+) -> Result<Output, ConnectionError> {
     let head_bytes = Output::encoded(&head, share::BASE_VERSION)?.tail.len() - EMPTY_LISTS_BYTES;
     let mut output = Output::encoded(&head.with_responses(topics), share::BASE_VERSION)?;
     if version > share::BASE_VERSION {

@@ -13,7 +13,9 @@ use bytes::{BufMut, Bytes};
 use flotilla_broker::queue::Room;
 use flotilla_broker::queue::share::{Acquired, SharePartition};
 use flotilla_types::record::kafka;
-use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData, ShareFetchableTopicResponse};
+use kafka_protocol::messages::share_fetch_response::{
+    AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
+};
 use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,11 +67,19 @@ impl Handler for ShareFetch {
             Ok((lease_ms, partitions)) => {
                 response.acquisition_lock_timeout_ms = lease_ms as i32;
                 for (topic, partitions) in share::by_topic(partitions) {
-                    let partitions = partitions.into_iter().map(|(index, fetched)| encode_partition(&mut call, index, fetched));
-                    response.responses.push(ShareFetchableTopicResponse::default().with_topic_id(topic).with_partitions(partitions.collect()));
+                    let partitions = partitions
+                        .into_iter()
+                        .map(|(index, fetched)| encode_partition(&mut call, index, fetched));
+                    response.responses.push(
+                        ShareFetchableTopicResponse::default()
+                            .with_topic_id(topic)
+                            .with_partitions(partitions.collect()),
+                    );
                 }
             }
-            Err(error) => (response.error_code, response.error_message) = admin::status(&mut call, Err(error)),
+            Err(error) => {
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+            }
         }
         response.throttle_time_ms = call.throttle_ms();
         let mut body = Output::encoded(&response, share::BASE_VERSION);
@@ -88,28 +98,44 @@ impl ShareFetch {
         let (request, epoch) = (&self.request, self.request.share_session_epoch);
         let acknowledgements = self.acknowledgements();
         if epoch == share::OPEN && acknowledgements.iter().any(|(_, batches)| !batches.is_empty()) {
-            return Err(Error::new(Code::InvalidRequest, "a request that opens a session cannot acknowledge records"));
+            return Err(Error::new(
+                Code::InvalidRequest,
+                "a request that opens a session cannot acknowledge records",
+            ));
         }
-        let identity = Identity { group: request.group_id.as_ref().map(|id| id.as_str()), member: request.member_id.as_deref(), epoch };
+        let identity = Identity {
+            group: request.group_id.as_ref().map(|id| id.as_str()),
+            member: request.member_id.as_deref(),
+            epoch,
+        };
         let shared = call.share_session;
         let mut slot = shared.lock().await;
         let session = Session::select(call, &mut slot, &identity).await?;
         let mut results: BTreeMap<Key, Fetched> = BTreeMap::new();
         for (key, _) in &acknowledgements {
-            let added = share::partition(call, *key).and_then(|partition| session.inner.add(partition).map_err(|error| Scope::Read.error(&error)));
+            let added = share::partition(call, *key).and_then(|partition| {
+                session.inner.add(partition).map_err(|error| Scope::Read.error(&error))
+            });
             results.entry(*key).or_default().acquired = added.err().map(Err);
         }
         for (key, result) in session.acknowledge(call, acknowledgements, epoch == share::CLOSE).await {
             results.entry(key).or_default().acknowledged = Some(result);
         }
-        let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+        let forgotten = request
+            .forgotten_topics_data
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
         let forgotten: BTreeSet<Key> = forgotten.collect();
         if !forgotten.is_empty() {
             let cluster = call.service.broker.cluster();
-            session.inner.forget(&|partition: &SharePartition| forgotten.contains(&share::key(cluster, partition))).await;
+            session
+                .inner
+                .forget(&|partition: &SharePartition| forgotten.contains(&share::key(cluster, partition)))
+                .await;
         }
         if epoch != share::CLOSE && !self.is_renewal && request.max_records > 0 {
-            let bytes = (request.max_bytes.max(1) as usize).min(call.service.fetch_budget.available() / BUDGET_SHARES + 1);
+            let bytes = (request.max_bytes.max(1) as usize)
+                .min(call.service.fetch_budget.available() / BUDGET_SHARES + 1);
             let room = Room { records: request.max_records as usize, bytes };
             let (acquired, throttle) = tokio::select! {
                 biased;
@@ -119,7 +145,8 @@ impl ShareFetch {
             call.throttle = call.throttle.max(throttle);
             for (partition, result) in acquired {
                 let result = result.map_err(|failure| Scope::Read.failure(failure));
-                results.entry(share::key(call.service.broker.cluster(), &partition)).or_default().acquired = Some(result);
+                results.entry(share::key(call.service.broker.cluster(), &partition)).or_default().acquired =
+                    Some(result);
             }
         }
         let lease_ms = session.inner.lease_ms();
@@ -135,7 +162,8 @@ impl ShareFetch {
         for topic in &self.request.topics {
             for partition in &topic.partitions {
                 let batches = partition.acknowledgement_batches.iter();
-                let batches = batches.map(|batch| (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..]));
+                let batches = batches
+                    .map(|batch| (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..]));
                 all.push(((topic.topic_id, partition.partition_index), batches.collect()));
             }
         }
@@ -146,7 +174,8 @@ impl ShareFetch {
 fn encode_partition(call: &mut Call<'_>, index: i32, fetched: Fetched) -> PartitionData {
     let mut partition = PartitionData::default().with_partition_index(index);
     (partition.current_leader.leader_id, partition.current_leader.leader_epoch) = (-1, -1);
-    (partition.acknowledge_error_code, partition.acknowledge_error_message) = admin::status(call, fetched.acknowledged.unwrap_or(Ok(())));
+    (partition.acknowledge_error_code, partition.acknowledge_error_message) =
+        admin::status(call, fetched.acknowledged.unwrap_or(Ok(())));
     let acquired = fetched.acquired.unwrap_or_else(|| Ok(Acquired::default()));
     let encoded = acquired.map(|Acquired { batches, ranges }| {
         let mut records = Vec::with_capacity(batches.iter().map(|batch| batch.weight()).sum());

@@ -10,10 +10,13 @@ use crate::guard::{Field, field};
 use crate::{admin, ids, share};
 use flotilla_broker::queue::share::ShareMember;
 use flotilla_types::{ClusterId, Resource};
-use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
+use kafka_protocol::messages::share_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
 use kafka_protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
-pub(super) const LAYOUT: &[Field] = &[field("group_ids", Array(&Text)), field("include_authorized_operations", Fixed(1))];
+pub(super) const LAYOUT: &[Field] =
+    &[field("group_ids", Array(&Text)), field("include_authorized_operations", Fixed(1))];
 
 /// Kafka's only assignor for share groups.
 const ASSIGNOR: &str = "simple";
@@ -36,13 +39,16 @@ impl Handler for ShareGroupDescribeRequest {
 
 async fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Error> {
     let (broker, id) = (&call.service.broker, groups::group_id(id)?);
-    let group = broker.describe_share_group(&call.context, &id).await.map_err(|error| share::group_error(&error))?;
+    let group =
+        broker.describe_share_group(&call.context, &id).await.map_err(|error| share::group_error(&error))?;
     Ok(DescribedGroup::default()
         .with_group_state(text(group.state))
         .with_group_epoch(group.epoch)
         .with_assignment_epoch(group.epoch)
         .with_assignor_name(text(ASSIGNOR))
-        .with_members(group.members.into_iter().map(|member| describe_member(broker.cluster(), member)).collect()))
+        .with_members(
+            group.members.into_iter().map(|member| describe_member(broker.cluster(), member)).collect(),
+        ))
 }
 
 fn describe_member(cluster: ClusterId, member: ShareMember) -> Member {

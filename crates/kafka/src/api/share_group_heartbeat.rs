@@ -30,15 +30,20 @@ impl Handler for ShareGroupHeartbeatRequest {
     }
 }
 
-async fn heartbeat(call: &Call<'_>, request: &ShareGroupHeartbeatRequest) -> Result<ShareGroupHeartbeatResponse, Error> {
+async fn heartbeat(
+    call: &Call<'_>,
+    request: &ShareGroupHeartbeatRequest,
+) -> Result<ShareGroupHeartbeatResponse, Error> {
     // A topic with an invalid name cannot exist. Metadata reports the name to the client.
     let names = request.subscribed_topic_names.as_ref();
     let heartbeat = ShareHeartbeat {
-        group: groups::group_id(&request.group_id).map_err(|error| error.replace(Code::InvalidGroupId, Code::InvalidRequest))?,
+        group: groups::group_id(&request.group_id)
+            .map_err(|error| error.replace(Code::InvalidGroupId, Code::InvalidRequest))?,
         member: share::member_id(&request.member_id)?,
         epoch: request.member_epoch,
         client_id: str::to_owned(call.client_id),
-        topics: names.map(|names| names.iter().filter_map(|name| TopicName::new(name.as_str()).ok()).collect()),
+        topics: names
+            .map(|names| names.iter().filter_map(|name| TopicName::new(name.as_str()).ok()).collect()),
     };
     let broker = &call.service.broker;
     let response = broker.share_heartbeat(&call.context, heartbeat).await.map_err(heartbeat_error)?;
@@ -64,7 +69,8 @@ fn heartbeat_error(error: HeartbeatError) -> Error {
         HeartbeatError::Full => Code::GroupMaxSizeReached,
         // The topic was deleted during the request. Clients do not expect its code here.
         HeartbeatError::Queue(error) => {
-            return share::group_error(error).replace(Code::UnknownTopicOrPartition, Code::CoordinatorNotAvailable);
+            return share::group_error(error)
+                .replace(Code::UnknownTopicOrPartition, Code::CoordinatorNotAvailable);
         }
     };
     Error::new(code, error.to_string())

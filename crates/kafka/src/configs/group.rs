@@ -26,7 +26,11 @@ pub(crate) async fn describe(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, 
     Ok(entries.collect())
 }
 
-pub(super) async fn alter(call: &Call<'_>, alteration: &Alteration<'_>, changes: &[(&str, Change<'_>)]) -> Result<(), Error> {
+pub(super) async fn alter(
+    call: &Call<'_>,
+    alteration: &Alteration<'_>,
+    changes: &[(&str, Change<'_>)],
+) -> Result<(), Error> {
     let values = changes.iter().map(|(name, change)| match change {
         Change::Set(value) => Ok(((*name).to_owned(), Some((*value).to_owned()))),
         Change::Delete => Ok(((*name).to_owned(), None)),
@@ -42,5 +46,9 @@ pub(super) async fn alter(call: &Call<'_>, alteration: &Alteration<'_>, changes:
 }
 
 fn config_error(error: &impl Describe) -> Error {
-    if error.describe().reason == Reason::PermissionDenied { share::group_error(error) } else { admin::error(error, Code::InvalidConfig) }
+    if error.describe().reason == Reason::PermissionDenied {
+        share::group_error(error)
+    } else {
+        admin::error(error, Code::InvalidConfig)
+    }
 }

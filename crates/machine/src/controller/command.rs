@@ -12,8 +12,8 @@ use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
 use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
-    ClusterId, GroupId, LogIndex, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
-    TokenHash, TokenId, TopicId, TopicName,
+    ClusterId, GroupId, LogIndex, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId,
+    TimestampMs, TokenHash, TokenId, TopicId, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -178,9 +178,19 @@ pub enum Command {
         revoked: KafkaOperations,
     },
     /// Creates a schedule that is first due at `next`, or paused. A repeat with the same `request` succeeds.
-    CreateSchedule { name: String, definition: Arc<ScheduleDefinition>, next: Option<TimestampMs>, request: u128 },
+    CreateSchedule {
+        name: String,
+        definition: Arc<ScheduleDefinition>,
+        next: Option<TimestampMs>,
+        request: u128,
+    },
     /// Records a run, a pause or a resumption. Refused unless `created` and `next` are still the schedule's.
-    SetScheduleProgress { name: String, created: LogIndex, next: Option<TimestampMs>, progress: ScheduleProgress },
+    SetScheduleProgress {
+        name: String,
+        created: LogIndex,
+        next: Option<TimestampMs>,
+        progress: ScheduleProgress,
+    },
     /// Deletes the schedule that this entry created.
     DeleteSchedule { created: LogIndex },
     /// Sets or removes some Kafka configs of a share group. Only the broker interprets them.

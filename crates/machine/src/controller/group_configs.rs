@@ -32,7 +32,10 @@ impl GroupConfigs {
                 row::delete(changes, RowKind::GroupConfigs, group.as_str().as_bytes());
             }
         } else if self.0.len() >= CONFIGURED_GROUPS_MAX && !self.0.contains_key(group) {
-            return Err(Refusal::LimitReached { what: "groups with configs", limit: CONFIGURED_GROUPS_MAX as u64 });
+            return Err(Refusal::LimitReached {
+                what: "groups with configs",
+                limit: CONFIGURED_GROUPS_MAX as u64,
+            });
         } else {
             row::put(changes, RowKind::GroupConfigs, group.as_str().as_bytes(), &configs);
             self.0.insert(group.clone(), configs);

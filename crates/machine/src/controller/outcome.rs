@@ -192,7 +192,9 @@ impl Describe for Refusal {
             | Self::SubjectUnknown { .. }
             | Self::VersionUnknown { .. }
             | Self::TokenUnknown { .. } => Reason::NotFound,
-            Self::TopicExists { .. } | Self::TokenExists { .. } | Self::ScheduleExists { .. } => Reason::AlreadyExists,
+            Self::TopicExists { .. } | Self::TokenExists { .. } | Self::ScheduleExists { .. } => {
+                Reason::AlreadyExists
+            }
         };
         let failure = Failure::new(reason, self.to_string());
         match self {

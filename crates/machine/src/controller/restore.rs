@@ -48,9 +48,30 @@ impl Controller {
         // The caller stores the whole state as a snapshot.
         let changes = &mut ChangeSet::default();
         self.skip_ids(at, changes);
-        let Self { head, topics, features, settings, coordinators, access, schemas, schedules, group_configs, .. } =
-            std::mem::take(self);
-        *self = Self { head, topics, features, settings, coordinators, access, schemas, schedules, group_configs, ..Self::default() };
+        let Self {
+            head,
+            topics,
+            features,
+            settings,
+            coordinators,
+            access,
+            schemas,
+            schedules,
+            group_configs,
+            ..
+        } = std::mem::take(self);
+        *self = Self {
+            head,
+            topics,
+            features,
+            settings,
+            coordinators,
+            access,
+            schemas,
+            schedules,
+            group_configs,
+            ..Self::default()
+        };
         self.nodes.register(&cluster.node, cluster.store, changes)?;
         let shards: Vec<ShardId> = self.placements().map(|(shard, _)| shard).collect();
         for shard in shards {

@@ -127,7 +127,10 @@ impl Schedules {
         let name = row.id_text()?;
         if row.kind == RowKind::Schedule {
             let (definition, (created, request)) = row.value()?;
-            self.0.insert(name, Schedule { definition, created, request, progress: ScheduleProgress::default() });
+            self.0.insert(
+                name,
+                Schedule { definition, created, request, progress: ScheduleProgress::default() },
+            );
         } else {
             let unknown = || Broken::new(format!("state row refers to unknown schedule {name}"));
             self.0.get_mut(&name).ok_or_else(unknown)?.progress = row.value()?;

@@ -267,7 +267,9 @@ impl Command {
             Self::Skip { group, filter_hash, ranges, now } => {
                 put!(out, kind::SKIP, group, filter_hash, ranges, now);
             }
-            Self::Cancel { group, created, ranges, now } => put!(out, kind::CANCEL, group, created, ranges, now),
+            Self::Cancel { group, created, ranges, now } => {
+                put!(out, kind::CANCEL, group, created, ranges, now)
+            }
             Self::CreateAt { group, settings, policy, paused_until, start, now } => {
                 put!(out, kind::CREATE_AT, group, settings, policy, paused_until, start, now);
             }

@@ -2,7 +2,8 @@
 
 use super::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
-use flotilla_types::{Rate, Share};
+use flotilla_types::text::abbreviate;
+use flotilla_types::{Rate, Selector, Share};
 
 /// Validates a rate limit.
 pub fn rate_from_wire(wire: v1::Rate) -> Result<Rate, Invalid> {
@@ -22,4 +23,15 @@ pub fn rate_to_wire(rate: Rate) -> v1::Rate {
 pub fn share_from_wire(percent: f64) -> Result<Share, Invalid> {
     Share::from_percent(percent)
         .map_err(|error| Invalid::new("group.canary_percent", format!("is {percent:?}, {error}")))
+}
+
+/// Parses a selector. An empty text stands for none.
+pub fn selector_from_wire(field: &'static str, text: &str) -> Result<Option<Selector>, Invalid> {
+    let invalid = |error| Invalid::new(field, format!("is {:?}, {error}", abbreviate(text, 80)));
+    (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+}
+
+/// The inverse of [`selector_from_wire`].
+pub fn selector_to_wire(selector: Option<&Selector>) -> String {
+    selector.map(ToString::to_string).unwrap_or_default()
 }

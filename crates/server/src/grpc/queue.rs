@@ -1,7 +1,8 @@
-//! `flotilla.v1.Queue`: records for the workers of queue groups, their settlements, and dead letters.
+//! `flotilla.v1.Queue`: records for the workers of queue groups, their settlements, dead letters and schedules.
 
 pub(super) mod groups;
 mod receive;
+mod schedules;
 pub(super) mod wire;
 
 use crate::grpc::Api;
@@ -9,7 +10,9 @@ use crate::grpc::call::Changes;
 use crate::grpc::size;
 use crate::shutdown::Phase;
 use flotilla_broker::Context;
+use flotilla_broker::admin;
 use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement, check_settlement_count};
+use flotilla_broker::schedules::ScheduleChange;
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;
@@ -113,6 +116,75 @@ impl Queue for Api {
             Ok::<_, Error>(v1::StatsResponse { partitions })
         };
         self.calls.unary("Stats", &context, Changes::Nothing, work).await
+    }
+
+    async fn cancel(
+        &self,
+        request: Request<v1::CancelRequest>,
+    ) -> Result<Response<v1::CancelResponse>, Status> {
+        let (context, cancel) = self.calls.accept("Cancel", request, wire::cancel)?;
+        let work = async { self.broker.cancel_records(&context, &cancel).await.map(wire::cancelled_to_wire) };
+        self.calls.unary("Cancel", &context, Changes::State, work).await
+    }
+
+    async fn create_schedule(
+        &self,
+        request: Request<v1::CreateScheduleRequest>,
+    ) -> Result<Response<v1::Schedule>, Status> {
+        let (context, (spec, validate_only)) =
+            self.calls.accept("CreateSchedule", request, schedules::creation)?;
+        let work = async {
+            self.broker.create_schedule(&context, &spec, validate_only).await.map(schedules::to_wire)
+        };
+        self.calls.unary("CreateSchedule", &context, Changes::State, work).await
+    }
+
+    async fn list_schedules(
+        &self,
+        request: Request<v1::ListSchedulesRequest>,
+    ) -> Result<Response<v1::ListSchedulesResponse>, Status> {
+        let (context, (topic, after)) = self.calls.accept("ListSchedules", request, schedules::listing)?;
+        let work = async {
+            let all = self.broker.list_schedules(&context).await?;
+            Ok::<_, admin::Error>(schedules::page(all, topic.as_ref(), &after))
+        };
+        self.calls.unary("ListSchedules", &context, Changes::Nothing, work).await
+    }
+
+    async fn pause_schedule(
+        &self,
+        request: Request<v1::PauseScheduleRequest>,
+    ) -> Result<Response<v1::Schedule>, Status> {
+        let (context, wire) = self.calls.accept("PauseSchedule", request, Ok::<_, Invalid>)?;
+        let change = if wire.paused { ScheduleChange::Pause } else { ScheduleChange::Resume };
+        let work =
+            async { self.broker.change_schedule(&context, &wire.name, change).await.map(schedules::to_wire) };
+        self.calls.unary("PauseSchedule", &context, Changes::State, work).await
+    }
+
+    async fn run_schedule(
+        &self,
+        request: Request<v1::RunScheduleRequest>,
+    ) -> Result<Response<v1::RunScheduleResponse>, Status> {
+        let (context, wire) = self.calls.accept("RunSchedule", request, Ok::<_, Invalid>)?;
+        let work = async {
+            let sent = self.broker.run_schedule(&context, &wire.name).await?;
+            let (partition, offset) = (sent.partition.get() as i32, sent.offset.get() as i64);
+            Ok::<_, admin::Error>(v1::RunScheduleResponse { partition, offset })
+        };
+        self.calls.unary("RunSchedule", &context, Changes::State, work).await
+    }
+
+    async fn delete_schedule(
+        &self,
+        request: Request<v1::DeleteScheduleRequest>,
+    ) -> Result<Response<v1::DeleteScheduleResponse>, Status> {
+        let (context, wire) = self.calls.accept("DeleteSchedule", request, Ok::<_, Invalid>)?;
+        let work = async {
+            self.broker.change_schedule(&context, &wire.name, ScheduleChange::Delete).await?;
+            Ok::<_, admin::Error>(v1::DeleteScheduleResponse {})
+        };
+        self.calls.unary("DeleteSchedule", &context, Changes::State, work).await
     }
 }
 

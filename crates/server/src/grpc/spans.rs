@@ -42,7 +42,8 @@ fn service(call: &str) -> &'static str {
         "InitProducer" | "AddToTransaction" | "EndTransaction" | "ListTransactions" | "GetTransaction"
         | "AbortTransaction" => "flotilla.v1.Transactions",
         "Receive" | "Pull" | "Settle" | "ListDeadLetters" | "ReplayDeadLetters" | "PurgeDeadLetters"
-        | "Stats" => "flotilla.v1.Queue",
+        | "Stats" | "Cancel" | "CreateSchedule" | "ListSchedules" | "PauseSchedule" | "RunSchedule"
+        | "DeleteSchedule" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
         | "CheckTopicUsage" | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess"
         | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas"

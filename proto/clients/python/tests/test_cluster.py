@@ -261,6 +261,39 @@ def test_queue_administration(client: fc.Client, api: Api) -> None:
     api.run(body)
 
 
+@each_api
+def test_priorities_cancellation_and_schedules(client: fc.Client, api: Api) -> None:
+    topic = f"ranked-{api.is_async}"
+    client.create_topic(topic, partitions=1)
+    with client.producer() as producer:
+        receipts = [producer.send(topic, key, key=key).result() for key in "abc"]
+
+    async def body(other: Any) -> None:
+        group = await done(other.configure_queue_group(topic, group=topic, priority_by="header:priority", fair_by="key"))
+        assert (group.priority_by, group.fair_by, group.max_in_flight_per_tenant) == ("header:priority", "key", None)
+        selections: list[dict[str, Any]] = [
+            {"key": "a"},
+            {"positions": receipts[:2]},
+            {"filter": 'key == "a"'},
+            {"positions": []},
+        ]
+        assert [(await done(other.cancel_jobs(topic, group=topic, **one))).cancelled for one in selections] == [1, 1, 0, 0]
+        with pytest.raises(fc.InvalidArgumentError, match="position 3"):
+            await done(other.create_schedule(topic, topic, cron="0 24 * * *"))
+        schedule = await done(other.create_schedule(topic, topic, "urgent", every=86_400, headers={"priority": "9"}))
+        assert (len(schedule.next_times), await done(other.list_schedules(topic))) == (3, [schedule])
+        assert (await done(other.pause_schedule(topic))).paused and not (await done(other.resume_schedule(topic))).paused
+        assert await done(other.run_schedule(topic)) == (0, 3)
+        await done(other.delete_schedule(topic))
+        with pytest.raises(fc.NotFoundError):
+            await done(other.run_schedule(topic))
+        handled: list[fc.Job] = []
+        await done(other.work(topic, group=topic, handler=handled.append, until_empty=True))
+        assert [job.value for job in handled] == [b"urgent", b"c"]
+
+    api.run(body)
+
+
 def test_a_successor_fences_a_transaction(client: fc.Client) -> None:
     client.create_topic("ledger", partitions=1)
     transaction = client.transactional_producer("ledger").transaction()

@@ -1,8 +1,10 @@
 // The entry point: a connection to a cluster.
 
 import * as backlog from "./admin/backlog.js";
+import { cancel, type Cancellation } from "./admin/cancel.js";
 import * as deadLetters from "./admin/dead-letters.js";
 import * as queueGroups from "./admin/queue-groups.js";
+import * as schedules from "./admin/schedules.js";
 import * as check from "./check.js";
 import { Consumer } from "./consume/consumer.js";
 import { listOffsets } from "./consume/offsets.js";
@@ -11,11 +13,13 @@ import { bootstrap } from "./net/bootstrap.js";
 import { loadSettings, type Settings } from "./net/settings.js";
 import type {
   CallOptions,
+  CancelOptions,
   ClientOptions,
   ConsumerOptions,
   CreateTopicOptions,
   DeleteTopicOptions,
   ListDeadLettersOptions,
+  ListSchedulesOptions,
   ProducerOptions,
   PurgeOptions,
   QueueDepthOptions,
@@ -23,6 +27,7 @@ import type {
   ReaderOptions,
   ReceiverOptions,
   ReplayOptions,
+  ScheduleOptions,
   TopicOptions,
   TransactionalProducerOptions,
   WorkerOptions,
@@ -155,6 +160,41 @@ export class Client {
   /** Permanently deletes dead letters. */
   purgeDeadLetters(topic: string, options: PurgeOptions): Promise<deadLetters.DeadLetterResult> {
     return deadLetters.purge(this.#session.transport, topic, options);
+  }
+
+  /** Settles jobs without a delivery and without a dead letter, unless a worker holds them. */
+  cancelJobs(topic: string, options: CancelOptions): Promise<Cancellation> {
+    return cancel(this.#session.transport, topic, options);
+  }
+
+  /** Creates a schedule that produces a record to a topic whenever it is due. */
+  createSchedule(name: string, options: ScheduleOptions): Promise<schedules.Schedule> {
+    return schedules.create(this.#session.transport, name, options);
+  }
+
+  /** Returns schedules by name. */
+  listSchedules(options: ListSchedulesOptions = {}): Promise<schedules.Schedule[]> {
+    return schedules.list(this.#session.transport, options);
+  }
+
+  /** Stops a schedule from producing records. */
+  pauseSchedule(name: string, options: CallOptions = {}): Promise<schedules.Schedule> {
+    return schedules.setPaused(this.#session.transport, name, true, options);
+  }
+
+  /** Resumes a schedule. The times that passed while it was paused are skipped. */
+  resumeSchedule(name: string, options: CallOptions = {}): Promise<schedules.Schedule> {
+    return schedules.setPaused(this.#session.transport, name, false, options);
+  }
+
+  /** Produces a schedule's record now, in addition to its regular times. */
+  runSchedule(name: string, options: CallOptions = {}): Promise<{ partition: number; offset: bigint }> {
+    return schedules.run(this.#session.transport, name, options);
+  }
+
+  /** Deletes a schedule. Its records remain. */
+  deleteSchedule(name: string, options: CallOptions = {}): Promise<void> {
+    return schedules.remove(this.#session.transport, name, options);
   }
 
   createTopic(topic: string, options: CreateTopicOptions = {}): Promise<topics.Topic> {

@@ -1,8 +1,10 @@
 // The public API. Only this module and testing.ts can be imported from outside the package.
 
 export type { GroupLag, JobCounts, PartitionLag, QueueDepth } from "./admin/backlog.js";
+export type { Cancellation } from "./admin/cancel.js";
 export type { DeadLetter, DeadLetterResult } from "./admin/dead-letters.js";
 export type { QueueGroup } from "./admin/queue-groups.js";
+export type { Schedule } from "./admin/schedules.js";
 export { type Client, connect } from "./client.js";
 export type { Consumer } from "./consume/consumer.js";
 export type { Reader } from "./consume/reader.js";

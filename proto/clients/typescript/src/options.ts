@@ -252,6 +252,45 @@ export interface QueueGroupOptions extends CallOptions {
   maxRate?: ({ readonly records: number; readonly periodMs: number } | null) | undefined;
   /** The share of the jobs that canary workers receive, from 0 to 100. `null` removes it. */
   canaryPercent?: (number | null) | undefined;
+  /** The header with a job's priority, such as `header:priority`. 9 is first, 0 is last, and the default is 4. */
+  priorityBy?: (`header:${string}` | null) | undefined;
+  /** What identifies a job's tenant. The tenant with the fewest leases is served first. `null` removes it. */
+  fairBy?: ("key" | `header:${string}` | null) | undefined;
+  /** The limit of one tenant's leased jobs in each partition. Requires `fairBy`. `null` removes it. */
+  maxInFlightPerTenant?: (number | null) | undefined;
+}
+
+/** Pass exactly one of `key`, `filter` and `positions`. */
+export interface CancelOptions extends CallOptions {
+  group: string;
+  key?: Data | undefined;
+  /** An expression such as `headers.tenant == "acme"`. */
+  filter?: string | undefined;
+  /** At most 10,000, such as the receipts of `send`. */
+  positions?: readonly { readonly partition: number; readonly offset: bigint }[] | undefined;
+  /** Only counts the jobs. */
+  dryRun?: boolean | undefined;
+}
+
+/** Pass either `cron` or `everyMs`. The key, the value and the headers have at most 16 KiB together. */
+export interface ScheduleOptions extends CallOptions, Pick<RecordOptions, "key" | "headers"> {
+  topic: string;
+  /** Minute, hour, day of month, month and day of week, such as `0 3 * * *`. */
+  cron?: string | undefined;
+  /** The IANA time zone of `cron`. Default `UTC`. */
+  zone?: string | undefined;
+  /** A fixed interval, from 1 s to 366 days. */
+  everyMs?: number | undefined;
+  value?: (Data | null) | undefined;
+  /** Default: the partition of the key, or else of the name. */
+  partition?: number | undefined;
+  /** Only validates the schedule, and returns it with its next times. */
+  dryRun?: boolean | undefined;
+}
+
+export interface ListSchedulesOptions extends CallOptions {
+  /** Default: all topics that the caller may describe. */
+  topic?: string | undefined;
 }
 
 export interface DeadLetterSelection extends CallOptions {

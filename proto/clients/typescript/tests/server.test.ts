@@ -85,6 +85,35 @@ describe("a node from the fixture", { concurrency: true, skip }, () => {
     assert.deepEqual(await client.describeQueueGroup(group), { ...created, ...changes, topics: [group, "policy-out"] });
   });
 
+  test("jobs are ranked, cancelled and scheduled", async () => {
+    const group = "ranked";
+    await fill(group, ["plain"]);
+    const settings = { priorityBy: "header:priority", fairBy: "key", maxInFlightPerTenant: 2 } as const;
+    const created = await client.configureQueueGroup(group, { group, ...settings });
+    assert.deepEqual(created, { ...created, ...settings });
+    const producer = client.producer();
+    const receipt = await producer.send(group, "by position");
+    await producer.send(group, "by key", { key: "a" });
+    for (const selection of [{ key: "a" }, { positions: [receipt] }]) {
+      assert.equal((await client.cancelJobs(group, { group, ...selection })).cancelled, 1);
+    }
+    assert.equal((await client.cancelJobs(group, { group, filter: 'key == "a"' })).cancelled, 0);
+    await assert.rejects(client.createSchedule(group, { topic: group, cron: "0 24 * * *" }), /position 3/);
+    const options = { topic: group, everyMs: 86_400_000, value: "urgent", headers: { priority: "9" } };
+    const schedule = await client.createSchedule(group, options);
+    assert.deepEqual([schedule.nextTimes.length, await client.listSchedules({ topic: group })], [3, [schedule]]);
+    assert.deepEqual(
+      [(await client.pauseSchedule(group)).paused, (await client.resumeSchedule(group)).paused],
+      [true, false],
+    );
+    assert.deepEqual(await client.runSchedule(group), { partition: 0, offset: 3n });
+    await client.deleteSchedule(group);
+    await assert.rejects(client.runSchedule(group), { name: "NotFoundError" });
+    const values: string[] = [];
+    await client.work(group, { group, handler: (job) => values.push(String(job.value)), untilEmpty: true });
+    assert.deepEqual(values, ["urgent", "plain"]);
+  });
+
   test("a receiver settles each job once, and releases the rest on close", async () => {
     const group = "batch";
     await fill(group, ["ack", "retry", "release", "extend", "expire"]);

@@ -228,12 +228,20 @@ impl Archiver {
     }
 
     /// A schedule whose name is in use is left out, as when the original topic still exists.
-    async fn restore_schedules(&self, schedules: Vec<(String, Schedule)>, topic: TopicId, request: u128) -> Result<(), Error> {
+    async fn restore_schedules(
+        &self,
+        schedules: Vec<(String, Schedule)>,
+        topic: TopicId,
+        request: u128,
+    ) -> Result<(), Error> {
         for (name, Schedule { definition, progress, .. }) in schedules {
             let definition = Arc::new(ScheduleDefinition { topic, ..(*definition).clone() });
-            let create = Command::CreateSchedule { name: name.clone(), definition, next: progress.next, request };
+            let create =
+                Command::CreateSchedule { name: name.clone(), definition, next: progress.next, request };
             match self.core.command(create).await {
-                Err(control::Error::Rules(refusal)) => tracing::warn!(schedule = name, %refusal, "a schedule was not restored"),
+                Err(control::Error::Rules(refusal)) => {
+                    tracing::warn!(schedule = name, %refusal, "a schedule was not restored")
+                }
                 result => drop(result?),
             }
         }

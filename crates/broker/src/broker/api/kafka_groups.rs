@@ -132,7 +132,9 @@ impl Broker {
     pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
         let result = match self.permit_kafka_group(context, Operation::Delete, id) {
             Ok(()) => match self.groups.delete_kafka_group(context, id).await {
-                Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => self.delete_share_group(context, id).await,
+                Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => {
+                    self.delete_share_group(context, id).await
+                }
                 result => result,
             },
             Err(error) => Err(error),

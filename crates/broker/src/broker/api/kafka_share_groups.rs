@@ -6,7 +6,10 @@ use crate::broker::needs::{group, topic};
 use crate::context::Context;
 use crate::groups::classic::Listed;
 use crate::groups::{ListGroups, OffsetCommit, Seek, SeekTo, Seeked};
-use crate::queue::share::{GroupConfig, GroupConfigEdit, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember, ShareSession};
+use crate::queue::share::{
+    GroupConfig, GroupConfigEdit, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember,
+    ShareSession,
+};
 use crate::queue::{Error, QueueGroup};
 use flotilla_machine::queue::Refusal;
 use flotilla_types::{FeatureLevel, GroupId, MemberId, Operation, Resource, TopicName};
@@ -29,9 +32,15 @@ pub struct ShareGroup {
 impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group, and `describe` on the topics that it names.
     #[crate::boxed]
-    pub async fn share_heartbeat(&self, context: &Context, request: ShareHeartbeat) -> Result<ShareHeartbeatResponse, HeartbeatError> {
+    pub async fn share_heartbeat(
+        &self,
+        context: &Context,
+        request: ShareHeartbeat,
+    ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
         let topics = request.topics.iter().flatten().map(|name| topic(Operation::Describe, name));
-        self.core.permit(context, [group(Operation::Read, &request.group)].into_iter().chain(topics)).map_err(Error::from)?;
+        self.core
+            .permit(context, [group(Operation::Read, &request.group)].into_iter().chain(topics))
+            .map_err(Error::from)?;
         self.shares.heartbeat(context, request).await
     }
 
@@ -71,7 +80,12 @@ impl Broker {
                     && let Ok((_, members)) = self.shares.members(&queue.group)
                 {
                     let state = state(queue.is_used || !members.is_empty());
-                    listed.push(Listed { id: queue.group, group_type: SHARE, state, protocol_type: SHARE.to_owned() });
+                    listed.push(Listed {
+                        id: queue.group,
+                        group_type: SHARE,
+                        state,
+                        protocol_type: SHARE.to_owned(),
+                    });
                 }
             }
             if page.next_page_token.is_empty() {
@@ -84,8 +98,14 @@ impl Broker {
 
     /// Moves the first unsettled offsets of a group without workers. A missing group is created.
     #[crate::boxed]
-    pub async fn alter_share_offsets(&self, context: &Context, id: &GroupId, offsets: Vec<OffsetCommit>) -> Result<Seeked, Error> {
-        let names: BTreeSet<TopicName> = offsets.iter().filter_map(|offset| TopicName::new(&offset.topic).ok()).collect();
+    pub async fn alter_share_offsets(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        offsets: Vec<OffsetCommit>,
+    ) -> Result<Seeked, Error> {
+        let names: BTreeSet<TopicName> =
+            offsets.iter().filter_map(|offset| TopicName::new(&offset.topic).ok()).collect();
         let topics = names.iter().map(|name| topic(Operation::Read, name));
         self.core.permit(context, [group(Operation::Alter, id)].into_iter().chain(topics))?;
         self.check_share_group_empty(context, id).await?;
@@ -93,7 +113,12 @@ impl Broker {
             return Ok(Seeked::default());
         }
         self.shares.ensure_exists(context, id, names.into_iter().collect(), None).await?;
-        let seek = Seek { group: id.clone(), partitions: Vec::new(), to: SeekTo::Offsets(offsets), validate_only: false };
+        let seek = Seek {
+            group: id.clone(),
+            partitions: Vec::new(),
+            to: SeekTo::Offsets(offsets),
+            validate_only: false,
+        };
         Ok(self.seek_group(context, seek).await?)
     }
 

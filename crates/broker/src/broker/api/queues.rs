@@ -9,8 +9,8 @@ use crate::context::Context;
 use crate::groups::{self, Holder, ListGroups};
 use crate::monitor::{LetterCounts, NODE_TIMEOUT};
 use crate::queue::{
-    Cancel, CancelPage, Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
-    QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
+    Cancel, CancelPage, Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open,
+    PartitionStats, Pull, QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
 use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
 

@@ -20,17 +20,31 @@ impl Broker {
     #[crate::boxed]
     pub async fn list_schedules(&self, context: &Context) -> Result<Vec<ScheduleInfo>, Error> {
         self.core.permit_list(context)?;
-        Ok(self.scheduler.list().await?.into_iter().filter_map(|found| self.visible_schedule(context, found)).collect())
+        Ok(self
+            .scheduler
+            .list()
+            .await?
+            .into_iter()
+            .filter_map(|found| self.visible_schedule(context, found))
+            .collect())
     }
 
     /// Pauses, resumes or deletes a schedule. Its creator needs `write` on the topic, and other principals need `alter`.
     /// Returns the schedule after the change, or as it was before its deletion.
     #[crate::boxed]
-    pub async fn change_schedule(&self, context: &Context, name: &str, change: ScheduleChange) -> Result<ScheduleInfo, Error> {
+    pub async fn change_schedule(
+        &self,
+        context: &Context,
+        name: &str,
+        change: ScheduleChange,
+    ) -> Result<ScheduleInfo, Error> {
         let found = self.find_schedule(context, name).await?;
         let may_write = self.core.may(context, Operation::Write, &Resource::topic(found.spec.topic.as_str()));
         let is_creator = found.creator == context.principal.to_string();
-        let needs = [topic(if is_creator && may_write { Operation::Write } else { Operation::Alter }, &found.spec.topic)];
+        let needs = [topic(
+            if is_creator && may_write { Operation::Write } else { Operation::Alter },
+            &found.spec.topic,
+        )];
         let result = match self.core.permit(context, needs) {
             Ok(()) => self.scheduler.change(context, &found, change).await,
             Err(denied) => Err(denied.into()),
@@ -44,7 +58,8 @@ impl Broker {
             entry.about(name).log(context, result.as_ref().err());
         }
         result?;
-        let changed = if change == ScheduleChange::Delete { found } else { self.scheduler.find(name).await? };
+        let changed =
+            if change == ScheduleChange::Delete { found } else { self.scheduler.find(name).await? };
         self.visible_schedule(context, changed).ok_or_else(|| not_found(name))
     }
 

@@ -71,7 +71,9 @@ impl QueueManager {
         let queue = self.queue_partition(shard, &group, false).await?;
         let start = queue.read_state(Queue::start)?;
         if queue.table.lock().awaits_claims(start, self.clock.monotonic()) {
-            return Err(Error::Unavailable("its new leader waits for workers to reclaim their records".to_owned()));
+            return Err(Error::Unavailable(
+                "its new leader waits for workers to reclaim their records".to_owned(),
+            ));
         }
         self.confirm_led(&queue).await?;
         let end = queue.version().end;
@@ -85,7 +87,8 @@ impl QueueManager {
         let (mut counts, mut ranges) = (Cancelled::default(), Vec::new());
         queue.read_state(|state| {
             held.extend(state.pending_offsets());
-            let capacity = if validate_only { usize::MAX } else { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) };
+            let capacity =
+                if validate_only { usize::MAX } else { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) };
             for run in &runs {
                 let parts = state.skippable(*run, &held);
                 if !parts.is_empty() && ranges.len() >= capacity.min(RUNS_MAX) {
@@ -106,7 +109,12 @@ impl QueueManager {
     }
 
     /// Returns the matching records, and the offset at which the search has ended.
-    async fn find_matches(&self, queue: &QueuePartition, target: Match, (mut from, to): Run) -> Result<(Vec<Run>, Offset), Error> {
+    async fn find_matches(
+        &self,
+        queue: &QueuePartition,
+        target: Match,
+        (mut from, to): Run,
+    ) -> Result<(Vec<Run>, Offset), Error> {
         let matches: Arc<dyn Fn(&DecodedBatch, Offset) -> bool + Send + Sync> = match target {
             Match::Offsets(offsets) => {
                 let within = offsets.into_iter().filter(|offset| (from..to).contains(offset));
@@ -117,7 +125,8 @@ impl QueueManager {
             }),
             Match::Filter(text) => {
                 let filter = self.local.filters.compile(text, self.clock.monotonic());
-                let filter = filter.map_err(|error| Error::invalid("filter", error.to_string(), "a valid filter"))?;
+                let filter =
+                    filter.map_err(|error| Error::invalid("filter", error.to_string(), "a valid filter"))?;
                 Arc::new(move |batch, offset| batch.matches(&filter, offset))
             }
         };
@@ -129,9 +138,12 @@ impl QueueManager {
             }
             let (batches, end) = self.read_records(&queue.shard, from, READ_BYTES).await?;
             let settings = queue.table.lock().settings().clone();
-            let (excluded, matches) = (self.find_excluded(settings, from, &batches).await?, Arc::clone(&matches));
+            let (excluded, matches) =
+                (self.find_excluded(settings, from, &batches).await?, Arc::clone(&matches));
             let search = move || {
-                runs_where(from, &batches, |batch, offset| offset < to && !excluded.contains(offset) && matches(batch, offset))
+                runs_where(from, &batches, |batch, offset| {
+                    offset < to && !excluded.contains(offset) && matches(batch, offset)
+                })
             };
             runs.extend(self.pool.run(search).await.map_err(|full| fetch::Error::Overloaded(full.0))?);
             from = end;
@@ -165,7 +177,8 @@ fn count(state: &Queue, (from, to): Run, parts: &[Run], held: &BTreeSet<Offset>)
     let pending_commit = held().filter(|offset| state.pending(**offset).is_some()).count() as u64;
     let leased = held().count() as u64 - pending_commit;
     let archiving = state.records_between(from, to).filter(|record| record.dead.is_some()).count() as u64;
-    let replayed = state.open_between(from, to).saturating_sub(cancelled + pending_commit + leased + archiving);
+    let replayed =
+        state.open_between(from, to).saturating_sub(cancelled + pending_commit + leased + archiving);
     Cancelled { cancelled, leased, pending_commit, replayed, archiving }
 }
 
@@ -175,5 +188,7 @@ fn too_many_ranges(queue: &QueuePartition) -> Error {
          cancellation; repeat it when the workers have caught up, or give the group a filter",
         queue.group, queue.place.topic, queue.place.partition
     );
-    Error::remote(Failure::new(Reason::QuotaExceeded, message).with("limit", AHEAD_PIECES_MAX).action(Action::Fail))
+    Error::remote(
+        Failure::new(Reason::QuotaExceeded, message).with("limit", AHEAD_PIECES_MAX).action(Action::Fail),
+    )
 }

@@ -73,7 +73,12 @@ const FIELDS: [Field; 8] = [
         get: |policy| policy.backoff.max_ms.to_string(),
         set: |policy, text| text.parse().ok().map(|value| policy.backoff.max_ms = value),
     },
-    Field { name: "share.release.backoff.mode", expected: "off, fixed or exponential", get: backoff_mode, set: set_backoff_mode },
+    Field {
+        name: "share.release.backoff.mode",
+        expected: "off, fixed or exponential",
+        get: backoff_mode,
+        set: set_backoff_mode,
+    },
 ];
 
 /// The configs that are only stored: name, default, the accepted values, and their check. Only the first has an effect.
@@ -137,7 +142,11 @@ declare_request! {
 pub(crate) const HANDLERS: &[Handler<Core>] = &[Handler::of::<SetGroupConfigs>()];
 
 impl QueueManager {
-    pub async fn describe_group_configs(&self, context: &Context, group: &GroupId) -> Result<Vec<GroupConfig>, Error> {
+    pub async fn describe_group_configs(
+        &self,
+        context: &Context,
+        group: &GroupId,
+    ) -> Result<Vec<GroupConfig>, Error> {
         let stored = stored(self, group).await?;
         let policy = match self.get_queue_group(context, group).await? {
             Some(found) => found.policy,
@@ -158,7 +167,8 @@ impl QueueManager {
     pub async fn edit_group_configs(&self, context: &Context, edit: &GroupConfigEdit) -> Result<(), Error> {
         self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         let names = FIELDS.iter().map(|field| field.name).chain(STORED.iter().map(|stored| stored.0));
-        let mut values: BTreeMap<String, Option<String>> = names.filter(|_| edit.replaces_all).map(|name| (name.to_owned(), None)).collect();
+        let mut values: BTreeMap<String, Option<String>> =
+            names.filter(|_| edit.replaces_all).map(|name| (name.to_owned(), None)).collect();
         for (name, value) in &edit.values {
             let value = value.as_deref().map(str::trim);
             check(name, value)?;
@@ -172,7 +182,8 @@ impl QueueManager {
             });
             let policy = apply(found.policy.clone(), &changed.collect())?;
             if policy != found.policy && !edit.validate_only {
-                let update = UpdateQueue { group: group.clone(), topics: Vec::new(), policy, changes: Vec::new() };
+                let update =
+                    UpdateQueue { group: group.clone(), topics: Vec::new(), policy, changes: Vec::new() };
                 self.update_queue_group(context, update).await?;
             }
         } else {
@@ -195,7 +206,11 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
 }
 
 /// Removes the configs that a new group's policy has taken over.
-pub(super) async fn remove_policy(queues: &QueueManager, group: &GroupId, stored: &Values) -> Result<(), Error> {
+pub(super) async fn remove_policy(
+    queues: &QueueManager,
+    group: &GroupId,
+    stored: &Values,
+) -> Result<(), Error> {
     let names = FIELDS.iter().map(|field| field.name).filter(|name| stored.contains_key(*name));
     let values: BTreeMap<_, _> = names.map(|name| (name.to_owned(), None)).collect();
     if !values.is_empty() {
@@ -207,7 +222,8 @@ pub(super) async fn remove_policy(queues: &QueueManager, group: &GroupId, stored
 pub(super) fn apply(mut policy: Policy, values: &Values) -> Result<Policy, Error> {
     for field in &FIELDS {
         if let Some(value) = values.get(field.name) {
-            (field.set)(&mut policy, value).ok_or_else(|| Error::invalid(field.name, value, field.expected))?;
+            (field.set)(&mut policy, value)
+                .ok_or_else(|| Error::invalid(field.name, value, field.expected))?;
         }
     }
     policy.check().map_err(Refusal::from)?;
@@ -223,7 +239,8 @@ pub(super) fn start_after(stored: &Values, now: TimestampMs) -> Result<Option<Ti
 /// The age of the oldest record to deliver, in milliseconds. `None` for any age.
 fn parse_reset(text: &str) -> Result<Option<i64>, Error> {
     let by_duration = || {
-        let span: jiff::Span = text.strip_prefix("by_duration:").filter(|rest| rest.starts_with('P'))?.parse().ok()?;
+        let span: jiff::Span =
+            text.strip_prefix("by_duration:").filter(|rest| rest.starts_with('P'))?.parse().ok()?;
         i64::try_from(span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?.as_millis()).ok()
     };
     match text {
@@ -244,7 +261,11 @@ fn check(name: &str, value: Option<&str>) -> Result<(), Error> {
             _ => Ok(()),
         },
         None if FIELDS.iter().any(|field| field.name == name) => Ok(()),
-        None => Err(Error::invalid("config name", name, "a config of share groups; describe the group's configs to list them")),
+        None => Err(Error::invalid(
+            "config name",
+            name,
+            "a config of share groups; describe the group's configs to list them",
+        )),
     }
 }
 
@@ -259,7 +280,8 @@ fn backoff_mode(policy: &Policy) -> String {
 
 fn set_backoff_mode(policy: &mut Policy, mode: &str) -> Option<()> {
     let (backoff, default) = (&mut policy.backoff, Backoff::default());
-    let initial_ms = if backoff.initial_ms == 0 { default.initial_ms.min(backoff.max_ms) } else { backoff.initial_ms };
+    let initial_ms =
+        if backoff.initial_ms == 0 { default.initial_ms.min(backoff.max_ms) } else { backoff.initial_ms };
     (backoff.initial_ms, backoff.multiplier) = match mode {
         "off" => (0, backoff.multiplier),
         "fixed" => (initial_ms, 1.0),

@@ -86,7 +86,9 @@ pub enum HeartbeatError {
     #[error("the member's epoch is not one that the coordinator has assigned; join again")]
     FencedEpoch,
     /// The coordinator has reached a limit.
-    #[error("the node coordinates its limit of {MEMBERS_MAX} share group members or {SUBSCRIPTIONS_MAX} subscriptions")]
+    #[error(
+        "the node coordinates its limit of {MEMBERS_MAX} share group members or {SUBSCRIPTIONS_MAX} subscriptions"
+    )]
     Full,
     /// Any other error.
     #[error(transparent)]
@@ -115,7 +117,12 @@ pub(super) struct Members(BTreeMap<GroupId, Group>);
 
 impl Members {
     /// Returns `None` if the member has left.
-    pub fn renew(&mut self, request: &ShareHeartbeat, host: &str, (now, wall): (Monotonic, TimestampMs)) -> Result<Option<Renewed>, HeartbeatError> {
+    pub fn renew(
+        &mut self,
+        request: &ShareHeartbeat,
+        host: &str,
+        (now, wall): (Monotonic, TimestampMs),
+    ) -> Result<Option<Renewed>, HeartbeatError> {
         if request.epoch == LEAVE {
             self.remove(request);
             return Ok(None);
@@ -147,11 +154,20 @@ impl Members {
         if must_check {
             group.checked_at = now;
         }
-        Ok(Some(Renewed { topics: member.topics.clone(), assigned: member.assigned.clone(), since: group.since, must_check }))
+        Ok(Some(Renewed {
+            topics: member.topics.clone(),
+            assigned: member.assigned.clone(),
+            since: group.since,
+            must_check,
+        }))
     }
 
     /// A member that has missed a response has an earlier epoch, and gets its assignment again.
-    pub fn assign(&mut self, request: &ShareHeartbeat, assigned: Vec<AssignedTopic>) -> Result<ShareHeartbeatResponse, HeartbeatError> {
+    pub fn assign(
+        &mut self,
+        request: &ShareHeartbeat,
+        assigned: Vec<AssignedTopic>,
+    ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
         let group = self.0.get_mut(&request.group).ok_or(HeartbeatError::UnknownMember)?;
         let member = group.members.get_mut(&request.member).ok_or(HeartbeatError::UnknownMember)?;
         if member.epoch == JOIN || member.assigned != assigned {
@@ -171,7 +187,10 @@ impl Members {
     }
 
     pub fn describe(&self, group: &GroupId) -> (i32, Vec<ShareMember>) {
-        self.0.get(group).map(|group| (group.epoch, group.members.values().cloned().collect())).unwrap_or_default()
+        self.0
+            .get(group)
+            .map(|group| (group.epoch, group.members.values().cloned().collect()))
+            .unwrap_or_default()
     }
 
     pub fn expire(&mut self, now: Monotonic) {
@@ -192,15 +211,30 @@ impl Members {
 
     fn check_limits(&self, request: &ShareHeartbeat) -> Result<(), HeartbeatError> {
         let Some(topics) = &request.topics else {
-            let missing = || Error::invalid("subscribed_topic_names", format_args!("absent"), "a list of topics, to join the group");
+            let missing = || {
+                Error::invalid(
+                    "subscribed_topic_names",
+                    format_args!("absent"),
+                    "a list of topics, to join the group",
+                )
+            };
             return if request.epoch == JOIN { Err(missing().into()) } else { Ok(()) };
         };
         if topics.len() > SUBSCRIPTION_MAX_TOPICS {
             let expected = format!("at most {SUBSCRIPTION_MAX_TOPICS} topics");
             return Err(Error::invalid("subscribed_topic_names", topics.len(), expected).into());
         }
-        let others = self.0.values().flat_map(|group| group.members.values()).filter(|member| member.id != request.member);
-        let (members, subscriptions) = others.fold((1, topics.len()), |(count, sum), member| (count + 1, sum + member.topics.len()));
-        if members > MEMBERS_MAX || subscriptions > SUBSCRIPTIONS_MAX { Err(HeartbeatError::Full) } else { Ok(()) }
+        let others = self
+            .0
+            .values()
+            .flat_map(|group| group.members.values())
+            .filter(|member| member.id != request.member);
+        let (members, subscriptions) =
+            others.fold((1, topics.len()), |(count, sum), member| (count + 1, sum + member.topics.len()));
+        if members > MEMBERS_MAX || subscriptions > SUBSCRIPTIONS_MAX {
+            Err(HeartbeatError::Full)
+        } else {
+            Ok(())
+        }
     }
 }

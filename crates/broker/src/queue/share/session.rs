@@ -18,7 +18,9 @@ use crate::queue::request::{Delivery, Outcome, Settlement, StreamOptions};
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Refusal};
 use flotilla_types::error::Describe;
-use flotilla_types::{Action, Failure, GroupId, MemberId, Offset, Operation, PartitionId, Resource, ShardId, TopicId, TopicName};
+use flotilla_types::{
+    Failure, GroupId, MemberId, Offset, Operation, PartitionId, Reason, Resource, ShardId, TopicId, TopicName,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,9 +82,19 @@ pub struct ShareSession {
 type Results<T> = BTreeMap<SharePartition, Result<T, Failure>>;
 
 impl ShareSession {
-    pub(crate) fn new(manager: &Arc<QueueManager>, context: &Context, group: GroupId, member: &MemberId) -> Self {
+    pub(crate) fn new(
+        manager: &Arc<QueueManager>,
+        context: &Context,
+        group: GroupId,
+        member: &MemberId,
+    ) -> Self {
         let receiver = Receiver::new(manager, context, group, Some(member), StreamOptions::default());
-        Self { manager: Arc::clone(manager), receiver, partitions: BTreeMap::new(), lease_ms: Policy::default().lease_ms }
+        Self {
+            manager: Arc::clone(manager),
+            receiver,
+            partitions: BTreeMap::new(),
+            lease_ms: Policy::default().lease_ms,
+        }
     }
 
     /// Its group.
@@ -119,7 +131,11 @@ impl ShareSession {
     /// Settles records. The batches of a partition must be in log order and must not overlap. If one record cannot be
     /// settled, its partition has an error, and the others are still settled.
     #[crate::boxed]
-    pub async fn acknowledge(&mut self, context: &Context, requests: BTreeMap<SharePartition, Vec<AckBatch>>) -> Results<()> {
+    pub async fn acknowledge(
+        &mut self,
+        context: &Context,
+        requests: BTreeMap<SharePartition, Vec<AckBatch>>,
+    ) -> Results<()> {
         let (mut results, mut settled, mut settlements) = (Results::new(), Vec::new(), Vec::new());
         for (partition, batches) in requests {
             let mut result = self.permit(context, &partition).map_err(|error| error.describe());
@@ -140,7 +156,7 @@ impl ShareSession {
         }
         let failures = settle(&self.manager, self.receiver.group(), settlements).await;
         for ((partition, offset, outcome), failure) in settled.into_iter().zip(failures) {
-            let is_held = failure.as_ref().map_or(outcome == Outcome::Extend, |failure| failure.outcome_unknown || failure.action != Action::Fail);
+            let is_held = failure.as_ref().map_or(outcome == Outcome::Extend, may_be_held);
             if let Some(state) = self.partitions.get_mut(&partition).filter(|_| !is_held) {
                 state.delivered.remove(&offset);
             }
@@ -154,7 +170,12 @@ impl ShareSession {
     /// Leases records as soon as there are any, and charges them to the caller's quota. Returns the partitions that have
     /// records or an error, and the throttle time.
     #[crate::boxed]
-    pub async fn fetch(&mut self, context: &Context, room: Room, max_wait: Duration) -> (Results<Acquired>, Duration) {
+    pub async fn fetch(
+        &mut self,
+        context: &Context,
+        room: Room,
+        max_wait: Duration,
+    ) -> (Results<Acquired>, Duration) {
         let manager = Arc::clone(&self.manager);
         let mut wait = max_wait.min(manager.config.fetch_wait_max);
         let throttle = manager.await_quota_for(&context.principal, Used::Fetched, wait).await;
@@ -174,7 +195,8 @@ impl ShareSession {
             && !deliveries.is_empty()
         {
             let size: usize = deliveries.iter().map(|delivery| delivery.record.len()).sum();
-            (room.records, room.bytes) = (room.records.saturating_sub(deliveries.len()), room.bytes.saturating_sub(size));
+            (room.records, room.bytes) =
+                (room.records.saturating_sub(deliveries.len()), room.bytes.saturating_sub(size));
             bytes += size;
             results.extend(self.acquire(std::mem::take(deliveries)).await);
             if room.records > 0 && room.bytes > 0 {
@@ -208,7 +230,10 @@ impl ShareSession {
             return Ok(());
         }
         let (manager, routes) = (&self.manager, self.manager.routes());
-        let shard = manager.locate(&routes, &partition.topic, partition.partition, Some(partition.topic_id))?.shard.id();
+        let shard = manager
+            .locate(&routes, &partition.topic, partition.partition, Some(partition.topic_id))?
+            .shard
+            .id();
         // The member's heartbeat creates the group, with its configs.
         manager.ensure_group(shard, self.receiver.group(), true).await?;
         let queue = manager.queue_partition(shard, self.receiver.group(), false).await?;
@@ -237,7 +262,10 @@ impl ShareSession {
     }
 
     /// Records the deliveries of one partition, and reads their batches.
-    async fn acquire(&mut self, mut deliveries: Vec<Delivery>) -> Option<(SharePartition, Result<Acquired, Failure>)> {
+    async fn acquire(
+        &mut self,
+        mut deliveries: Vec<Delivery>,
+    ) -> Option<(SharePartition, Result<Acquired, Failure>)> {
         let shard = DeliveryId::decode(&deliveries.first()?.id)?.shard;
         let (partition, state) = self.partitions.iter_mut().find(|(_, state)| state.shard == Some(shard))?;
         // Clients skip the records of a range that is out of order.
@@ -249,13 +277,17 @@ impl ShareSession {
         };
         let result = match read {
             Ok(batches) => {
-                let runs = deliveries.chunk_by(|a, b| a.offset.next() == b.offset && a.delivery_count == b.delivery_count);
-                let ranges = runs.map(|run| (run[0].offset, run[run.len() - 1].offset, run[0].delivery_count));
+                let runs = deliveries
+                    .chunk_by(|a, b| a.offset.next() == b.offset && a.delivery_count == b.delivery_count);
+                let ranges =
+                    runs.map(|run| (run[0].offset, run[run.len() - 1].offset, run[0].delivery_count));
                 Ok(Acquired { batches, ranges: ranges.collect() })
             }
             Err(error) => {
                 let ids = deliveries.iter().filter_map(|delivery| state.delivered.remove(&delivery.offset));
-                let unsent = ids.map(|id| Settlement { unprocessed: true, ..settlement(id, Outcome::Release) }).collect();
+                let unsent = ids
+                    .map(|id| Settlement { unprocessed: true, ..settlement(id, Outcome::Release) })
+                    .collect();
                 settle(&self.manager, self.receiver.group(), unsent).await;
                 Err(error.describe())
             }
@@ -265,7 +297,11 @@ impl ShareSession {
 
     /// Reports an error of the receiver for the partitions that have moved or, if none has, for all without records.
     fn report(&self, error: &Error, results: &mut Results<Acquired>) {
-        let joined = || self.partitions.iter().filter_map(|(partition, state)| Some((partition, self.receiver.served(state.shard?).is_none())));
+        let joined = || {
+            self.partitions.iter().filter_map(|(partition, state)| {
+                Some((partition, self.receiver.served(state.shard?).is_none()))
+            })
+        };
         let has_moved = joined().any(|(_, is_moved)| is_moved);
         for (partition, _) in joined().filter(|(_, is_moved)| *is_moved == has_moved) {
             let error = if has_moved { &Error::Moved } else { error };
@@ -293,9 +329,14 @@ impl Drop for ShareSession {
             if self.manager.is_draining() {
                 return Settlement { unprocessed: true, ..settlement(id, Outcome::Release) };
             }
-            Settlement { delay: Some(Duration::ZERO), reason: CONNECTION_LOST.to_owned(), ..settlement(id, Outcome::Retry) }
+            Settlement {
+                delay: Some(Duration::ZERO),
+                reason: CONNECTION_LOST.to_owned(),
+                ..settlement(id, Outcome::Retry)
+            }
         };
-        let settlements: Vec<_> = self.partitions.values().flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
+        let settlements: Vec<_> =
+            self.partitions.values().flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
         if !settlements.is_empty() {
             let (manager, group) = (Arc::clone(&self.manager), self.group().clone());
             self.manager.background.spawn(async move { settle(&manager, &group, settlements).await });
@@ -314,12 +355,28 @@ impl AckBatch {
         if self.outcomes.iter().all(Option::is_none) {
             return None;
         }
-        (self.first.get()..=self.last.get()).map(Offset).find(|offset| self.outcome(*offset).is_some() && !delivered.contains_key(offset))
+        (self.first.get()..=self.last.get())
+            .map(Offset)
+            .find(|offset| self.outcome(*offset).is_some() && !delivered.contains_key(offset))
     }
 }
 
 fn partition_of(queue: &QueuePartition) -> SharePartition {
-    SharePartition { topic: queue.place.topic.clone(), topic_id: queue.place.topic_id, partition: queue.place.partition }
+    SharePartition {
+        topic: queue.place.topic.clone(),
+        topic_id: queue.place.topic_id,
+        partition: queue.place.partition,
+    }
+}
+
+/// Whether the session may still hold a record after its settlement has failed.
+fn may_be_held(failure: &Failure) -> bool {
+    use Reason::{InvalidRecordState, LeaseExpired, OffsetOutOfRange, UnknownTopicOrPartition};
+    failure.outcome_unknown
+        || !matches!(
+            failure.reason,
+            LeaseExpired | InvalidRecordState | OffsetOutOfRange | UnknownTopicOrPartition
+        )
 }
 
 /// Kafka's acknowledgements have no reason.
@@ -328,7 +385,11 @@ const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
 }
 
 /// Returns the failure of each settlement.
-async fn settle(manager: &QueueManager, group: &GroupId, settlements: Vec<Settlement>) -> Vec<Option<Failure>> {
+async fn settle(
+    manager: &QueueManager,
+    group: &GroupId,
+    settlements: Vec<Settlement>,
+) -> Vec<Option<Failure>> {
     let mut failures = Vec::with_capacity(settlements.len());
     for chunk in settlements.chunks(SETTLEMENTS_MAX) {
         let settled = manager.settle(&Context::internal(), group, chunk.to_vec()).await;

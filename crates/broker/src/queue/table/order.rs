@@ -56,7 +56,10 @@ impl Table {
             Some(Obstacle::Ranges)
         } else if is_full && (self.is_ranked() || self.policy.order_by_key) {
             Some(Obstacle::TableFull { records: self.records_max as u64 })
-        } else if self.tenant_max().is_some() && Side::BOTH.into_iter().any(is_limited) && !self.awaits_release() {
+        } else if self.tenant_max().is_some()
+            && Side::BOTH.into_iter().any(is_limited)
+            && !self.awaits_release()
+        {
             Some(Obstacle::TenantLimit)
         } else {
             None
@@ -75,7 +78,8 @@ impl Table {
             matches!(entry.state, State::Doubtful(_)).then_some((offset, entry.since))
         };
         for side in Side::BOTH.into_iter().filter(|_| now >= self.takeover.grace_until) {
-            let needed: Vec<_> = self.waiting(side).take(wanted.clamp(1, max)).filter_map(with_since).collect();
+            let needed: Vec<_> =
+                self.waiting(side).take(wanted.clamp(1, max)).filter_map(with_since).collect();
             if !needed.is_empty() {
                 let ahead = self.lane(side).ranking.walk(u32::MAX).take(max);
                 found.extend(needed.into_iter().chain(ahead.filter_map(|(_, offset)| with_since(offset))));
@@ -86,7 +90,8 @@ impl Table {
 
     /// Whether a delivery has to wait for the release of a doubtful record.
     pub(super) fn awaits_release(&self) -> bool {
-        let is_next = |side: Side| self.waiting(side).next().is_some_and(|offset| self.doubtful.contains(&offset));
+        let is_next =
+            |side: Side| self.waiting(side).next().is_some_and(|offset| self.doubtful.contains(&offset));
         !self.doubtful.is_empty() && (!self.is_ranked() || Side::BOTH.into_iter().any(is_next))
     }
 
@@ -114,7 +119,8 @@ impl Table {
     pub(super) fn tenant_filter(&self) -> impl FnMut(&Offset) -> bool {
         let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
         move |offset| {
-            let Some((max, entry)) = self.tenant_max().and_then(|max| Some((max, self.entries.get(offset)?))) else {
+            let Some((max, entry)) = self.tenant_max().and_then(|max| Some((max, self.entries.get(offset)?)))
+            else {
                 return true;
             };
             let tenant = entry.fields.class.tenant;
@@ -149,7 +155,10 @@ impl Table {
         }
         let limit = self.tenant_max().unwrap_or(u32::MAX);
         // Lower priorities wait until a spilled class has been refilled.
-        let spilled = self.spilled.iter().filter(|(class, from)| **from < self.cursor && self.leases_of(class.tenant) < limit);
+        let spilled = self
+            .spilled
+            .iter()
+            .filter(|(class, from)| **from < self.cursor && self.leases_of(class.tenant) < limit);
         let lowest = spilled.map(|(class, _)| class.priority).max().unwrap_or(0);
         let ranked = self.lane(side).ranking.walk(limit);
         Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))

@@ -133,7 +133,9 @@ impl Table {
     fn next_probe(&mut self, side: Side) -> Option<Offset> {
         /// Positions in quarters of the candidates, from the newest.
         const QUARTERS: [usize; 4] = [0, 2, 1, 3];
-        let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0) && self.tenant_filter()(offset);
+        let is_fresh = |offset: &Offset| {
+            self.entries.get(offset).is_some_and(|entry| entry.failures == 0) && self.tenant_filter()(offset)
+        };
         let fresh: Vec<Offset> =
             self.lane(side).ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
         let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;

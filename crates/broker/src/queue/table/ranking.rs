@@ -39,7 +39,8 @@ impl Ranking {
         }
         let (_, count) = self.classes.entry(class).or_insert_with(|| {
             self.turns += 1;
-            let rank = Rank { priority: Reverse(class.priority), leases, turn: self.turns, tenant: class.tenant };
+            let rank =
+                Rank { priority: Reverse(class.priority), leases, turn: self.turns, tenant: class.tenant };
             self.ranks.insert(rank);
             (rank, 0)
         });
@@ -96,7 +97,11 @@ impl Ranking {
                 let (rank, from) = match unvisited.filter(|rank| first.is_none_or(|first| *rank < first)) {
                     Some(rank) => {
                         // The remaining classes of this priority have at least as many leases.
-                        let last = if rank.leases >= limit { Rank { leases: u32::MAX, turn: u64::MAX, ..rank } } else { rank };
+                        let last = if rank.leases >= limit {
+                            Rank { leases: u32::MAX, turn: u64::MAX, ..rank }
+                        } else {
+                            rank
+                        };
                         unvisited = self.ranks.range((Excluded(last), Unbounded)).next().copied();
                         (rank, Offset(0))
                     }

@@ -70,7 +70,8 @@ impl Table {
         }
         let share = if self.entries.len() < self.records_max / 2 { SHARE_MAX } else { self.share() };
         // A reopened record must block the later records of its key.
-        let is_reopened = || fields.key.and_then(|key| self.keys.get(&key)?.last()).is_some_and(|last| *last > offset);
+        let is_reopened =
+            || fields.key.and_then(|key| self.keys.get(&key)?.last()).is_some_and(|last| *last > offset);
         if self.count_of(class) < share || is_reopened() || !self.may_spill(class) {
             return false;
         }

@@ -69,8 +69,13 @@ impl Table {
         if std::mem::replace(&mut self.split.is_absent, is_absent) == is_absent {
             return false;
         }
-        let ready: Vec<Offset> =
-            self.lanes.iter().flat_map(|lane| lane.ready.iter().chain(&lane.alone)).chain(&self.doubtful).copied().collect();
+        let ready: Vec<Offset> = self
+            .lanes
+            .iter()
+            .flat_map(|lane| lane.ready.iter().chain(&lane.alone))
+            .chain(&self.doubtful)
+            .copied()
+            .collect();
         for offset in ready {
             self.place(offset, now);
         }

@@ -121,7 +121,7 @@ pub struct QueueWarning {
 
 impl QueueGroup {
     fn with_settings(wire: v1::Group) -> Result<(Self, QueueSettings)> {
-        let settings = QueueSettings::from_wire(wire.filter.as_ref(), wire.max_rate, wire.canary_percent);
+        let settings = QueueSettings::of_group(&wire);
         Ok((Self::from_wire(wire)?, settings))
     }
 

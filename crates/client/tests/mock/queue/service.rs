@@ -208,6 +208,36 @@ impl Service for Node {
         Ok(Response::new(progress(found.len(), request.validate_only)))
     }
 
+    async fn cancel(&self, _: Request<v1::CancelRequest>) -> Answer<v1::CancelResponse> {
+        Err(Status::unimplemented("cancel"))
+    }
+
+    async fn create_schedule(&self, _: Request<v1::CreateScheduleRequest>) -> Answer<v1::Schedule> {
+        Err(Status::unimplemented("create_schedule"))
+    }
+
+    async fn list_schedules(
+        &self,
+        _: Request<v1::ListSchedulesRequest>,
+    ) -> Answer<v1::ListSchedulesResponse> {
+        Err(Status::unimplemented("list_schedules"))
+    }
+
+    async fn pause_schedule(&self, _: Request<v1::PauseScheduleRequest>) -> Answer<v1::Schedule> {
+        Err(Status::unimplemented("pause_schedule"))
+    }
+
+    async fn run_schedule(&self, _: Request<v1::RunScheduleRequest>) -> Answer<v1::RunScheduleResponse> {
+        Err(Status::unimplemented("run_schedule"))
+    }
+
+    async fn delete_schedule(
+        &self,
+        _: Request<v1::DeleteScheduleRequest>,
+    ) -> Answer<v1::DeleteScheduleResponse> {
+        Err(Status::unimplemented("delete_schedule"))
+    }
+
     async fn stats(&self, request: Request<v1::StatsRequest>) -> Answer<v1::StatsResponse> {
         let asked = request.into_inner().topic;
         if !asked.is_empty() && asked != TOPIC {

@@ -1,10 +1,13 @@
 //! Conversions for queue groups in `flotilla.v1.Groups`.
 
 use super::wire::{filter_from_wire, group_id, policy_from_wire, policy_to_wire};
+use crate::grpc::count;
 use crate::grpc::groups::wire::state_to_wire;
 use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, Setting, UpdateQueue};
 use flotilla_proto::convert::log::filter_to_wire;
-use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire, share_from_wire};
+use flotilla_proto::convert::queue::{
+    rate_from_wire, rate_to_wire, selector_from_wire, selector_to_wire, share_from_wire,
+};
 use flotilla_proto::convert::{self, Invalid, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_types::{GroupId, Share};
@@ -14,6 +17,9 @@ const POLICY: &str = "queue_policy";
 const FILTER: &str = "filter";
 const MAX_RATE: &str = "max_rate";
 const CANARY: &str = "canary_percent";
+const PRIORITY: &str = "priority_by";
+const FAIRNESS: &str = "fair_by";
+const TENANT_LIMIT: &str = "max_in_flight_per_tenant";
 const PAUSE: &str = "paused_until";
 
 /// Whether an update sets a queue group's policy: its mask names the policy, or it is for a queue group and its mask does
@@ -38,7 +44,8 @@ pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueu
 
 /// Whether an update changes a setting that only queue groups have, but not the policy.
 pub(in crate::grpc) fn sets_only_settings(wire: &v1::UpdateGroupRequest) -> bool {
-    (names(wire, MAX_RATE) || names(wire, CANARY)) && !names(wire, POLICY)
+    [MAX_RATE, CANARY, PRIORITY, FAIRNESS, TENANT_LIMIT].iter().any(|field| names(wire, field))
+        && !names(wire, POLICY)
 }
 
 pub(in crate::grpc) fn settings_update(
@@ -61,10 +68,15 @@ fn changes(group: &v1::Group, fields: &[String]) -> Result<Vec<Setting>, Invalid
         }
         MAX_RATE => group.max_rate.map(rate_from_wire).transpose().map(Setting::MaxRate),
         CANARY => group.canary_percent.map(share_from_wire).transpose().map(Setting::Canary),
+        PRIORITY => selector_from_wire("group.priority_by", &group.priority_by).map(Setting::PriorityBy),
+        FAIRNESS => selector_from_wire("group.fair_by", &group.fair_by).map(Setting::FairBy),
+        TENANT_LIMIT => count("group.max_in_flight_per_tenant", group.max_in_flight_per_tenant)
+            .map(|limit: u32| Setting::MaxInFlightPerTenant((limit > 0).then_some(limit))),
         other => {
             let other: String = other.chars().take(64).collect();
-            let why =
-                format!("contains {other:?}, expected only {POLICY}, {FILTER}, {MAX_RATE} and {CANARY}");
+            let why = format!(
+                "contains {other:?}, expected only {POLICY}, {FILTER}, {MAX_RATE}, {CANARY}, {PRIORITY}, {FAIRNESS} and {TENANT_LIMIT}"
+            );
             Err(Invalid::new("update_mask", why))
         }
     };
@@ -95,6 +107,9 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
         filter: group.settings.filter.as_ref().map(filter_to_wire),
         max_rate: group.settings.max_rate.map(rate_to_wire),
         canary_percent: group.settings.canary.map(Share::percent),
+        priority_by: selector_to_wire(group.settings.priority_by.as_ref()),
+        fair_by: selector_to_wire(group.settings.fair_by.as_ref()),
+        max_in_flight_per_tenant: group.settings.max_in_flight_per_tenant.unwrap_or(0) as i32,
         ..listed_to_wire(ListedQueue::from(&group))
     }
 }

@@ -13,7 +13,7 @@ use flotilla_broker::queue::{Error, Event, Policy, Room};
 use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::convert::log::filter_to_wire;
-use flotilla_proto::convert::queue::rate_to_wire;
+use flotilla_proto::convert::queue::{rate_to_wire, selector_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::Request;
 use flotilla_proto::v1::receive_response::Response;
@@ -175,6 +175,9 @@ impl Worker {
                     filter,
                     max_rate: settings.max_rate.map(rate_to_wire),
                     canary_percent: settings.canary.map(Share::percent),
+                    priority_by: selector_to_wire(settings.priority_by.as_ref()),
+                    fair_by: selector_to_wire(settings.fair_by.as_ref()),
+                    max_in_flight_per_tenant: settings.max_in_flight_per_tenant.unwrap_or(0) as i32,
                     canary: self.is_canary,
                     report_idle: self.receiver.options().report_idle,
                 })

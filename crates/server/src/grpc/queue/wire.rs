@@ -8,8 +8,8 @@ pub(super) use policy::{policy_from_wire, policy_to_wire};
 use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
-    DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
-    Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions,
+    Cancel, CancelPage, CancelTarget, DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open,
+    Outcome, PartitionStats, Probe, Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions,
 };
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
@@ -109,6 +109,37 @@ pub fn delivery_to_wire(delivery: Delivery) -> v1::Delivery {
         record: v1::Record::decode(delivery.record).ok(),
         schema_id: delivery.schema_id,
         confirm_start: delivery.confirm_start,
+    }
+}
+
+pub fn cancel(wire: v1::CancelRequest) -> Result<Cancel, Invalid> {
+    let position = |position: v1::cancel_request::Position| {
+        Ok((convert::partition_id(position.partition)?, Offset(count("positions.offset", position.offset)?)))
+    };
+    let positions = wire.positions.into_iter().map(position).collect::<Result<Vec<_>, Invalid>>()?;
+    let target = match (wire.key, filter_from_wire("filter", wire.filter)?, positions.is_empty()) {
+        (Some(key), None, true) => CancelTarget::Key(key.into()),
+        (None, Some(filter), true) => CancelTarget::Filter(filter),
+        (None, None, false) => CancelTarget::Offsets(positions),
+        _ => return Err(Invalid::new("request", "requires exactly one of key, filter and positions")),
+    };
+    Ok(Cancel {
+        group: group_id(&wire.group_id)?,
+        topic: convert::topic_name(&wire.topic)?,
+        target,
+        validate_only: wire.validate_only,
+        page_token: wire.page_token,
+    })
+}
+
+pub fn cancelled_to_wire(CancelPage { counts, next_page_token }: CancelPage) -> v1::CancelResponse {
+    v1::CancelResponse {
+        cancelled: counts.cancelled as i64,
+        leased: counts.leased as i64,
+        pending_commit: counts.pending_commit as i64,
+        replayed: counts.replayed as i64,
+        archiving: counts.archiving as i64,
+        next_page_token,
     }
 }
 

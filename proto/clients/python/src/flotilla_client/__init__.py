@@ -43,17 +43,31 @@ from ._options import (
     QueueGroupOptions,
     ReaderOptions,
     ReceiverOptions,
+    ScheduleOptions,
     TopicOptions,
     TransactionOptions,
     WorkerOptions,
 )
 from ._produce.partitioner import partition_for
 from ._queue.outcomes import Reject, Release, Retry
-from ._types import DeadLetter, Job, NewRecord, QueueDepth, QueueGroup, Receipt, Record, Topic, TopicPartition
+from ._types import (
+    Cancellation,
+    DeadLetter,
+    Job,
+    NewRecord,
+    QueueDepth,
+    QueueGroup,
+    Receipt,
+    Record,
+    Schedule,
+    Topic,
+    TopicPartition,
+)
 
 __all__ = [
     "AlreadyExistsError",
     "AuthenticationError",
+    "Cancellation",
     "Client",
     "ClientOptions",
     "ClosedError",
@@ -85,6 +99,8 @@ __all__ = [
     "Reject",
     "Release",
     "Retry",
+    "Schedule",
+    "ScheduleOptions",
     "ThrottledError",
     "Topic",
     "TopicOptions",

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Generic, Literal, Self, TypeVar, Unpack
 
-from . import _check, _topics
+from . import _check, _schedules, _topics
 from ._consume import offsets as _offsets
 from ._consume.consumer import ConsumerCore
 from ._consume.poller import Poller
@@ -17,6 +17,7 @@ from ._options import (
     QueueGroupOptions,
     ReaderOptions,
     ReceiverOptions,
+    ScheduleOptions,
     TopicOptions,
     TransactionOptions,
     WorkerOptions,
@@ -25,6 +26,7 @@ from ._produce.batch import Batch
 from ._produce.producer import ProducerCore
 from ._produce.record import Prepared
 from ._queue import admin as _groups
+from ._queue import cancel as _cancel
 from ._queue import dead_letters as _dead_letters
 from ._queue import leases as _leases
 from ._queue.receiver import ReceiverCore
@@ -33,6 +35,7 @@ from ._session import Resource, Session
 from ._transactions.producer import TransactionalCore
 from ._transactions.transaction import TransactionCore
 from ._types import (
+    Cancellation,
     Data,
     DeadLetter,
     Duration,
@@ -45,6 +48,7 @@ from ._types import (
     QueueGroup,
     Receipt,
     Record,
+    Schedule,
     Topic,
     TopicPartition,
 )
@@ -194,6 +198,44 @@ class Client(_Closeable[Session]):
         """Permanently deletes these dead letters, those that match a filter, or else all. Returns their number."""
         letters = _dead_letters.snapshot(letters)
         return complete(self._core.call(_dead_letters.purge, self._core, topic, group, letters, filter))
+
+    def cancel_jobs(
+        self,
+        topic: str,
+        *,
+        group: str,
+        key: Data | None = None,
+        filter: str | None = None,
+        positions: Iterable[Receipt | tuple[int, int]] | None = None,
+        dry_run: bool = False,
+    ) -> Cancellation:
+        """Cancels the jobs with a key, those that match a filter, or those at (partition, offset), unless they are leased."""
+        request = _cancel.selection(key, filter, positions)
+        return complete(self._core.call(_cancel.cancel, self._core, topic, group, request, dry_run))
+
+    def create_schedule(self, name: str, topic: str, value: Data | None = None, **options: Unpack[ScheduleOptions]) -> Schedule:
+        """Creates a schedule that produces a record to the topic whenever it is due."""
+        return complete(self._core.call(_schedules.create, self._core, name, topic, value, options))
+
+    def list_schedules(self, topic: str | None = None) -> list[Schedule]:
+        """Returns the schedules of a topic, or of all topics that the caller may describe."""
+        return complete(self._core.call(_schedules.list_all, self._core, topic))
+
+    def pause_schedule(self, name: str) -> Schedule:
+        """Stops a schedule from producing records."""
+        return complete(self._core.call(_schedules.set_paused, self._core, name, True))
+
+    def resume_schedule(self, name: str) -> Schedule:
+        """Resumes a schedule. The times that passed while it was paused are skipped."""
+        return complete(self._core.call(_schedules.set_paused, self._core, name, False))
+
+    def run_schedule(self, name: str) -> tuple[int, int]:
+        """Produces a schedule's record now, in addition to its regular times. Returns its partition and offset."""
+        return complete(self._core.call(_schedules.run, self._core, name))
+
+    def delete_schedule(self, name: str) -> None:
+        """Deletes a schedule. Its records remain."""
+        complete(self._core.call(_schedules.delete, self._core, name))
 
 
 class _Sender(Generic[_W]):

@@ -5,7 +5,7 @@ from os import PathLike
 from typing import Literal, TypedDict
 
 from ._errors import FlotillaError
-from ._types import Cleanup, Duration, Job, Position, TopicPartition
+from ._types import Cleanup, Data, Duration, Headers, Job, Position, TopicPartition
 
 
 class ClientOptions(TypedDict, total=False):
@@ -197,6 +197,9 @@ class QueueGroupOptions(TypedDict, total=False):
         dead_letter_topic: None, the default, selects TOPIC.GROUP.dlq.
         dead_letter_copy_value: Whether a dead letter contains the value instead of only a reference. Default True.
         filter: The expression that selects the group's records, or None for all.
+        priority_by: The header with a job's priority, such as "header:priority". 9 is first, 0 is last, and the default is 4.
+        fair_by: "key" or "header:NAME", which identifies a job's tenant. The tenant with the fewest leases is served first.
+        max_in_flight_per_tenant: The limit of one tenant's leased jobs in each partition. Requires `fair_by`.
     """
 
     lease: Duration
@@ -210,6 +213,31 @@ class QueueGroupOptions(TypedDict, total=False):
     dead_letter_topic: str | None
     dead_letter_copy_value: bool
     filter: str | None
+    priority_by: str | None
+    fair_by: str | None
+    max_in_flight_per_tenant: int | None
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """Keyword arguments of `Client.create_schedule`. Pass either `cron` or `every`.
+
+    Attributes:
+        cron: Minute, hour, day of month, month and day of week, such as "0 3 * * *".
+        zone: The IANA time zone of `cron`. Default "UTC".
+        every: A fixed interval, from 1 s to 366 days.
+        key: The key of the records. The key, the value and the headers have at most 16 KiB together.
+        headers: Their headers, to which `schedule.name` and `schedule.time` are added.
+        partition: Default: the partition of the key, or else of the name.
+        dry_run: Only validates the schedule, and returns it with its next times.
+    """
+
+    cron: str
+    zone: str
+    every: Duration
+    key: Data | None
+    headers: Headers
+    partition: int
+    dry_run: bool
 
 
 class TopicOptions(TypedDict, total=False):

@@ -145,6 +145,55 @@ class QueueGroup:
     dead_letter_topic: str | None
     dead_letter_copy_value: bool
     filter: str | None
+    priority_by: str | None = None
+    fair_by: str | None = None
+    max_in_flight_per_tenant: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Cancellation:
+    """The unsettled jobs that `Client.cancel_jobs` has matched. All counts are 0 if there were none.
+
+    Attributes:
+        cancelled: These jobs are not delivered afterwards, unless a seek reopens them.
+        leased: Not cancelled, because a worker holds them.
+        pending_commit: Not cancelled, because an open transaction settles them.
+        replayed: Not cancelled, because they are replayed dead letters.
+        archiving: Not cancelled, because they are becoming dead letters.
+    """
+
+    cancelled: int
+    leased: int
+    pending_commit: int
+    replayed: int
+    archiving: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class Schedule:
+    """A recurring schedule, as in `ScheduleOptions`. Only its creator and the readers of its topic see its record.
+
+    Attributes:
+        creator: The principal whose permissions and quota apply to each run.
+        next_times: The next three times. Empty while the schedule is paused.
+        last_run: When it last produced a record that was due.
+        last_error: Why the record that is due has not been produced.
+    """
+
+    name: str
+    topic: str
+    partition: int
+    cron: str | None
+    zone: str | None
+    every: float | None
+    key: bytes | None
+    value: bytes | None
+    headers: Sequence[tuple[str, bytes]]
+    creator: str
+    paused: bool
+    next_times: Sequence[datetime]
+    last_run: datetime | None
+    last_error: str | None
 
 
 @dataclass(frozen=True, kw_only=True)

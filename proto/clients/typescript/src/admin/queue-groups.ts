@@ -44,10 +44,20 @@ const RULES: check.Rules<QueueGroupOptions> = {
     check.options(rate as Record<"records" | "periodMs", unknown>, RATE_RULES, ["records", "periodMs"]);
   }),
   canaryPercent: check.nullable(check.number(0, 100)),
+  priorityBy: check.nullable(check.text),
+  fairBy: check.nullable(check.text),
+  maxInFlightPerTenant: check.nullable(check.integer(1, 10_000)),
   signal: check.signal,
 };
 
-const UPDATE_PATHS = { filter: "filter", maxRate: "max_rate", canaryPercent: "canary_percent" };
+const UPDATE_PATHS = {
+  filter: "filter",
+  maxRate: "max_rate",
+  canaryPercent: "canary_percent",
+  priorityBy: "priority_by",
+  fairBy: "fair_by",
+  maxInFlightPerTenant: "max_in_flight_per_tenant",
+};
 
 /** @internal */
 export async function configure(
@@ -77,6 +87,9 @@ export async function configure(
       filter: filter ? { expression: filter } : undefined,
       maxRate: maxRate ? { records: BigInt(maxRate.records), period: durationFromMs(maxRate.periodMs) } : undefined,
       canaryPercent: canaryPercent ?? undefined,
+      priorityBy: options.priorityBy ?? "",
+      fairBy: options.fairBy ?? "",
+      maxInFlightPerTenant: options.maxInFlightPerTenant ?? 0,
     },
     updateMask: { paths: ["queue_policy", ...paths] },
   };
@@ -125,7 +138,8 @@ function mergePolicy(current: WirePolicy | undefined, options: QueueGroupOptions
   };
 }
 
-function fromWire({ groupId, topics, queuePolicy: policy, filter, maxRate, canaryPercent }: Group): QueueGroup {
+function fromWire(group: Group): QueueGroup {
+  const { groupId, topics, queuePolicy: policy, filter, maxRate, canaryPercent } = group;
   const time = (duration: Duration | undefined) => (duration ? durationMs(duration) : 0);
   return {
     name: groupId,
@@ -143,5 +157,8 @@ function fromWire({ groupId, topics, queuePolicy: policy, filter, maxRate, canar
     filter: filter?.expression ?? null,
     maxRate: maxRate ? { records: Number(maxRate.records), periodMs: time(maxRate.period) } : null,
     canaryPercent: canaryPercent ?? null,
+    priorityBy: (group.priorityBy || null) as QueueGroup["priorityBy"],
+    fairBy: (group.fairBy || null) as QueueGroup["fairBy"],
+    maxInFlightPerTenant: group.maxInFlightPerTenant || null,
   };
 }

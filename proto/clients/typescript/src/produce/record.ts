@@ -87,7 +87,7 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
   return { wire, timestampMs: options.timestampMs ?? sentAt, contentBytes, size, context };
 }
 
-function headersOf({ headers = [], routingKey }: RecordOptions): Header[] {
+export function headersOf({ headers = [], routingKey }: RecordOptions): Header[] {
   const list: Header[] = [];
   for (const pair of Symbol.iterator in headers ? headers : Object.entries(headers)) {
     checkPair("header", pair);

@@ -175,7 +175,10 @@ export class Stream {
       reportGroup: true,
       // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
       filter: settings.filter && !known ? { expression: settings.filter } : undefined,
-      requireGroup: (known?.customPolicy ?? known?.filter ?? known?.maxRate ?? known?.canaryPercent) !== undefined,
+      requireGroup:
+        (known?.customPolicy ?? known?.filter ?? known?.maxRate ?? known?.canaryPercent) !== undefined ||
+        Boolean(known?.priorityBy) ||
+        Boolean(known?.fairBy),
     };
     try {
       this.#sentAt = now();

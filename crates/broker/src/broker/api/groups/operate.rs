@@ -38,7 +38,10 @@ impl Broker {
         let mut failing = self.scheduler.failing();
         failing.retain(|schedule| found.partitions.iter().any(|stats| stats.topic == schedule.spec.topic));
         findings.extend(failing.into_iter().map(|schedule| Finding {
-            detail: format!("schedule {} cannot produce its record; `flotilla schedule list` shows why", schedule.spec.name),
+            detail: format!(
+                "schedule {} cannot produce its record; `flotilla schedule list` shows why",
+                schedule.spec.name
+            ),
             partition: schedule.spec.partition.map(|partition| (schedule.spec.topic, partition)),
             cause: cause::SCHEDULE_FAILING.to_owned(),
             since: schedule.upcoming.first().copied(),

@@ -80,12 +80,9 @@ pub fn group_to_wire(group: Group) -> v1::Group {
         topics: names(&group.topics),
         members: group.members.into_iter().map(member_to_wire).collect(),
         positions: group.positions.into_iter().map(position_to_wire).collect(),
-        queue_policy: None,
-        max_rate: None,
-        canary_percent: None,
-        warnings: Vec::new(),
         filter: group.filter.map(filter_to_wire),
         paused_until: group.paused_until.map(timestamp_to_wire),
+        ..v1::Group::default()
     }
 }
 

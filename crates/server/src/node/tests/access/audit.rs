@@ -30,6 +30,8 @@ async fn the_audit_log_marks_every_dry_run() {
         ("Cluster/RestoreTopic", SUFFIX),
         ("Cluster/UpdateBalancer", SUFFIX),
         ("Groups/SeekGroup", ONLY),
+        ("Queue/Cancel", SUFFIX),
+        ("Queue/CreateSchedule", SUFFIX),
         ("Queue/PurgeDeadLetters", ONLY),
         ("Queue/ReplayDeadLetters", ONLY),
         ("Schemas/RegisterSchema", ONLY),

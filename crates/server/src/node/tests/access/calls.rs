@@ -387,7 +387,30 @@ fn queue() -> Vec<Row> {
         outcome: v1::settle_request::Outcome::Ack.into(),
         ..Default::default()
     };
+    let schedule = v1::Schedule { name: no(), topic: no(), cron: "@daily".to_owned(), ..Default::default() };
     vec![
+        row(
+            "Queue/Cancel",
+            v1::CancelRequest { group_id: no(), topic: no(), key: Some(Bytes::new()), ..Default::default() },
+            &[("alter", "group:no"), ("read", "topic:no")],
+            Code::NotFound,
+        ),
+        row(
+            "Queue/CreateSchedule",
+            v1::CreateScheduleRequest { schedule: Some(schedule), validate_only: false },
+            &[("write", "topic:no")],
+            Code::NotFound,
+        ),
+        // The broker's tests cover existing schedules, whose permissions depend on their topic and creator.
+        row("Queue/DeleteSchedule", v1::DeleteScheduleRequest { name: no() }, &[], Code::NotFound),
+        row("Queue/ListSchedules", v1::ListSchedulesRequest::default(), &[], Code::Ok),
+        row(
+            "Queue/PauseSchedule",
+            v1::PauseScheduleRequest { name: no(), paused: true },
+            &[],
+            Code::NotFound,
+        ),
+        row("Queue/RunSchedule", v1::RunScheduleRequest { name: no() }, &[], Code::NotFound),
         row(
             "Queue/ListDeadLetters",
             v1::ListDeadLettersRequest { group_id: no(), topic: no(), ..Default::default() },

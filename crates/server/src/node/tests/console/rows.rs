@@ -8,6 +8,7 @@ mod overview;
 mod public;
 mod queues;
 mod records;
+mod schedules;
 mod schemas;
 mod topics;
 mod traces;
@@ -25,6 +26,7 @@ pub(super) const SECTIONS: &[Section] = &[
     access::SECTION,
     records::SECTION,
     topics::SECTION,
+    schedules::SECTION,
     schemas::SECTION,
     transactions::SECTION,
     groups::SECTION,

@@ -66,7 +66,9 @@ class Prepared:
                 raise _check.invalid("ttl", ttl, f"more than the delay of {delay}, because both start now")
         context = _tracing.current()
         if context or headers is not None or routing_key is not None:
-            content += self._add_headers([] if headers is None else _pairs(headers), routing_key, context, RECORD_MAX - content)
+            content += self._add_headers(
+                [] if headers is None else header_pairs(headers), routing_key, context, RECORD_MAX - content
+            )
         if content > _LARGE_RECORD_MAX:
             message = f"the record has {content} bytes, expected at most {_LARGE_RECORD_MAX}; split it, or send a reference"
             raise InvalidArgumentError(message, reason="BATCH_TOO_LARGE")
@@ -100,7 +102,7 @@ def prepare(record: NewRecord | Data) -> Prepared:
     return Prepared(new.value, new.key, new.headers, new.message_id, new.routing_key, new.delay, new.ttl, new.timestamp_ms)
 
 
-def _pairs(headers: Headers) -> list[tuple[str, bytes]]:
+def header_pairs(headers: Headers) -> list[tuple[str, bytes]]:
     pairs = list(headers.items()) if isinstance(headers, Mapping) else headers
     if not isinstance(pairs, Sequence) or not all(isinstance(pair, tuple | list) and len(pair) == 2 for pair in pairs):
         raise _check.wrong_type("headers", headers, "a mapping or a list of (name, value) pairs")

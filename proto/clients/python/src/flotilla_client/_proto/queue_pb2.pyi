@@ -1,6 +1,7 @@
 from flotilla_client._proto import errors_pb2 as _errors_pb2
 from flotilla_client._proto import log_pb2 as _log_pb2
 from flotilla_client._proto import records_pb2 as _records_pb2
+from flotilla_client._proto import schedules_pb2 as _schedules_pb2
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
@@ -106,7 +107,7 @@ class ReceiveRequest(_message.Message):
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries", "settled", "lease_lost", "group", "idle")
     class GroupState(_message.Message):
-        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle")
+        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle", "priority_by", "fair_by", "max_in_flight_per_tenant")
         CREATED_FIELD_NUMBER: _ClassVar[int]
         CUSTOM_POLICY_FIELD_NUMBER: _ClassVar[int]
         FILTER_FIELD_NUMBER: _ClassVar[int]
@@ -114,6 +115,9 @@ class ReceiveResponse(_message.Message):
         CANARY_PERCENT_FIELD_NUMBER: _ClassVar[int]
         CANARY_FIELD_NUMBER: _ClassVar[int]
         REPORT_IDLE_FIELD_NUMBER: _ClassVar[int]
+        PRIORITY_BY_FIELD_NUMBER: _ClassVar[int]
+        FAIR_BY_FIELD_NUMBER: _ClassVar[int]
+        MAX_IN_FLIGHT_PER_TENANT_FIELD_NUMBER: _ClassVar[int]
         created: bool
         custom_policy: QueuePolicy
         filter: _log_pb2.Filter
@@ -121,7 +125,10 @@ class ReceiveResponse(_message.Message):
         canary_percent: float
         canary: bool
         report_idle: bool
-        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ...) -> None: ...
+        priority_by: str
+        fair_by: str
+        max_in_flight_per_tenant: int
+        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ...) -> None: ...
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     LEASE_LOST_FIELD_NUMBER: _ClassVar[int]
@@ -244,6 +251,47 @@ class SettleResponse(_message.Message):
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     results: _containers.RepeatedCompositeFieldContainer[SettleResult]
     def __init__(self, results: _Optional[_Iterable[_Union[SettleResult, _Mapping]]] = ...) -> None: ...
+
+class CancelRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "key", "filter", "positions", "validate_only", "page_token")
+    class Position(_message.Message):
+        __slots__ = ("partition", "offset")
+        PARTITION_FIELD_NUMBER: _ClassVar[int]
+        OFFSET_FIELD_NUMBER: _ClassVar[int]
+        partition: int
+        offset: int
+        def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    key: bytes
+    filter: _log_pb2.Filter
+    positions: _containers.RepeatedCompositeFieldContainer[CancelRequest.Position]
+    validate_only: bool
+    page_token: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., key: _Optional[bytes] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class CancelResponse(_message.Message):
+    __slots__ = ("cancelled", "leased", "pending_commit", "replayed", "archiving", "next_page_token")
+    CANCELLED_FIELD_NUMBER: _ClassVar[int]
+    LEASED_FIELD_NUMBER: _ClassVar[int]
+    PENDING_COMMIT_FIELD_NUMBER: _ClassVar[int]
+    REPLAYED_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVING_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    cancelled: int
+    leased: int
+    pending_commit: int
+    replayed: int
+    archiving: int
+    next_page_token: str
+    def __init__(self, cancelled: _Optional[int] = ..., leased: _Optional[int] = ..., pending_commit: _Optional[int] = ..., replayed: _Optional[int] = ..., archiving: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class DeadLetter(_message.Message):
     __slots__ = ("topic", "partition", "offset", "group_id", "cause", "reason", "delivery_count", "first_delivery", "dead_lettered", "trace_id", "record", "stored_in", "stored_offset", "timestamp_ms", "deliver_at_ms", "expire_at_ms", "correlation_id", "schema_id")

@@ -37,6 +37,11 @@ async def configure(session: Session, topics: list[str], name: str, options: Que
         mask.paths.append("filter")
         if expression := _check.optional_text("filter", options["filter"]):
             group.filter.expression = expression
+    group.priority_by = _check.optional_text("priority_by", options.get("priority_by")) or ""
+    group.fair_by = _check.optional_text("fair_by", options.get("fair_by")) or ""
+    if (limit := options.get("max_in_flight_per_tenant")) is not None:
+        group.max_in_flight_per_tenant = _check.integer("max_in_flight_per_tenant", limit, 1, 10_000)
+    mask.paths.extend(field for field in ("priority_by", "fair_by", "max_in_flight_per_tenant") if field in options)
     request = groups_pb2.UpdateGroupRequest(group=group, update_mask=mask)
     updated = await session.transport.call_any("Groups/UpdateGroup", request, groups_pb2.Group)
     for warning in updated.warnings:
@@ -133,6 +138,9 @@ def _from_wire(group: groups_pb2.Group) -> QueueGroup:
         dead_letter_topic=policy.dead_letter_topic or None,
         dead_letter_copy_value=policy.dead_letter_copy_value or not policy.HasField("dead_letter_copy_value"),
         filter=group.filter.expression or None,
+        priority_by=group.priority_by or None,
+        fair_by=group.fair_by or None,
+        max_in_flight_per_tenant=group.max_in_flight_per_tenant or None,
     )
 
 

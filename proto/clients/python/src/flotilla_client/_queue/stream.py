@@ -145,7 +145,8 @@ class Stream:
             log.info("created queue group %s in %s with the default policy", template.group_id, self.leases.source)
         # From now on, follow changes of the filter, and do not replace a deleted group's settings with the defaults.
         template.ClearField("filter")
-        template.require_group = any(map(state.HasField, ("custom_policy", "filter", "max_rate", "canary_percent")))
+        has_settings = any(map(state.HasField, ("custom_policy", "filter", "max_rate", "canary_percent")))
+        template.require_group = has_settings or bool(state.priority_by or state.fair_by)
         self.leases.group_duration = state.custom_policy.lease_duration.ToMilliseconds() / 1000 or DEFAULT_LEASE
         if not self.is_open:
             self.is_open, self.is_withdrawing = True, False

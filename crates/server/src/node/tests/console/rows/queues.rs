@@ -44,6 +44,15 @@ pub(super) const SECTION: Section = Section {
             kind: Kind::View { acls: READ, secrets: &[MARKUP] },
         },
         Row {
+            path: "/console/groups/cancel",
+            query: &[GROUP, TOPIC, ("key", "order-7"), ("where", ""), ("offset", "")],
+            kind: Kind::Action {
+                acls: &[("alter", "group:workers"), ("read", "topic:jobs")],
+                fields: &[("topic", "jobs"), ("key", "order-7"), ("confirm", "workers")],
+                command: "flotilla queue cancel jobs --group workers --key order-7",
+            },
+        },
+        Row {
             path: "/console/dead-letters/replay",
             query: &[GROUP, TOPIC, ("letter", "0")],
             kind: Kind::Action {

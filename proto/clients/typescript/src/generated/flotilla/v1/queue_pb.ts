@@ -12,6 +12,8 @@ import type { Credit, Filter } from "./log_pb.js";
 import { file_flotilla_v1_log } from "./log_pb.js";
 import type { Record, TopicPartition } from "./records_pb.js";
 import { file_flotilla_v1_records } from "./records_pb.js";
+import type { CreateScheduleRequestSchema, DeleteScheduleRequestSchema, DeleteScheduleResponseSchema, ListSchedulesRequestSchema, ListSchedulesResponseSchema, PauseScheduleRequestSchema, RunScheduleRequestSchema, RunScheduleResponseSchema, ScheduleSchema } from "./schedules_pb.js";
+import { file_flotilla_v1_schedules } from "./schedules_pb.js";
 import type { Duration, Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";
@@ -20,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/queue.proto.
  */
 export const file_flotilla_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiLYBAoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAAa5gIKBE9wZW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoAxIvCgpwYXJ0aXRpb25zGAQgAygLMhsuZmxvdGlsbGEudjEuVG9waWNQYXJ0aXRpb24SIwoGY3JlZGl0GAUgASgLMhMuZmxvdGlsbGEudjEuQ3JlZGl0EiMKBmZpbHRlchgGIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIMCgRoZWxkGAcgAygMEhYKDmNvbmZpcm1zX3N0YXJ0GAggASgIEhQKDHJlcG9ydF9ncm91cBgJIAEoCBIVCg1yZXF1aXJlX2dyb3VwGAogASgIEjAKBXByb2JlGAsgASgOMiEuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuUHJvYmUSDgoGY2FuYXJ5GAwgASgIEhMKC3JlcG9ydF9pZGxlGA0gASgIIksKBVByb2JlEhUKEVBST0JFX1VOU1BFQ0lGSUVEEAASFAoQUFJPQkVfRlJFU0hfT05MWRABEhUKEVBST0JFX0ZSRVNIX0ZJUlNUEAJCCQoHcmVxdWVzdCLkAwoPUmVjZWl2ZVJlc3BvbnNlEi0KCmRlbGl2ZXJpZXMYASABKAsyFy5mbG90aWxsYS52MS5EZWxpdmVyaWVzSAASLgoHc2V0dGxlZBgCIAEoCzIbLmZsb3RpbGxhLnYxLlNldHRsZVJlc3BvbnNlSAASLAoKbGVhc2VfbG9zdBgDIAEoCzIWLmZsb3RpbGxhLnYxLkxlYXNlTG9zdEgAEjgKBWdyb3VwGAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGVIABIOCgRpZGxlGAUgASgISAAa7QEKCkdyb3VwU3RhdGUSDwoHY3JlYXRlZBgBIAEoCBIvCg1jdXN0b21fcG9saWN5GAIgASgLMhguZmxvdGlsbGEudjEuUXVldWVQb2xpY3kSIwoGZmlsdGVyGAMgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEiMKCG1heF9yYXRlGAQgASgLMhEuZmxvdGlsbGEudjEuUmF0ZRIbCg5jYW5hcnlfcGVyY2VudBgFIAEoAUgAiAEBEg4KBmNhbmFyeRgGIAEoCBITCgtyZXBvcnRfaWRsZRgHIAEoCEIRCg9fY2FuYXJ5X3BlcmNlbnRCCgoIcmVzcG9uc2UiNwoKRGVsaXZlcmllcxIpCgpkZWxpdmVyaWVzGAEgAygLMhUuZmxvdGlsbGEudjEuRGVsaXZlcnkiqwIKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEwoLZGVsaXZlcnlfaWQYBCABKAwSFgoOZGVsaXZlcnlfY291bnQYBSABKAUSFQoNYWNxdWlyZV9jb3VudBgGIAEoBRIxCg1sZWFzZV9leHBpcmVzGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgx0aW1lc3RhbXBfbXMYCCABKAMSIwoGcmVjb3JkGAkgASgLMhMuZmxvdGlsbGEudjEuUmVjb3JkEhYKCXNjaGVtYV9pZBgKIAEoBUgAiAEBEhUKDWNvbmZpcm1fc3RhcnQYCyABKAhCDAoKX3NjaGVtYV9pZCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iSQoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgimgMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQatAEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCEIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJGCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvciI8Cg5TZXR0bGVSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuZmxvdGlsbGEudjEuU2V0dGxlUmVzdWx0IsoFCgpEZWFkTGV0dGVyEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEAoIZ3JvdXBfaWQYBCABKAkSLAoFY2F1c2UYBSABKA4yHS5mbG90aWxsYS52MS5EZWFkTGV0dGVyLkNhdXNlEg4KBnJlYXNvbhgGIAEoCRIWCg5kZWxpdmVyeV9jb3VudBgHIAEoBRIyCg5maXJzdF9kZWxpdmVyeRgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMQoNZGVhZF9sZXR0ZXJlZBgJIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEAoIdHJhY2VfaWQYCiABKAkSIwoGcmVjb3JkGAsgASgLMhMuZmxvdGlsbGEudjEuUmVjb3JkEi4KCXN0b3JlZF9pbhgMIAEoCzIbLmZsb3RpbGxhLnYxLlRvcGljUGFydGl0aW9uEhUKDXN0b3JlZF9vZmZzZXQYDSABKAMSGQoMdGltZXN0YW1wX21zGA4gASgDSACIAQESGgoNZGVsaXZlcl9hdF9tcxgPIAEoA0gBiAEBEhkKDGV4cGlyZV9hdF9tcxgQIAEoA0gCiAEBEhYKDmNvcnJlbGF0aW9uX2lkGBEgASgJEhYKCXNjaGVtYV9pZBgSIAEoBUgDiAEBInkKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASGAoUQ0FVU0VfTUFYX0RFTElWRVJJRVMQARISCg5DQVVTRV9SRUpFQ1RFRBACEhEKDUNBVVNFX0VYUElSRUQQAxIYChRDQVVTRV9JTlZBTElEX1JFQ09SRBAEQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCDwoNX2V4cGlyZV9hdF9tc0IMCgpfc2NoZW1hX2lkInAKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSDgoGZmlsdGVyGAUgASgJInYKF0xpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEi0KDGRlYWRfbGV0dGVycxgBIAMoCzIXLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXISFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhMKC3RvdGFsX2NvdW50GAMgASgDIrcCChhSZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDgoGZmlsdGVyGAMgASgJEhYKDnN0b3JlZF9vZmZzZXRzGAQgAygDEjgKBG1vZGUYBSABKA4yKi5mbG90aWxsYS52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QuTW9kZRIaChJyZWNvcmRzX3Blcl9zZWNvbmQYBiABKAUSFQoNdmFsaWRhdGVfb25seRgHIAEoCBIfCgRyYXRlGAggASgLMhEuZmxvdGlsbGEudjEuUmF0ZSJECgRNb2RlEhQKEE1PREVfVU5TUEVDSUZJRUQQABISCg5NT0RFX1JFREVMSVZFUhABEhIKDk1PREVfUkVQVUJMSVNIEAIieQoXUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSDgoGZmlsdGVyGAMgASgJEhYKDnN0b3JlZF9vZmZzZXRzGAQgAygDEhUKDXZhbGlkYXRlX29ubHkYBSABKAgiuQEKEkRlYWRMZXR0ZXJQcm9ncmVzcxIPCgdtYXRjaGVkGAEgASgDEgwKBGRvbmUYAiABKAMSDgoGZmFpbGVkGAMgASgDEhAKCGZpbmlzaGVkGAQgASgIEjkKCGZhaWx1cmVzGAUgAygLMicuZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzLkZhaWx1cmUaJwoHRmFpbHVyZRINCgVjYXVzZRgBIAEoCRINCgVjb3VudBgCIAEoAyIvCgxTdGF0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkiqgYKDVN0YXRzUmVzcG9uc2USPQoKcGFydGl0aW9ucxgBIAMoCzIpLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuUGFydGl0aW9uU3RhdHMapAQKDlBhcnRpdGlvblN0YXRzEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yEhEKCWF2YWlsYWJsZRgEIAEoAxIQCghhY3F1aXJlZBgFIAEoAxIPCgdkZWxheWVkGAYgASgDEg8KB2Jsb2NrZWQYByABKAMSEQoJYXJjaGl2aW5nGAggASgDEi0KCm9sZGVzdF9hZ2UYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFgoOcGFzdF9yZXRlbnRpb24YCiABKAMSDwoHZHJvcHBlZBgLIAEoAxIWCg5pbl90cmFuc2FjdGlvbhgMIAEoAxIYChB0cmFuc2FjdGlvbmFsX2lkGA0gASgJEhEKCXVuc2Nhbm5lZBgOIAEoAxIwCgxwYXVzZWRfdW50aWwYDyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKBnN0YWJsZRgQIAEoCzIkLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuU2lkZVN0YXRzEjQKBmNhbmFyeRgRIAEoCzIkLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2UuU2lkZVN0YXRzEhYKDnBlbmRpbmdfY29tbWl0GBIgASgDEiAKGHBlbmRpbmdfdHJhbnNhY3Rpb25hbF9pZBgTIAEoCRqyAQoJU2lkZVN0YXRzEg8KB3dvcmtlcnMYASABKAMSFAoMYWNrbm93bGVkZ2VkGAIgASgDEg8KB3JldHJpZWQYAyABKAMSEAoIcmVqZWN0ZWQYBCABKAMSEAoIcmVsZWFzZWQYBSABKAMSFQoNbGVhc2VfZXhwaXJlZBgGIAEoAxIyCg9wcm9jZXNzaW5nX3RpbWUYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24yqwQKBVF1ZXVlEkgKB1JlY2VpdmUSGy5mbG90aWxsYS52MS5SZWNlaXZlUmVxdWVzdBocLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXNwb25zZSgBMAESOwoEUHVsbBIYLmZsb3RpbGxhLnYxLlB1bGxSZXF1ZXN0GhkuZmxvdGlsbGEudjEuUHVsbFJlc3BvbnNlEkEKBlNldHRsZRIaLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QaGy5mbG90aWxsYS52MS5TZXR0bGVSZXNwb25zZRJcCg9MaXN0RGVhZExldHRlcnMSIy5mbG90aWxsYS52MS5MaXN0RGVhZExldHRlcnNSZXF1ZXN0GiQuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USXQoRUmVwbGF5RGVhZExldHRlcnMSJS5mbG90aWxsYS52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaHy5mbG90aWxsYS52MS5EZWFkTGV0dGVyUHJvZ3Jlc3MwARJbChBQdXJnZURlYWRMZXR0ZXJzEiQuZmxvdGlsbGEudjEuUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QaHy5mbG90aWxsYS52MS5EZWFkTGV0dGVyUHJvZ3Jlc3MwARI+CgVTdGF0cxIZLmZsb3RpbGxhLnYxLlN0YXRzUmVxdWVzdBoaLmZsb3RpbGxhLnYxLlN0YXRzUmVzcG9uc2VCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiLYBAoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAAa5gIKBE9wZW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoAxIvCgpwYXJ0aXRpb25zGAQgAygLMhsuZmxvdGlsbGEudjEuVG9waWNQYXJ0aXRpb24SIwoGY3JlZGl0GAUgASgLMhMuZmxvdGlsbGEudjEuQ3JlZGl0EiMKBmZpbHRlchgGIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIMCgRoZWxkGAcgAygMEhYKDmNvbmZpcm1zX3N0YXJ0GAggASgIEhQKDHJlcG9ydF9ncm91cBgJIAEoCBIVCg1yZXF1aXJlX2dyb3VwGAogASgIEjAKBXByb2JlGAsgASgOMiEuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuUHJvYmUSDgoGY2FuYXJ5GAwgASgIEhMKC3JlcG9ydF9pZGxlGA0gASgIIksKBVByb2JlEhUKEVBST0JFX1VOU1BFQ0lGSUVEEAASFAoQUFJPQkVfRlJFU0hfT05MWRABEhUKEVBST0JFX0ZSRVNIX0ZJUlNUEAJCCQoHcmVxdWVzdCKsBAoPUmVjZWl2ZVJlc3BvbnNlEi0KCmRlbGl2ZXJpZXMYASABKAsyFy5mbG90aWxsYS52MS5EZWxpdmVyaWVzSAASLgoHc2V0dGxlZBgCIAEoCzIbLmZsb3RpbGxhLnYxLlNldHRsZVJlc3BvbnNlSAASLAoKbGVhc2VfbG9zdBgDIAEoCzIWLmZsb3RpbGxhLnYxLkxlYXNlTG9zdEgAEjgKBWdyb3VwGAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGVIABIOCgRpZGxlGAUgASgISAAatQIKCkdyb3VwU3RhdGUSDwoHY3JlYXRlZBgBIAEoCBIvCg1jdXN0b21fcG9saWN5GAIgASgLMhguZmxvdGlsbGEudjEuUXVldWVQb2xpY3kSIwoGZmlsdGVyGAMgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEiMKCG1heF9yYXRlGAQgASgLMhEuZmxvdGlsbGEudjEuUmF0ZRIbCg5jYW5hcnlfcGVyY2VudBgFIAEoAUgAiAEBEg4KBmNhbmFyeRgGIAEoCBITCgtyZXBvcnRfaWRsZRgHIAEoCBITCgtwcmlvcml0eV9ieRgIIAEoCRIPCgdmYWlyX2J5GAkgASgJEiAKGG1heF9pbl9mbGlnaHRfcGVyX3RlbmFudBgKIAEoBUIRCg9fY2FuYXJ5X3BlcmNlbnRCCgoIcmVzcG9uc2UiNwoKRGVsaXZlcmllcxIpCgpkZWxpdmVyaWVzGAEgAygLMhUuZmxvdGlsbGEudjEuRGVsaXZlcnkiqwIKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEwoLZGVsaXZlcnlfaWQYBCABKAwSFgoOZGVsaXZlcnlfY291bnQYBSABKAUSFQoNYWNxdWlyZV9jb3VudBgGIAEoBRIxCg1sZWFzZV9leHBpcmVzGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgx0aW1lc3RhbXBfbXMYCCABKAMSIwoGcmVjb3JkGAkgASgLMhMuZmxvdGlsbGEudjEuUmVjb3JkEhYKCXNjaGVtYV9pZBgKIAEoBUgAiAEBEhUKDWNvbmZpcm1fc3RhcnQYCyABKAhCDAoKX3NjaGVtYV9pZCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iSQoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgimgMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQatAEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCEIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJGCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvciI8Cg5TZXR0bGVSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuZmxvdGlsbGEudjEuU2V0dGxlUmVzdWx0IoECCg1DYW5jZWxSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhAKA2tleRgDIAEoDEgAiAEBEiMKBmZpbHRlchgEIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchI2Cglwb3NpdGlvbnMYBSADKAsyIy5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0LlBvc2l0aW9uEhUKDXZhbGlkYXRlX29ubHkYBiABKAgSEgoKcGFnZV90b2tlbhgHIAEoCRotCghQb3NpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDQgYKBF9rZXkiiQEKDkNhbmNlbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoAxIOCgZsZWFzZWQYAiABKAMSFgoOcGVuZGluZ19jb21taXQYAyABKAMSEAoIcmVwbGF5ZWQYBCABKAMSEQoJYXJjaGl2aW5nGAUgASgDEhcKD25leHRfcGFnZV90b2tlbhgGIAEoCSLKBQoKRGVhZExldHRlchINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhAKCGdyb3VwX2lkGAQgASgJEiwKBWNhdXNlGAUgASgOMh0uZmxvdGlsbGEudjEuRGVhZExldHRlci5DYXVzZRIOCgZyZWFzb24YBiABKAkSFgoOZGVsaXZlcnlfY291bnQYByABKAUSMgoOZmlyc3RfZGVsaXZlcnkYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjEKDWRlYWRfbGV0dGVyZWQYCSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHRyYWNlX2lkGAogASgJEiMKBnJlY29yZBgLIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIuCglzdG9yZWRfaW4YDCABKAsyGy5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbhIVCg1zdG9yZWRfb2Zmc2V0GA0gASgDEhkKDHRpbWVzdGFtcF9tcxgOIAEoA0gAiAEBEhoKDWRlbGl2ZXJfYXRfbXMYDyABKANIAYgBARIZCgxleHBpcmVfYXRfbXMYECABKANIAogBARIWCg5jb3JyZWxhdGlvbl9pZBgRIAEoCRIWCglzY2hlbWFfaWQYEiABKAVIA4gBASJ5CgVDYXVzZRIVChFDQVVTRV9VTlNQRUNJRklFRBAAEhgKFENBVVNFX01BWF9ERUxJVkVSSUVTEAESEgoOQ0FVU0VfUkVKRUNURUQQAhIRCg1DQVVTRV9FWFBJUkVEEAMSGAoUQ0FVU0VfSU5WQUxJRF9SRUNPUkQQBEIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCJwChZMaXN0RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEg4KBmZpbHRlchgFIAEoCSJ2ChdMaXN0RGVhZExldHRlcnNSZXNwb25zZRItCgxkZWFkX2xldHRlcnMYASADKAsyFy5mbG90aWxsYS52MS5EZWFkTGV0dGVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF9jb3VudBgDIAEoAyK3AgoYUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxI4CgRtb2RlGAUgASgOMiouZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Lk1vZGUSGgoScmVjb3Jkc19wZXJfc2Vjb25kGAYgASgFEhUKDXZhbGlkYXRlX29ubHkYByABKAgSHwoEcmF0ZRgIIAEoCzIRLmZsb3RpbGxhLnYxLlJhdGUiRAoETW9kZRIUChBNT0RFX1VOU1BFQ0lGSUVEEAASEgoOTU9ERV9SRURFTElWRVIQARISCg5NT0RFX1JFUFVCTElTSBACInkKF1B1cmdlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIIrkBChJEZWFkTGV0dGVyUHJvZ3Jlc3MSDwoHbWF0Y2hlZBgBIAEoAxIMCgRkb25lGAIgASgDEg4KBmZhaWxlZBgDIAEoAxIQCghmaW5pc2hlZBgEIAEoCBI5CghmYWlsdXJlcxgFIAMoCzInLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXJQcm9ncmVzcy5GYWlsdXJlGicKB0ZhaWx1cmUSDQoFY2F1c2UYASABKAkSDQoFY291bnQYAiABKAMiLwoMU3RhdHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJIqoGCg1TdGF0c1Jlc3BvbnNlEj0KCnBhcnRpdGlvbnMYASADKAsyKS5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlBhcnRpdGlvblN0YXRzGqQECg5QYXJ0aXRpb25TdGF0cxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSIQoFZXJyb3IYAyABKAsyEi5mbG90aWxsYS52MS5FcnJvchIRCglhdmFpbGFibGUYBCABKAMSEAoIYWNxdWlyZWQYBSABKAMSDwoHZGVsYXllZBgGIAEoAxIPCgdibG9ja2VkGAcgASgDEhEKCWFyY2hpdmluZxgIIAEoAxItCgpvbGRlc3RfYWdlGAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDnBhc3RfcmV0ZW50aW9uGAogASgDEg8KB2Ryb3BwZWQYCyABKAMSFgoOaW5fdHJhbnNhY3Rpb24YDCABKAMSGAoQdHJhbnNhY3Rpb25hbF9pZBgNIAEoCRIRCgl1bnNjYW5uZWQYDiABKAMSMAoMcGF1c2VkX3VudGlsGA8gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0CgZzdGFibGUYECABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxI0CgZjYW5hcnkYESABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxIWCg5wZW5kaW5nX2NvbW1pdBgSIAEoAxIgChhwZW5kaW5nX3RyYW5zYWN0aW9uYWxfaWQYEyABKAkasgEKCVNpZGVTdGF0cxIPCgd3b3JrZXJzGAEgASgDEhQKDGFja25vd2xlZGdlZBgCIAEoAxIPCgdyZXRyaWVkGAMgASgDEhAKCHJlamVjdGVkGAQgASgDEhAKCHJlbGVhc2VkGAUgASgDEhUKDWxlYXNlX2V4cGlyZWQYBiABKAMSMgoPcHJvY2Vzc2luZ190aW1lGAcgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uMosICgVRdWV1ZRJICgdSZWNlaXZlEhsuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QaHC5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UoATABEjsKBFB1bGwSGC5mbG90aWxsYS52MS5QdWxsUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlB1bGxSZXNwb25zZRJBCgZTZXR0bGUSGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0GhsuZmxvdGlsbGEudjEuU2V0dGxlUmVzcG9uc2USXAoPTGlzdERlYWRMZXR0ZXJzEiMuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBokLmZsb3RpbGxhLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl0KEVJlcGxheURlYWRMZXR0ZXJzEiUuZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESWwoQUHVyZ2VEZWFkTGV0dGVycxIkLmZsb3RpbGxhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESPgoFU3RhdHMSGS5mbG90aWxsYS52MS5TdGF0c1JlcXVlc3QaGi5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlEkEKBkNhbmNlbBIaLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QaGy5mbG90aWxsYS52MS5DYW5jZWxSZXNwb25zZRJLCg5DcmVhdGVTY2hlZHVsZRIiLmZsb3RpbGxhLnYxLkNyZWF0ZVNjaGVkdWxlUmVxdWVzdBoVLmZsb3RpbGxhLnYxLlNjaGVkdWxlElYKDUxpc3RTY2hlZHVsZXMSIS5mbG90aWxsYS52MS5MaXN0U2NoZWR1bGVzUmVxdWVzdBoiLmZsb3RpbGxhLnYxLkxpc3RTY2hlZHVsZXNSZXNwb25zZRJJCg1QYXVzZVNjaGVkdWxlEiEuZmxvdGlsbGEudjEuUGF1c2VTY2hlZHVsZVJlcXVlc3QaFS5mbG90aWxsYS52MS5TY2hlZHVsZRJQCgtSdW5TY2hlZHVsZRIfLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVzcG9uc2USWQoORGVsZXRlU2NoZWR1bGUSIi5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlcXVlc3QaIy5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlc3BvbnNlQikKC2Zsb3RpbGxhLnYxWgwuL2Zsb3RpbGxhcGKqAgtGbG90aWxsYS5WMWIGcHJvdG8z", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_flotilla_v1_schedules, file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * The lease, retry, ordering and dead-letter settings of a queue group.
@@ -462,6 +464,23 @@ export type ReceiveResponse_GroupState = Message<"flotilla.v1.ReceiveResponse.Gr
    * @generated from field: bool report_idle = 7;
    */
   reportIdle: boolean;
+
+  /**
+   * As in Group.
+   *
+   * @generated from field: string priority_by = 8;
+   */
+  priorityBy: string;
+
+  /**
+   * @generated from field: string fair_by = 9;
+   */
+  fairBy: string;
+
+  /**
+   * @generated from field: int32 max_in_flight_per_tenant = 10;
+   */
+  maxInFlightPerTenant: number;
 };
 
 /**
@@ -816,6 +835,139 @@ export const SettleResponseSchema: GenMessage<SettleResponse> = /*@__PURE__*/
   messageDesc(file_flotilla_v1_queue, 11);
 
 /**
+ * @generated from message flotilla.v1.CancelRequest
+ */
+export type CancelRequest = Message<"flotilla.v1.CancelRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Set exactly one of key, filter and positions. Only the records that were committed before the
+   * first call are affected.
+   *
+   * @generated from field: optional bytes key = 3;
+   */
+  key?: Uint8Array | undefined;
+
+  /**
+   * @generated from field: flotilla.v1.Filter filter = 4;
+   */
+  filter?: Filter | undefined;
+
+  /**
+   * At most 10,000.
+   *
+   * @generated from field: repeated flotilla.v1.CancelRequest.Position positions = 5;
+   */
+  positions: CancelRequest_Position[];
+
+  /**
+   * If true, only count the records.
+   *
+   * @generated from field: bool validate_only = 6;
+   */
+  validateOnly: boolean;
+
+  /**
+   * @generated from field: string page_token = 7;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.CancelRequest.
+ * Use `create(CancelRequestSchema)` to create a new message.
+ */
+export const CancelRequestSchema: GenMessage<CancelRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 12);
+
+/**
+ * @generated from message flotilla.v1.CancelRequest.Position
+ */
+export type CancelRequest_Position = Message<"flotilla.v1.CancelRequest.Position"> & {
+  /**
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: int64 offset = 2;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message flotilla.v1.CancelRequest.Position.
+ * Use `create(CancelRequest_PositionSchema)` to create a new message.
+ */
+export const CancelRequest_PositionSchema: GenMessage<CancelRequest_Position> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 12, 0);
+
+/**
+ * The unsettled records that this call has matched. All counts are 0 if there were none.
+ *
+ * @generated from message flotilla.v1.CancelResponse
+ */
+export type CancelResponse = Message<"flotilla.v1.CancelResponse"> & {
+  /**
+   * These records are not delivered afterwards, unless a seek reopens them. Records that a failed
+   * call has cancelled are not counted by its retry.
+   *
+   * @generated from field: int64 cancelled = 1;
+   */
+  cancelled: bigint;
+
+  /**
+   * Not cancelled, because a worker holds them.
+   *
+   * @generated from field: int64 leased = 2;
+   */
+  leased: bigint;
+
+  /**
+   * Not cancelled, because an open transaction has a settlement for them.
+   *
+   * @generated from field: int64 pending_commit = 3;
+   */
+  pendingCommit: bigint;
+
+  /**
+   * Not cancelled, because they are replayed dead letters.
+   *
+   * @generated from field: int64 replayed = 4;
+   */
+  replayed: bigint;
+
+  /**
+   * Not cancelled, because they wait to be stored as dead letters.
+   *
+   * @generated from field: int64 archiving = 5;
+   */
+  archiving: bigint;
+
+  /**
+   * Empty once all partitions have been searched.
+   *
+   * @generated from field: string next_page_token = 6;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.CancelResponse.
+ * Use `create(CancelResponseSchema)` to create a new message.
+ */
+export const CancelResponseSchema: GenMessage<CancelResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 13);
+
+/**
  * @generated from message flotilla.v1.DeadLetter
  */
 export type DeadLetter = Message<"flotilla.v1.DeadLetter"> & {
@@ -926,7 +1078,7 @@ export type DeadLetter = Message<"flotilla.v1.DeadLetter"> & {
  * Use `create(DeadLetterSchema)` to create a new message.
  */
 export const DeadLetterSchema: GenMessage<DeadLetter> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 12);
+  messageDesc(file_flotilla_v1_queue, 14);
 
 /**
  * @generated from enum flotilla.v1.DeadLetter.Cause
@@ -962,7 +1114,7 @@ export enum DeadLetter_Cause {
  * Describes the enum flotilla.v1.DeadLetter.Cause.
  */
 export const DeadLetter_CauseSchema: GenEnum<DeadLetter_Cause> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 12, 0);
+  enumDesc(file_flotilla_v1_queue, 14, 0);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersRequest
@@ -1001,7 +1153,7 @@ export type ListDeadLettersRequest = Message<"flotilla.v1.ListDeadLettersRequest
  * Use `create(ListDeadLettersRequestSchema)` to create a new message.
  */
 export const ListDeadLettersRequestSchema: GenMessage<ListDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 13);
+  messageDesc(file_flotilla_v1_queue, 15);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersResponse
@@ -1028,7 +1180,7 @@ export type ListDeadLettersResponse = Message<"flotilla.v1.ListDeadLettersRespon
  * Use `create(ListDeadLettersResponseSchema)` to create a new message.
  */
 export const ListDeadLettersResponseSchema: GenMessage<ListDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 14);
+  messageDesc(file_flotilla_v1_queue, 16);
 
 /**
  * @generated from message flotilla.v1.ReplayDeadLettersRequest
@@ -1085,7 +1237,7 @@ export type ReplayDeadLettersRequest = Message<"flotilla.v1.ReplayDeadLettersReq
  * Use `create(ReplayDeadLettersRequestSchema)` to create a new message.
  */
 export const ReplayDeadLettersRequestSchema: GenMessage<ReplayDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 15);
+  messageDesc(file_flotilla_v1_queue, 17);
 
 /**
  * @generated from enum flotilla.v1.ReplayDeadLettersRequest.Mode
@@ -1117,7 +1269,7 @@ export enum ReplayDeadLettersRequest_Mode {
  * Describes the enum flotilla.v1.ReplayDeadLettersRequest.Mode.
  */
 export const ReplayDeadLettersRequest_ModeSchema: GenEnum<ReplayDeadLettersRequest_Mode> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 15, 0);
+  enumDesc(file_flotilla_v1_queue, 17, 0);
 
 /**
  * @generated from message flotilla.v1.PurgeDeadLettersRequest
@@ -1154,7 +1306,7 @@ export type PurgeDeadLettersRequest = Message<"flotilla.v1.PurgeDeadLettersReque
  * Use `create(PurgeDeadLettersRequestSchema)` to create a new message.
  */
 export const PurgeDeadLettersRequestSchema: GenMessage<PurgeDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 16);
+  messageDesc(file_flotilla_v1_queue, 18);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress
@@ -1193,7 +1345,7 @@ export type DeadLetterProgress = Message<"flotilla.v1.DeadLetterProgress"> & {
  * Use `create(DeadLetterProgressSchema)` to create a new message.
  */
 export const DeadLetterProgressSchema: GenMessage<DeadLetterProgress> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 17);
+  messageDesc(file_flotilla_v1_queue, 19);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress.Failure
@@ -1217,7 +1369,7 @@ export type DeadLetterProgress_Failure = Message<"flotilla.v1.DeadLetterProgress
  * Use `create(DeadLetterProgress_FailureSchema)` to create a new message.
  */
 export const DeadLetterProgress_FailureSchema: GenMessage<DeadLetterProgress_Failure> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 17, 0);
+  messageDesc(file_flotilla_v1_queue, 19, 0);
 
 /**
  * @generated from message flotilla.v1.StatsRequest
@@ -1241,7 +1393,7 @@ export type StatsRequest = Message<"flotilla.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 18);
+  messageDesc(file_flotilla_v1_queue, 20);
 
 /**
  * @generated from message flotilla.v1.StatsResponse
@@ -1261,7 +1413,7 @@ export type StatsResponse = Message<"flotilla.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19);
+  messageDesc(file_flotilla_v1_queue, 21);
 
 /**
  * @generated from message flotilla.v1.StatsResponse.PartitionStats
@@ -1403,7 +1555,7 @@ export type StatsResponse_PartitionStats = Message<"flotilla.v1.StatsResponse.Pa
  * Use `create(StatsResponse_PartitionStatsSchema)` to create a new message.
  */
 export const StatsResponse_PartitionStatsSchema: GenMessage<StatsResponse_PartitionStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19, 0);
+  messageDesc(file_flotilla_v1_queue, 21, 0);
 
 /**
  * The results of the stable or the canary workers. The counts restart when the canary share is
@@ -1457,7 +1609,7 @@ export type StatsResponse_SideStats = Message<"flotilla.v1.StatsResponse.SideSta
  * Use `create(StatsResponse_SideStatsSchema)` to create a new message.
  */
 export const StatsResponse_SideStatsSchema: GenMessage<StatsResponse_SideStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19, 1);
+  messageDesc(file_flotilla_v1_queue, 21, 1);
 
 /**
  * @generated from service flotilla.v1.Queue
@@ -1535,6 +1687,68 @@ export const Queue: GenService<{
     methodKind: "unary";
     input: typeof StatsRequestSchema;
     output: typeof StatsResponseSchema;
+  },
+  /**
+   * Cancels records that no worker holds: the group settles them without a delivery or a dead
+   * letter. Repeat the call with each next_page_token. This call and the following ones require
+   * feature level 15.
+   *
+   * @generated from rpc flotilla.v1.Queue.Cancel
+   */
+  cancel: {
+    methodKind: "unary";
+    input: typeof CancelRequestSchema;
+    output: typeof CancelResponseSchema;
+  },
+  /**
+   * Creates a schedule, which produces with the caller's permissions.
+   *
+   * @generated from rpc flotilla.v1.Queue.CreateSchedule
+   */
+  createSchedule: {
+    methodKind: "unary";
+    input: typeof CreateScheduleRequestSchema;
+    output: typeof ScheduleSchema;
+  },
+  /**
+   * Lists the schedules of the topics that the caller may describe.
+   *
+   * @generated from rpc flotilla.v1.Queue.ListSchedules
+   */
+  listSchedules: {
+    methodKind: "unary";
+    input: typeof ListSchedulesRequestSchema;
+    output: typeof ListSchedulesResponseSchema;
+  },
+  /**
+   * Pauses or resumes a schedule.
+   *
+   * @generated from rpc flotilla.v1.Queue.PauseSchedule
+   */
+  pauseSchedule: {
+    methodKind: "unary";
+    input: typeof PauseScheduleRequestSchema;
+    output: typeof ScheduleSchema;
+  },
+  /**
+   * Produces a schedule's record now, in addition to its regular times.
+   *
+   * @generated from rpc flotilla.v1.Queue.RunSchedule
+   */
+  runSchedule: {
+    methodKind: "unary";
+    input: typeof RunScheduleRequestSchema;
+    output: typeof RunScheduleResponseSchema;
+  },
+  /**
+   * Deletes a schedule. Its records remain.
+   *
+   * @generated from rpc flotilla.v1.Queue.DeleteSchedule
+   */
+  deleteSchedule: {
+    methodKind: "unary";
+    input: typeof DeleteScheduleRequestSchema;
+    output: typeof DeleteScheduleResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_flotilla_v1_queue, 0);

@@ -1,0 +1,85 @@
+//! The recurring schedules of a topic.
+
+mod change;
+mod create;
+
+pub(super) use change::{Change, Delete, Pause, Resume, Run};
+pub(super) use create::Create;
+
+use crate::action::Action;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::topic_page::{self, SCHEDULES};
+use crate::ui::{self, Column, Tone};
+use flotilla_broker::schedules::ScheduleInfo;
+use flotilla_types::format::rfc3339;
+use flotilla_types::{Operation, TopicName, shell};
+use maud::{Markup, html};
+
+/// The parameter with the schedule's name.
+const SCHEDULE: &str = "schedule";
+
+pub(super) async fn show(request: &Request) -> Result<Response, Error> {
+    let topic = topic_page::load(request)?;
+    let schedules = of_topic(request, &topic.name).await?;
+    let may_change = [Operation::Write, Operation::Alter]
+        .into_iter()
+        .any(|operation| topic_page::may(request, operation, &topic.name));
+    let content = if schedules.is_empty() {
+        ui::empty("No schedules", "A schedule produces a record to this topic at recurring times.")
+    } else {
+        let labels = ["Schedule", "Rule", "State", "Next times", "Last run"]
+            .into_iter()
+            .chain(may_change.then_some("Actions"));
+        let columns: Vec<Column> = labels.map(Column::text).collect();
+        ui::table(
+            "Schedules",
+            &columns,
+            html! { @for schedule in &schedules { (row(request, schedule, may_change)) } },
+        )
+    };
+    let create = html! {
+        @if topic_page::may(request, Operation::Write, &topic.name) {
+            a.button href=(topic_page::url(Create::PATH, &topic.name)) { "Create schedule" }
+        }
+    };
+    let command = shell::command("schedule list", &[], &[("--topic", Some(topic.name.as_str()))]);
+    let panel = ui::panel("Schedules", content).actions(create).footer(ui::command(&command));
+    Ok(topic_page::page(request, &topic, SCHEDULES, ui::live("schedules", html! { (panel) })).into())
+}
+
+async fn of_topic(request: &Request, topic: &TopicName) -> Result<Vec<ScheduleInfo>, Error> {
+    let all = request.broker.list_schedules(&request.context).await?;
+    Ok(all.into_iter().filter(|found| found.spec.topic == *topic).collect())
+}
+
+fn row(request: &Request, schedule: &ScheduleInfo, may_change: bool) -> Markup {
+    let (spec, is_paused) = (&schedule.spec, schedule.upcoming.is_empty());
+    let toggle =
+        if is_paused { ("Resume", Change::<Resume>::PATH) } else { ("Pause", Change::<Pause>::PATH) };
+    let actions = [toggle, ("Run now", Change::<Run>::PATH), ("Delete", Change::<Delete>::PATH)];
+    html! {
+        tr data-key=(spec.name) {
+            th scope="row" { (spec.name) div.detail { "created by " (ui::text(&schedule.creator)) } }
+            td { code { (ui::text(&spec.recurrence.to_string())) } }
+            td {
+                @if let Some(error) = &schedule.error { (ui::badge(Tone::Danger, "Failing")) div.detail { (ui::text(error)) } }
+                @else if is_paused { (ui::badge(Tone::Warning, "Paused")) }
+                @else { (ui::badge(Tone::Good, "Active")) }
+            }
+            td { @for time in &schedule.upcoming { div { (rfc3339(*time)) } } @if is_paused { (ui::missing()) } }
+            td {
+                @if let Some(time) = schedule.last_run { (crate::group_page::interval(time, request.clock.wall())) " ago" }
+                @else { (ui::missing()) }
+            }
+            @if may_change {
+                td { div.inline {
+                    @for (label, path) in actions {
+                        a href=(topic_page::url(path, &spec.topic).with(SCHEDULE, &spec.name)) { (label) }
+                    }
+                } }
+            }
+        }
+    }
+}
