@@ -17,6 +17,7 @@ mod quotas;
 mod records;
 mod sasl;
 mod scram;
+mod shares;
 mod topics;
 mod transactions;
 mod versions;

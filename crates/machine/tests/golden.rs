@@ -463,6 +463,65 @@ fn kafka_access_commands() -> Vec<(&'static str, Command)> {
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
 }
 
+fn job_commands() -> Vec<(&'static str, Command)> {
+    use controller::{Command as Control, ScheduleDefinition, ScheduleProgress};
+    use flotilla_machine::queue::{Command as Queue, Policy, Settings};
+    use flotilla_types::schedule::Recurrence;
+    let (group, created, now) = (GroupId::new("workers").unwrap(), LogIndex(12), 1_700_000_000_000);
+    let create = |recurrence| {
+        let (key, headers, creator) = (Some(vec![1]), vec![("a".to_owned(), vec![2])], "billing".to_owned());
+        let definition = ScheduleDefinition {
+            topic: TopicId(7),
+            partition: PartitionId(1),
+            key,
+            value: None,
+            headers,
+            recurrence,
+            creator,
+        };
+        Control::CreateSchedule {
+            name: "tick".to_owned(),
+            definition: definition.into(),
+            next: Some(now),
+            request: 3,
+        }
+    };
+    let cron = Recurrence::Cron { expression: "0 3 * * *".to_owned(), zone: "UTC".to_owned() };
+    let progress = ScheduleProgress { next: None, last_run: Some(now), error: Some("denied".to_owned()) };
+    let values = BTreeMap::from([("a".to_owned(), Some("1".to_owned())), ("b".to_owned(), None)]);
+    let settings = Settings {
+        priority_by: "header:priority".parse().ok(),
+        fair_by: "key".parse().ok(),
+        max_in_flight_per_tenant: Some(5),
+        start_after: Some(now),
+        ..Settings::default()
+    };
+    let ranges = vec![(Offset(3), Offset(5))];
+    vec![
+        ("create_schedule_every", create(Recurrence::Every(Duration::from_secs(5))).into()),
+        ("create_schedule_cron", create(cron).into()),
+        (
+            "set_schedule_progress",
+            Control::SetScheduleProgress { name: "tick".to_owned(), created, next: Some(now), progress }
+                .into(),
+        ),
+        ("delete_schedule", Control::DeleteSchedule { created }.into()),
+        ("set_group_configs", Control::SetGroupConfigs { group: group.clone(), values }.into()),
+        ("cancel", Command::Queue(Queue::Cancel { group: group.clone(), created, ranges, now })),
+        (
+            "create_at",
+            Command::Queue(Queue::CreateAt {
+                group,
+                settings,
+                policy: Policy::default(),
+                paused_until: None,
+                start: Offset(9),
+                now,
+            }),
+        ),
+    ]
+}
+
 /// Compares with a file of `testdata`, or writes it.
 fn golden(name: &str, actual: &str) {
     // Cargo runs tests in their package.
@@ -482,8 +541,11 @@ fn commands_have_the_bytes_they_always_had() {
     let mut lines = String::new();
     let all = commands().into_iter().chain(group_commands()).chain(transactional_appends());
     let all = all.chain(transaction_commands()).chain(unsubscribed_commands()).chain(access_commands());
-    for (name, command) in
-        all.chain(membership_commands()).chain(filter_commands()).chain(kafka_access_commands())
+    for (name, command) in all
+        .chain(membership_commands())
+        .chain(filter_commands())
+        .chain(kafka_access_commands())
+        .chain(job_commands())
     {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes), Ok(command), "{name}");

@@ -4,6 +4,8 @@ mod acls;
 mod attempts;
 mod backlogs;
 mod canaries;
+mod cancel;
+mod classes;
 mod compaction;
 mod control;
 mod creation;

@@ -1,1 +1,189 @@
-//! x
+//! Schedules on one node and through leader changes.
+
+use super::*;
+use crate::Broker;
+use crate::admin::{CreateTopic, Rule as Acl};
+use crate::groups::cause;
+use crate::queue::{Pull, Side};
+use crate::testing::{Cluster, Node, administrator, config, context, create};
+use flotilla_testkit::until;
+use flotilla_types::error::Describe;
+use flotilla_types::{GroupId, LevelRange, NodeId, Principal, Reason, record as records};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn spec(seconds: u32) -> ScheduleSpec {
+    ScheduleSpec {
+        name: "tick".to_owned(),
+        topic: TopicName::new("jobs").unwrap(),
+        partition: None,
+        recurrence: Recurrence::Every(seconds * SECOND),
+        key: None,
+        value: Some(b"run".to_vec()),
+        headers: Vec::new(),
+    }
+}
+
+async fn start() -> Node {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::LATEST).await;
+    node.topic("jobs", 1, Default::default()).await;
+    node
+}
+
+/// The due time and the append time of each record, for a group that has not received them yet.
+async fn produced(broker: &Broker, group: &str) -> Vec<(TimestampMs, TimestampMs)> {
+    let (group, topic) = (GroupId::new(group).unwrap(), spec(1).topic);
+    let pull =
+        Pull { group, topic, max_records: 1_000, max_wait: Duration::ZERO, side: Side::Stable, lease: None };
+    let deliveries = until("a leader", async || broker.pull(&administrator(), pull.clone()).await.ok()).await;
+    let times = deliveries.iter().map(|delivery| {
+        assert_eq!(records::find_header(&delivery.record, NAME_HEADER).unwrap(), Some(&b"tick"[..]));
+        let due = std::str::from_utf8(records::find_header(&delivery.record, TIME_HEADER).unwrap().unwrap())
+            .unwrap();
+        (due.parse::<jiff::Timestamp>().unwrap().as_millisecond(), delivery.timestamp)
+    });
+    times.collect()
+}
+
+async fn grant(node: &Node, principal: &str, operations: &str) -> (Context, Acl) {
+    let acl = Acl {
+        principal: principal.to_owned(),
+        resource: "topic:jobs".parse().unwrap(),
+        operations: operations.parse().unwrap(),
+    };
+    node.broker.grant(&administrator(), acl.clone()).await.unwrap();
+    node.broker.current_routes().await.unwrap();
+    (Context { principal: Principal::Named(principal.into()), ..context() }, acl)
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_are_produced_on_time_until_a_pause_or_a_deletion() {
+    let node = start().await;
+    let broker = &node.broker;
+    let created = broker.create_schedule(&context(), &spec(10), false).await.unwrap();
+    sleep(35 * SECOND).await;
+    let times = produced(broker, "a").await;
+    assert_eq!(times.iter().map(|(due, _)| *due).collect::<Vec<_>>(), created.upcoming);
+    assert!(times.iter().all(|(due, appended)| (0..1_000).contains(&(appended - due))), "{times:?}");
+
+    let paused = broker.change_schedule(&context(), "tick", ScheduleChange::Pause).await.unwrap();
+    assert!(paused.upcoming.is_empty() && paused.last_run.is_some());
+    sleep(60 * SECOND).await;
+    broker.change_schedule(&context(), "tick", ScheduleChange::Resume).await.unwrap();
+    assert_eq!(broker.run_schedule(&context(), "tick").await.unwrap().offset.get(), 3);
+    sleep(15 * SECOND).await;
+    broker.change_schedule(&context(), "tick", ScheduleChange::Delete).await.unwrap();
+    sleep(60 * SECOND).await;
+    assert_eq!(
+        (produced(broker, "b").await.len(), broker.list_schedules(&context()).await.unwrap()),
+        (5, vec![])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times() {
+    let node = start().await;
+    let broker = &node.broker;
+    let (creator, acl) = grant(&node, "creator", "write").await;
+    assert_eq!(produced(broker, "workers").await, []);
+    let created = broker.create_schedule(&creator, &spec(10), false).await.unwrap();
+    broker.revoke(&administrator(), acl).await.unwrap();
+    sleep(55 * SECOND).await;
+    let error = broker.list_schedules(&administrator()).await.unwrap().remove(0).error.unwrap();
+    assert!(error.contains("creator") && error.contains("write"), "{error}");
+    let findings = broker.explain_group(&administrator(), GroupId::new("workers").unwrap()).await.unwrap();
+    assert!(findings.iter().any(|finding| finding.cause == cause::SCHEDULE_FAILING), "{findings:?}");
+    assert_eq!(broker.core.metrics.schedules_failing.get(), 1);
+    grant(&node, "creator", "write").await;
+    sleep(3 * SECOND).await;
+    assert_eq!(
+        produced(broker, "workers").await.iter().map(|(due, _)| *due).collect::<Vec<_>>(),
+        created.upcoming[..1]
+    );
+    let recovered = broker.list_schedules(&administrator()).await.unwrap().remove(0);
+    assert_eq!((recovered.error, recovered.upcoming[0]), (None, created.upcoming[0] + 50_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn permissions_depend_on_the_topic_and_the_creator() {
+    let node = start().await;
+    let broker = &node.broker;
+    broker.create_schedule(&grant(&node, "creator", "write").await.0, &spec(3_600), false).await.unwrap();
+    // The principal, its operations, and whether it may see the record, pause the schedule and run it.
+    for (principal, operations, expected) in [
+        ("creator", "write", [true, true, true]),
+        ("observer", "describe", [false, false, false]),
+        ("reader", "read", [true, false, false]),
+        ("writer", "write", [false, false, true]),
+        ("owner", "alter", [false, true, false]),
+    ] {
+        let (caller, _) = grant(&node, principal, operations).await;
+        let actual = [
+            broker.list_schedules(&caller).await.unwrap()[0].spec.value.is_some(),
+            broker.change_schedule(&caller, "tick", ScheduleChange::Pause).await.is_ok(),
+            broker.run_schedule(&caller, "tick").await.is_ok(),
+        ];
+        assert_eq!(actual, expected, "{principal}");
+    }
+    let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
+    assert_eq!(broker.list_schedules(&stranger).await.unwrap(), []);
+    assert_eq!(broker.run_schedule(&stranger, "tick").await.unwrap_err().describe().reason, Reason::NotFound);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_schedules_are_refused_and_a_deleted_topic_has_none() {
+    let node = start().await;
+    node.broker.create_schedule(&context(), &spec(60), false).await.unwrap();
+    let other = || ScheduleSpec { name: "other".to_owned(), ..spec(60) };
+    for (spec, expected) in [
+        (spec(60), "already exists"),
+        (ScheduleSpec { name: "a b".to_owned(), ..other() }, "1 to 249 characters"),
+        (ScheduleSpec { topic: TopicName::new("missing").unwrap(), ..other() }, "missing"),
+        (ScheduleSpec { partition: Some(PartitionId(1)), ..other() }, "partition"),
+        (ScheduleSpec { value: Some(vec![0; 16_385]), ..other() }, "at most 16384"),
+        (ScheduleSpec { headers: vec![(TIME_HEADER.to_owned(), Vec::new())], ..other() }, "sets this header"),
+    ] {
+        for validate_only in [true, false] {
+            let message = node
+                .broker
+                .create_schedule(&context(), &spec, validate_only)
+                .await
+                .unwrap_err()
+                .describe()
+                .message;
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+    node.broker.delete_topic(&context(), &spec(1).topic, None).await.unwrap();
+    node.broker.create_topic(&context(), create("jobs")).await.unwrap();
+    assert_eq!(node.broker.list_schedules(&context()).await.unwrap(), []);
+    node.broker.create_schedule(&context(), &spec(60), false).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_time_is_produced_twice_through_twenty_leader_restarts() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    until("the feature level", async || {
+        cluster.brokers().all(|broker| broker.core.has_level(FeatureLevel::LATEST))
+    })
+    .await;
+    let broker = cluster.broker(NodeId(1));
+    broker.create_topic(&context(), CreateTopic { replication_factor: 3, ..create("jobs") }).await.unwrap();
+    let first = broker.create_schedule(&context(), &spec(1), false).await.unwrap().upcoming[0];
+    for round in 0..20 {
+        let find =
+            async || cluster.ids().into_iter().find(|id| cluster.broker(*id).core.controller().is_ok());
+        let leader = until("the controller's leader", find).await;
+        // The restarts fall on the first milliseconds of a run.
+        let elapsed = (cluster.broker(leader).core.clock.wall() - first).rem_euclid(1_000);
+        sleep(Duration::from_millis((3_000 - elapsed + round).unsigned_abs())).await;
+        cluster.restart(leader, LevelRange::SUPPORTED).await;
+    }
+    sleep(10 * SECOND).await;
+    let times: Vec<_> =
+        produced(cluster.broker(NodeId(1)), "a").await.into_iter().map(|(due, _)| due).collect();
+    assert!(times.len() >= 20 && times.is_sorted_by(|a, b| a < b), "{times:?}");
+}

@@ -5,7 +5,9 @@ use crate::admin::Trim;
 use crate::archive::restore::RestoreTopic;
 use crate::archive::restore::cluster::RestoreCluster;
 use crate::groups::{CommitOffsets, FetchOffsets, cause};
+use crate::schedules::{Recurrence, ScheduleSpec};
 use crate::testing::{context, offset_commit, restore_store};
+use flotilla_machine::queue::{Setting, Settings};
 use flotilla_store::MemoryBucket;
 use flotilla_testkit::until;
 use flotilla_types::topic::{Retention, TopicSettings};
@@ -16,11 +18,16 @@ fn billing() -> GroupId {
     GroupId::new("billing").unwrap()
 }
 
+fn priorities() -> Setting {
+    Setting::PriorityBy("header:priority".parse().ok())
+}
+
 fn trim(before: u64) -> Vec<Trim> {
     vec![Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(before)) }]
 }
 
-/// Gives `orders` a trimmed start, remote and unsealed records, a committed offset, settled jobs and an open transaction.
+/// Gives `orders` a trimmed start, remote and unsealed records, a committed offset, settled jobs, a schedule and
+/// an open transaction.
 /// Returns the committed offsets. The first ten are settled.
 async fn fill(site: &Site) -> Vec<u64> {
     let (broker, mut committed) = (site.broker(), site.write(20).await);
@@ -29,6 +36,18 @@ async fn fill(site: &Site) -> Vec<u64> {
     committed.drain(..2);
     site.create_queue().await;
     assert_eq!(site.work(10).await, committed[..10]);
+    broker.change_queue_settings(&context(), &workers(), vec![priorities()]).await.unwrap();
+    let recurrence = Recurrence::Every(86_400 * SECOND);
+    let schedule = ScheduleSpec {
+        name: "daily".to_owned(),
+        topic: orders(),
+        partition: None,
+        recurrence,
+        key: Some(vec![1]),
+        value: None,
+        headers: Vec::new(),
+    };
+    broker.create_schedule(&context(), &schedule, false).await.unwrap();
     let offsets = vec![offset_commit("orders", 0, 7)];
     let commit = CommitOffsets { group: billing(), member: None, number: 0, transaction: None, offsets };
     assert_eq!(broker.commit_offsets(&context(), commit).await.unwrap(), []);
@@ -61,6 +80,9 @@ async fn assert_restored(site: &Site, committed: &[u64]) {
     assert!(site.pull(10, 5 * SECOND).await.is_empty());
     let queue = broker.get_queue_group(&context(), &workers()).await.unwrap().unwrap();
     assert_eq!(queue.findings(0)[0].cause, cause::RESTORING);
+    assert_eq!(queue.settings, Settings::default().with(&[priorities()]));
+    let schedules = broker.list_schedules(&context()).await.unwrap();
+    assert_eq!(schedules.iter().map(|found| found.spec.name.as_str()).collect::<Vec<_>>(), ["daily"]);
 }
 
 async fn finish(site: &Site, topic: Option<&TopicName>) {

@@ -40,6 +40,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.gateway();
     samples.kafka_admin();
     samples.archive();
+    samples.jobs();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -649,6 +650,39 @@ impl Samples {
             topic::RestoreOffsets { shard: of(1), group: of("g"), topic: of(41), offsets: of([(1, 4, "x")]) };
         self.add("RestoreOffsets", offsets, "the group has members");
         self.add("FinishRestore", finish::FinishRestore { topic: of("orders") }, 43);
+    }
+
+    fn jobs(&mut self) {
+        use crate::schedules::{ChangeSchedule, CreateSchedule};
+        let counts = json!({"cancelled": 1, "leased": 2, "pending_commit": 3, "replayed": 4, "archiving": 5});
+        for (name, target) in
+            [("Key", json!("a2V5")), ("Filter", json!("has(key)")), ("Offsets", json!([4, 7]))]
+        {
+            let cancel = json!({"group": "g", "shard": 9, "target": {name: target}, "range": [1, 8], "validate_only": true});
+            self.add(
+                &format!("Cancel.{name}"),
+                of::<queue::cancel::CancelRecords>(cancel),
+                json!([counts, [5, 8]]),
+            );
+        }
+        let done = json!({"version": 41});
+        for (name, rule) in
+            [("Every", json!(secs(5))), ("Cron", json!({"expression": "0 3 * * *", "zone": "UTC"}))]
+        {
+            let spec = json!({
+                "name": "tick", "topic": "jobs", "partition": 1, "recurrence": {name: rule}, "key": [1], "value": null,
+                "headers": [["a", [2]]],
+            });
+            let create = CreateSchedule { spec: of(spec), topic: of(7), creator: of("billing"), request: 3 };
+            self.add(&format!("CreateSchedule.{name}"), create, &done);
+        }
+        self.add(
+            "ChangeSchedule",
+            ChangeSchedule { name: of("tick"), created: of(12), change: of("Pause") },
+            &done,
+        );
+        let configs = json!({"group": "g", "values": {"share.auto.offset.reset": "earliest", "share.session.timeout.ms": null}});
+        self.add("SetGroupConfigs", of::<queue::share::configs::SetGroupConfigs>(configs), &done);
     }
 
     fn gateway(&mut self) {

@@ -38,10 +38,17 @@ pub(super) async fn populate() -> (Node, Client) {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [record_rows(), topic_rows(), group_rows(), transactions::access::rows(), admin_rows()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        record_rows(),
+        topic_rows(),
+        group_rows(),
+        crate::tests::shares::rows(),
+        transactions::access::rows(),
+        admin_rows(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn record_rows() -> Vec<Row> {

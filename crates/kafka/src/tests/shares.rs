@@ -1,0 +1,357 @@
+//! Share groups: membership, sessions, acknowledgements, configs and offsets.
+
+use super::access::Row;
+use super::*;
+use flotilla_broker::queue::{ListLetters, Pull, Side};
+use flotilla_testkit::until;
+use flotilla_types::GroupId;
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::share_fetch_request as wire;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ListGroupsRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+const GROUP: &str = "workers";
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+const INVALID_REQUEST: i16 = 42;
+const INVALID_RECORD_STATE: i16 = 121;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The first offset, the last offset and the types.
+type Ack<'a> = (i64, i64, &'a [i8]);
+
+fn heartbeat(epoch: i32) -> ShareGroupHeartbeatRequest {
+    ShareGroupHeartbeatRequest::default()
+        .with_group_id(groups::id(GROUP))
+        .with_member_id("member".into())
+        .with_member_epoch(epoch)
+        .with_subscribed_topic_names((epoch == 0).then(|| vec![name(TOPIC)]))
+}
+
+fn share_fetch(topic: Uuid, epoch: i32, acks: &[Ack<'_>]) -> ShareFetchRequest {
+    let batches = acks.iter().map(|&(first, last, kinds)| {
+        wire::AcknowledgementBatch::default()
+            .with_first_offset(first)
+            .with_last_offset(last)
+            .with_acknowledge_types(kinds.to_vec())
+    });
+    let partition = wire::FetchPartition::default().with_acknowledgement_batches(batches.collect());
+    ShareFetchRequest::default()
+        .with_group_id(Some(groups::id(GROUP)))
+        .with_member_id(Some("member".into()))
+        .with_share_session_epoch(epoch)
+        .with_max_wait_ms(100)
+        .with_max_records(10)
+        .with_topics(vec![wire::FetchTopic::default().with_topic_id(topic).with_partitions(vec![partition])])
+}
+
+fn share_acknowledge(epoch: i32) -> ShareAcknowledgeRequest {
+    ShareAcknowledgeRequest::default()
+        .with_group_id(Some(groups::id(GROUP)))
+        .with_member_id(Some("member".into()))
+        .with_share_session_epoch(epoch)
+}
+
+fn describe_offsets() -> DescribeShareGroupOffsetsRequest {
+    let group =
+        DescribeShareGroupOffsetsRequestGroup::default().with_group_id(groups::id(GROUP)).with_topics(None);
+    DescribeShareGroupOffsetsRequest::default().with_groups(vec![group])
+}
+
+fn alter_offsets(start: i64) -> AlterShareGroupOffsetsRequest {
+    let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(start);
+    let topic = AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(name(TOPIC))
+        .with_partitions(vec![partition]);
+    AlterShareGroupOffsetsRequest::default().with_group_id(groups::id(GROUP)).with_topics(vec![topic])
+}
+
+fn delete_offsets() -> DeleteShareGroupOffsetsRequest {
+    let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(name(TOPIC));
+    DeleteShareGroupOffsetsRequest::default().with_group_id(groups::id(GROUP)).with_topics(vec![topic])
+}
+
+fn describe_group() -> ShareGroupDescribeRequest {
+    ShareGroupDescribeRequest::default().with_group_ids(vec![groups::id(GROUP)])
+}
+
+async fn configure(client: &mut Client, key: &'static str, value: &'static str) -> i16 {
+    let mut request = admin::alter(GROUP, &[(key, 0, value)]);
+    request.resources[0].resource_type = 32;
+    client.call(1, &request).await.responses[0].error_code
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    let [read, describe, alter, delete] =
+        ["read", "describe", "alter", "delete"].map(|operation| (operation, "group:*", 30));
+    let mut configs = admin::alter(GROUP, &[]);
+    configs.resources[0].resource_type = 32;
+    vec![
+        Row::new(0, &alter_offsets(0), &[alter, ("read", "topic:orders", 29)]),
+        Row::new(0, &describe_offsets(), &[describe]),
+        Row::new(0, &delete_offsets().with_topics(Vec::new()), &[delete]),
+        Row::new(1, &describe_group(), &[describe]),
+        Row::new(1, &heartbeat(0), &[read, ("describe", "topic:orders", 29)]),
+        Row::new(1, &share_fetch(Uuid::nil(), 0, &[]), &[read]),
+        Row::new(1, &share_acknowledge(1), &[read]),
+        Row::new(4, &admin::describe(32, GROUP), &[describe]),
+        Row::new(1, &configs, &[alter]),
+    ]
+}
+
+/// A member with a session on partition 0.
+struct Consumer {
+    node: Node,
+    client: Client,
+    topic: Uuid,
+    epoch: i32,
+}
+
+impl Consumer {
+    /// The partition has five records before the member joins.
+    async fn join(configs: &[(&'static str, &'static str)]) -> Self {
+        let (node, mut client) = groups::start().await;
+        node.await_level(flotilla_types::FeatureLevel::LATEST).await;
+        let records = ["a", "b", "c", "d", "e"].map(|value| (0, value));
+        assert_eq!(client.produce(&produce_request(0, batch_of(&records, None))).await, (0, 0));
+        sleep(SECOND).await;
+        for (key, value) in configs {
+            assert_eq!(configure(&mut client, key, value).await, 0, "{key}");
+        }
+        let joined = client.call(1, &heartbeat(0)).await;
+        assert_eq!(joined.error_code, 0, "{joined:?}");
+        let assigned = joined.assignment.unwrap().topic_partitions.remove(0);
+        assert_eq!(assigned.partitions, [0, 1, 2]);
+        Self { node, client, topic: assigned.topic_id, epoch: 0 }
+    }
+
+    async fn from_start() -> Self {
+        Self::join(&[("share.auto.offset.reset", "earliest")]).await
+    }
+
+    fn next(&mut self, acks: &[Ack<'_>]) -> ShareFetchRequest {
+        self.epoch += 1;
+        share_fetch(self.topic, self.epoch - 1, acks)
+    }
+
+    /// Returns the error code of the acknowledgements, and each acquired offset with its delivery count.
+    async fn fetch(&mut self, acks: &[Ack<'_>]) -> (i16, Vec<(i64, i16)>) {
+        let request = self.next(acks);
+        read(&self.client.call(1, &request).await)
+    }
+}
+
+/// Also checks that the records are exactly the acquired ones, in order.
+fn read(response: &ShareFetchResponse) -> (i16, Vec<(i64, i16)>) {
+    assert_eq!(response.error_code, 0, "{response:?}");
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!(partition.error_code, 0, "{response:?}");
+    let ranges = partition.acquired_records.iter();
+    let acquired: Vec<_> = ranges
+        .flat_map(|range| {
+            (range.first_offset..=range.last_offset).map(|offset| (offset, range.delivery_count))
+        })
+        .collect();
+    let batches = RecordBatchDecoder::decode_all(&mut partition.records.clone().unwrap_or_default()).unwrap();
+    let offsets: Vec<i64> =
+        batches.iter().flat_map(|batch| &batch.records).map(|record| record.offset).collect();
+    assert!(
+        offsets.is_sorted() && offsets.iter().eq(acquired.iter().map(|(offset, _)| offset)),
+        "{offsets:?} {acquired:?}"
+    );
+    (partition.acknowledge_error_code, acquired)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_waits_for_the_backoff_and_a_reject_stores_a_dead_letter() {
+    let mut consumer = Consumer::from_start().await;
+    assert_eq!(consumer.fetch(&[]).await, (0, (0..5).map(|offset| (offset, 1)).collect()));
+    assert_eq!(consumer.fetch(&[(0, 1, &[ACCEPT]), (2, 4, &[RELEASE, REJECT, RELEASE])]).await, (0, vec![]));
+    assert_eq!(consumer.client.produce(&produce_request(0, batch("f"))).await, (0, 5));
+    sleep(2 * SECOND).await;
+    assert_eq!(consumer.fetch(&[]).await, (0, vec![(2, 2), (4, 2), (5, 1)]));
+    assert_eq!(consumer.fetch(&[(2, 5, &[ACCEPT, 0, ACCEPT, ACCEPT])]).await, (0, vec![]));
+    let (broker, group, topic) =
+        (&consumer.node.broker, GroupId::new(GROUP).unwrap(), flotilla_types::TopicName::new(TOPIC).unwrap());
+    let letters = async || {
+        broker
+            .list_dead_letters(&testing::context(), &group, &topic, ListLetters::default())
+            .await
+            .ok()?
+            .letters
+            .pop()
+    };
+    assert_eq!(until("a dead letter", letters).await.offset.get(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_starts_at_the_end_and_shares_its_records_with_grpc_workers() {
+    let mut consumer = Consumer::join(&[]).await;
+    assert_eq!(consumer.fetch(&[]).await, (0, vec![]));
+    consumer.client.produce(&produce_request(0, batch_of(&[(0, "f"), (0, "g")], None))).await;
+    let (group, topic) = (GroupId::new(GROUP).unwrap(), flotilla_types::TopicName::new(TOPIC).unwrap());
+    let pull = Pull { group, topic, max_records: 1, max_wait: SECOND, side: Side::Stable, lease: None };
+    assert_eq!(consumer.node.broker.pull(&testing::context(), pull).await.unwrap()[0].offset.get(), 5);
+    assert_eq!(consumer.fetch(&[]).await, (0, vec![(6, 1)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn malformed_acknowledgements_are_refused_without_being_expanded() {
+    let mut consumer = Consumer::from_start().await;
+    consumer.fetch(&[]).await;
+    let cases: [(&[Ack<'_>], i16); 8] = [
+        (&[(2, 1, &[ACCEPT])], INVALID_REQUEST),
+        (&[(2, 3, &[ACCEPT]), (0, 1, &[ACCEPT])], INVALID_REQUEST),
+        (&[(0, 2, &[ACCEPT]), (2, 3, &[ACCEPT])], INVALID_REQUEST),
+        (&[(0, 2, &[ACCEPT, ACCEPT])], INVALID_REQUEST),
+        (&[(0, 0, &[])], INVALID_REQUEST),
+        (&[(0, 0, &[RENEW])], INVALID_REQUEST),
+        (&[(5, i64::MAX, &[ACCEPT])], INVALID_RECORD_STATE),
+        (&[(5, i64::MAX, &[0])], 0),
+    ];
+    for (acks, code) in cases {
+        assert_eq!(consumer.fetch(acks).await, (code, vec![]), "{acks:?}");
+    }
+    // Neither a request that opens a session nor a wrong epoch ends the session.
+    for (epoch, code) in [(0, INVALID_REQUEST), (99, 123)] {
+        assert_eq!(
+            consumer
+                .client
+                .call(1, &share_fetch(consumer.topic, epoch, &[(0, 0, &[ACCEPT])]))
+                .await
+                .error_code,
+            code
+        );
+    }
+    assert_eq!(consumer.client.another().call(1, &share_acknowledge(1)).await.error_code, 122);
+    assert_eq!(consumer.fetch(&[(0, 4, &[ACCEPT])]).await, (0, vec![]));
+    assert_eq!(consumer.fetch(&[(0, 0, &[ACCEPT])]).await, (INVALID_RECORD_STATE, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_lost_connection_counts_an_attempt_when_a_session_ends() {
+    for (ending, count) in [("close", 1), ("replace", 1), ("forget", 1), ("disconnect", 2)] {
+        let mut consumer = Consumer::from_start().await;
+        consumer.fetch(&[]).await;
+        let request = consumer.next(&[(0, 0, &[ACCEPT])]);
+        let forgotten =
+            wire::ForgottenTopic::default().with_topic_id(consumer.topic).with_partitions(vec![0]);
+        let request = match ending {
+            "close" => share_fetch(consumer.topic, -1, &[(0, 1, &[ACCEPT, RELEASE])]),
+            "forget" => request.with_forgotten_topics_data(vec![forgotten]),
+            _ => request,
+        };
+        assert_eq!(read(&consumer.client.call(1, &request).await), (0, vec![]), "{ending}");
+        if ending == "disconnect" {
+            consumer.client = consumer.client.another();
+            sleep(SECOND).await;
+        }
+        consumer.epoch = 0;
+        let (_, acquired) = consumer.fetch(&[]).await;
+        assert_eq!(acquired.first(), Some(&(1, count)), "{ending}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn version_2_renews_a_lease_without_waiting() {
+    let mut consumer =
+        Consumer::join(&[("share.auto.offset.reset", "earliest"), ("share.record.lock.duration.ms", "4000")])
+            .await;
+    consumer.fetch(&[]).await;
+    sleep(3 * SECOND).await;
+    let request = consumer.next(&[(0, 0, &[RENEW])]).with_max_wait_ms(30_000).with_batch_size(0x7777_7777);
+    let mut frame = encode_request(1, 99, &request);
+    frame[3] = 2;
+    let end = frame.windows(4).position(|bytes| bytes == [0x77; 4]).unwrap() + 4;
+    frame.splice(end..end, [1, 1]);
+    consumer.client.write_frame(&frame).await;
+    let response = consumer.client.receive::<ShareFetchRequest>(1, 99).await;
+    assert_eq!((read(&response), response.acquisition_lock_timeout_ms), ((0, vec![]), 4_000));
+    sleep(2 * SECOND).await;
+    assert_eq!(consumer.fetch(&[(0, 0, &[ACCEPT])]).await.0, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_does_not_wait_for_records_that_its_own_leases_block() {
+    let mut consumer = Consumer::from_start().await;
+    assert_eq!(configure(&mut consumer.client, "share.partition.max.record.locks", "2").await, 0);
+    assert_eq!(consumer.fetch(&[]).await.1.len(), 2);
+    let (started, request) = (Instant::now(), consumer.next(&[]).with_max_wait_ms(5_000));
+    assert_eq!(read(&consumer.client.call(1, &request).await), (0, vec![]));
+    assert_eq!(started.elapsed().as_secs(), 0);
+    assert_eq!(consumer.fetch(&[(0, 1, &[ACCEPT])]).await, (0, vec![(2, 1), (3, 1)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_null_header_value_stays_null() {
+    use kafka_protocol::records::{Compression, RecordBatchEncoder, RecordEncodeOptions};
+    let mut consumer = Consumer::join(&[]).await;
+    let mut record = RecordBatchDecoder::decode(&mut Bytes::from(batch("a"))).unwrap().records.remove(0);
+    record.headers.insert("empty".into(), None);
+    let mut encoded = Vec::new();
+    RecordBatchEncoder::encode(
+        &mut encoded,
+        [&record],
+        &RecordEncodeOptions { version: 2, compression: Compression::None },
+    )
+    .unwrap();
+    assert_eq!(consumer.client.produce(&produce_request(0, encoded)).await, (0, 5));
+    let request = consumer.next(&[]);
+    let mut records =
+        consumer.client.call(1, &request).await.responses.remove(0).partitions.remove(0).records.unwrap();
+    assert_eq!(RecordBatchDecoder::decode(&mut records).unwrap().records[0].headers, record.headers);
+}
+
+#[tokio::test(start_paused = true)]
+async fn configs_are_validated_and_read_back() {
+    let mut consumer = Consumer::join(&[("share.delivery.count.limit", "7")]).await;
+    for (key, value) in [
+        ("share.delivery.count.limit", "0"),
+        ("share.isolation.level", "read_uncommitted"),
+        ("share.unknown", "1"),
+    ] {
+        assert_eq!(configure(&mut consumer.client, key, value).await, 40, "{key}");
+    }
+    let configs = consumer.client.call(4, &admin::describe(32, GROUP)).await.results.remove(0).configs;
+    let limit = configs.iter().find(|config| config.name.as_str() == "share.delivery.count.limit").unwrap();
+    assert_eq!(limit.value.as_deref(), Some("7"));
+    let group =
+        consumer.node.broker.get_queue_group(&testing::context(), &GroupId::new(GROUP).unwrap()).await;
+    assert_eq!(group.unwrap().unwrap().policy.max_deliveries, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_listed_and_described_and_changes_only_without_members() {
+    let mut consumer = Consumer::from_start().await;
+    let client = &mut consumer.client;
+    let listed =
+        client.call(5, &ListGroupsRequest::default().with_types_filter(vec!["share".into()])).await.groups;
+    assert_eq!(
+        listed.iter().map(|group| (group.group_id.as_str(), group.group_state.as_str())).collect::<Vec<_>>(),
+        [(GROUP, "Stable")]
+    );
+    assert_eq!(client.call(1, &describe_group()).await.groups[0].members[0].client_id.as_str(), "billing");
+    let change = async |client: &mut Client| {
+        let altered = client.call(0, &alter_offsets(3)).await.error_code;
+        let start = client.call(0, &describe_offsets()).await.groups[0].topics[0].partitions[0].start_offset;
+        (altered, start, client.call(2, &groups::delete(GROUP)).await.results[0].error_code)
+    };
+    assert_eq!(change(client).await, (68, 0, 68));
+    assert_eq!(client.call(0, &delete_offsets()).await.error_code, 68);
+    assert_eq!(client.call(1, &heartbeat(99)).await.error_code, 110);
+    assert_eq!(client.call(1, &heartbeat(-1)).await.error_code, 0);
+    assert_eq!(client.call(1, &heartbeat(1)).await.error_code, 25);
+    assert_eq!(change(client).await, (0, 3, 0));
+    assert_eq!(client.call(1, &describe_group()).await.groups[0].error_code, 69);
+}
