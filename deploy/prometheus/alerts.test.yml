@@ -426,6 +426,22 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: [] }
 
+  - name: a schedule that fails for two minutes, and then for ten
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_schedules_failing{node="1"}', values: '1x2 0x7 1x10 0x10' }
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: FlotillaScheduleFailing
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "A schedule cannot produce its record."
+              runbook: docs/operating/alerts.md#flotillaschedulefailing
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+
   - name: a rebuild of ten minutes, one of forty, and a lost shard whose data directory returns
     interval: 1m
     input_series:

@@ -339,6 +339,14 @@ groups:
         annotations:
           summary: "Retention has deleted queue records that were not settled."
           runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped
+      - alert: FlotillaScheduleFailing
+        expr: 'max(flotilla_schedules_failing) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A schedule cannot produce its record."
+          runbook: docs/operating/alerts.md#flotillaschedulefailing
       - alert: FlotillaArchiveLate
         expr: 'flotilla_archive_point_age_seconds > 2 * (flotilla_archive_interval_seconds > 0) + 30'
         for: 5m

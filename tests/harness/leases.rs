@@ -6,10 +6,11 @@
 use crate::queue::Place;
 use bytes::Bytes;
 use flotilla_types::Term;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What came of a record, as its worker says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Outcome {
     /// It is done.
     Acknowledge,
@@ -24,7 +25,7 @@ pub enum Outcome {
 }
 
 /// What the worker was told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Answer {
     /// The settlement counts.
     Accepted,
@@ -35,7 +36,7 @@ pub enum Answer {
 }
 
 /// One call about a delivery. A call that is repeated is another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub struct Settlement {
     /// What came of the record.
     pub outcome: Outcome,
@@ -88,7 +89,7 @@ impl Delivery {
 }
 
 /// A dead letter, as it is listed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct DeadLetter {
     /// Which record.
     pub place: Place,

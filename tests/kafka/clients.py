@@ -109,7 +109,13 @@ CONSUMER_PROTOCOL_CLIENTS = {
 # kafka-go has no idempotent producer, and only the command consume.
 READERS = CLIENTS | {"kafka-go": Client([f"{INSTALLED}/go-driver", "kafka-go"], frozenset({"consume"}))}
 GROUP_CLIENTS = CLIENTS | CONSUMER_PROTOCOL_CLIENTS
+SHARE_CLIENTS = {"confluent-kafka": _python("share"), "franz-go": CLIENTS["franz-go"], "java": java("applications", "Share")}
 
 
 def grpc_member(nodes: Nodes) -> Client:
     return Client(["env", f"FLOTILLA_ENDPOINTS={nodes.variables['FLOTILLA_ENDPOINTS']}", *_python("grpc_member").command])
+
+
+def grpc_worker(nodes: Nodes) -> Client:
+    endpoints = f"FLOTILLA_ENDPOINTS={nodes.variables['FLOTILLA_ENDPOINTS']}"
+    return Client(["env", endpoints, "DRIVER_API=grpc", *_python("share").command])

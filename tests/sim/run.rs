@@ -68,7 +68,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     create(&admin, &transacted, TRANSACTED, 3, None).await;
     let (queue, deliveries) = (GroupId::new("mail").expect("a name"), Deliveries::default());
     if params.workers > 0 {
-        make_group(&admin, &queue, &log, Vec::new()).await;
+        make_group(&admin, &queue, &log, crate::workers::settings(&params)).await;
     }
     let pipeline = processors::Pipeline { group: queue.clone(), input: log.clone(), output: name("results") };
     if params.processors > 0 || params.has_kafka {

@@ -7,7 +7,7 @@ use flotilla_broker::groups::UpdateGroup;
 use flotilla_broker::queue::{self, Backoff, Event, Open, PartitionStats, Policy, Pull, UpdateQueue};
 use flotilla_tests::leases::{Answer, Delivery, Outcome, Settlement};
 use flotilla_types::error::{Action, Describe};
-use flotilla_types::{GroupId, MemberId, PartitionId, Reason, TimestampMs, TopicName};
+use flotilla_types::{GroupId, MemberId, PartitionId, Reason, Selector, TimestampMs, TopicName};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +51,13 @@ pub struct State {
     held: Vec<usize>,
     /// Whether this worker has requested a pause of the group, in any of its lives.
     has_paused: bool,
+}
+
+/// With every second seed, each key is a tenant, so that records overtake others.
+pub fn settings(params: &crate::params::Params) -> Vec<queue::Setting> {
+    let fairness =
+        [queue::Setting::FairBy(Some(Selector::Key)), queue::Setting::MaxInFlightPerTenant(Some(2))];
+    if params.seed % 2 == 1 { fairness.into() } else { Vec::new() }
 }
 
 /// Makes the group, in a cluster without faults.

@@ -497,29 +497,32 @@ fn job_commands() -> Vec<(&'static str, Command)> {
         ..Settings::default()
     };
     let ranges = vec![(Offset(3), Offset(5))];
-    vec![
-        ("create_schedule_every", create(Recurrence::Every(Duration::from_secs(5))).into()),
-        ("create_schedule_cron", create(cron).into()),
+    let control = [
+        ("create_schedule_every", create(Recurrence::Every(Duration::from_secs(5)))),
+        ("create_schedule_cron", create(cron)),
         (
             "set_schedule_progress",
-            Control::SetScheduleProgress { name: "tick".to_owned(), created, next: Some(now), progress }
-                .into(),
+            Control::SetScheduleProgress { name: "tick".to_owned(), created, next: Some(now), progress },
         ),
-        ("delete_schedule", Control::DeleteSchedule { created }.into()),
-        ("set_group_configs", Control::SetGroupConfigs { group: group.clone(), values }.into()),
-        ("cancel", Command::Queue(Queue::Cancel { group: group.clone(), created, ranges, now })),
+        ("delete_schedule", Control::DeleteSchedule { created }),
+        ("set_group_configs", Control::SetGroupConfigs { group: group.clone(), values }),
+    ];
+    let queue = [
+        ("cancel", Queue::Cancel { group: group.clone(), created, ranges, now }),
         (
             "create_at",
-            Command::Queue(Queue::CreateAt {
+            Queue::CreateAt {
                 group,
                 settings,
                 policy: Policy::default(),
                 paused_until: None,
                 start: Offset(9),
                 now,
-            }),
+            },
         ),
-    ]
+    ];
+    let control = control.map(|(name, command)| (name, Command::Controller(command)));
+    control.into_iter().chain(queue.map(|(name, command)| (name, Command::Queue(command)))).collect()
 }
 
 /// Compares with a file of `testdata`, or writes it.

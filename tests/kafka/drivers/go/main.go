@@ -44,6 +44,8 @@ func main() {
 		client.consume(number(arguments[0]), number(arguments[1]))
 	case "member":
 		client.member(membership{arguments[0], arguments[1], arguments[2]})
+	case "share":
+		client.(franzDriver).share(arguments[0], arguments[1])
 	case "offset":
 		fmt.Println(client.offset(number(arguments[0])))
 	case "transact":

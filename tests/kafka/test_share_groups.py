@@ -1,0 +1,66 @@
+"""Share consumers of each library under faults, and Kafka's script for share groups."""
+
+import json
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from clients import SHARE_CLIENTS, grpc_worker
+from faults import NODES, kill_node
+from nodes import Nodes
+from scripts import Scripts
+from share_group import ShareGroup
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("client", SHARE_CLIENTS)
+def test_history_with_a_grpc_worker(nodes: Nodes, tmp_path: Path, client: str) -> None:
+    with closing(ShareGroup(nodes, tmp_path, "--fair-by key")) as group:
+        with group.producing():
+            for name, driver in enumerate((SHARE_CLIENTS[client], SHARE_CLIENTS[client], grpc_worker(nodes))):
+                group.join(name, driver)
+            group.progress()
+            # This includes the coordinator and the leader of each partition.
+            for node in NODES:
+                with kill_node(nodes, node):
+                    group.progress()
+            group.kill(0)
+            group.progress()
+        group.check()
+
+
+@pytest.mark.parametrize("client", SHARE_CLIENTS)
+def test_order_by_key(nodes: Nodes, tmp_path: Path, client: str) -> None:
+    with closing(ShareGroup(nodes, tmp_path, "--order key --backoff-initial 10ms")) as group:
+        with group.producing():
+            group.join(0, SHARE_CLIENTS[client])
+            for _ in range(5):
+                group.progress()
+        group.check()
+        for key in range(7):
+            places = [one["place"] for one in group.deliveries() if one["place"][1] % 7 == key]
+            assert sorted(places) == sorted(places, key=lambda place: place[0])
+
+
+def test_the_script_lists_describes_resets_and_deletes(nodes: Nodes, tmp_path: Path, scripts: Scripts) -> None:
+    with closing(ShareGroup(nodes, tmp_path)) as group:
+
+        def run(options: str) -> str:
+            return scripts.run(f"kafka-share-groups --bootstrap-server {nodes.bootstrap} {options}")
+
+        with group.producing():
+            group.join(0, SHARE_CLIENTS["java"])
+            group.progress()
+            assert group.name in run("--list")
+            assert "Stable" in run(f"--describe --group {group.name} --state")
+            assert f"{group.topic}:0,1" in run(f"--describe --group {group.name} --members")
+        group.check()
+        run(f"--reset-offsets --group {group.name} --topic {group.topic} --to-earliest --execute")
+        rows = [line.split() for line in run(f"--describe --group {group.name}").splitlines() if group.topic in line]
+        assert [row[-2:] for row in rows] == [["0", str(len(group.sent) // 2)]] * 2
+        alter = f"--alter --group {group.name} --add-config share.delivery.count.limit=3"
+        scripts.run(f"kafka-configs --bootstrap-server {nodes.bootstrap} {alter}")
+        assert json.loads(nodes.cli(f"queue describe -g {group.name} -o json"))["max_deliveries"] == 3
+        run(f"--delete --group {group.name}")
+        assert group.name not in run("--list")
