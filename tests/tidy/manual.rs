@@ -1,9 +1,9 @@
-//! The manual is whole: the README lists every page of `docs/`, and the changelog has the version that is built.
+//! The manual is whole: `docs/README.md` lists every page of `docs/`, and the changelog has the version that is built.
 
 use crate::links::is_page;
 use crate::repository::Repository;
 
-const README: &str = "README.md";
+const README: &str = "docs/README.md";
 const CHANGELOG: &str = "docs/changelog.md";
 
 /// Names each page that the README does not link to, and a version that the changelog does not have.
@@ -11,8 +11,8 @@ pub fn check(repository: &Repository) -> Vec<String> {
     let readme = repository.text(README).unwrap_or_default();
     let pages = repository.files().map(|(path, _)| path);
     let mut found: Vec<String> = pages
-        .filter(|path| path.starts_with("docs/") && is_page(path))
-        .filter(|page| !readme.contains(&format!("]({page})")))
+        .filter(|path| path.starts_with("docs/") && is_page(path) && *path != README)
+        .filter(|page| !readme.contains(&format!("]({})", &page["docs/".len()..])))
         .map(|page| format!("{README} does not link to {page}"))
         .collect();
     let Some(version) = version(repository) else {
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn a_version_that_the_changelog_leaves_out_is_found() {
-        let readme = (README, "[Changelog](docs/changelog.md)");
+        let readme = (README, "[Changelog](changelog.md)");
         let told = rejected(check, &[MANIFEST, readme, (CHANGELOG, "# Changelog\n\n## 0.1.0\n")]);
         assert_eq!(told, format!("{CHANGELOG} has no section for 0.2.0"));
         assert_eq!(rejected(check, &[readme]), "Cargo.toml gives the workspace no version");
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_whole_manual_passes() {
-        let readme = (README, "[Changelog](docs/changelog.md)");
+        let readme = (README, "[Changelog](changelog.md)");
         accepted(
             check,
             &[MANIFEST, readme, (CHANGELOG, "## 0.2.0 (unreleased)\n"), ("docs/picture.svg", "")],
