@@ -7800,6 +7800,101 @@ pub mod log_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Produces a record to a topic whenever it is due. After an outage, one record replaces all missed
+/// times. Each record has the headers `schedule.name` and `schedule.time`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schedule {
+    /// Unique in the cluster. It follows the rules of topic names.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Defaults to the partition of the key, or else of the name. It never changes.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// Minute, hour, day of month, month and day of week, such as `0 3 * * *`. Set this or `every`.
+    #[prost(string, tag = "4")]
+    pub cron: ::prost::alloc::string::String,
+    /// The IANA time zone of `cron`. Defaults to UTC.
+    #[prost(string, tag = "5")]
+    pub zone: ::prost::alloc::string::String,
+    /// A fixed interval, from 1 second to 366 days.
+    #[prost(message, optional, tag = "6")]
+    pub every: ::core::option::Option<::prost_types::Duration>,
+    /// The key, the value and the headers have at most 16 KiB together. Responses contain them only
+    /// for the schedule's creator and for principals that may read the topic.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, repeated, tag = "9")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// The principal whose permissions and quota apply to each run.
+    #[prost(string, tag = "10")]
+    pub creator: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub paused: bool,
+    /// The next three times. Empty while the schedule is paused.
+    #[prost(message, repeated, tag = "12")]
+    pub next_times: ::prost::alloc::vec::Vec<::prost_types::Timestamp>,
+    /// When it last produced a record that was due.
+    #[prost(message, optional, tag = "13")]
+    pub last_run: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why the record that is due has not been produced. It is retried every second.
+    #[prost(string, tag = "14")]
+    pub last_error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateScheduleRequest {
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+    /// If true, return the schedule with its next times without creating it.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchedulesRequest {
+    /// If set, only the schedules of this topic are listed.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchedulesResponse {
+    /// Up to 100 schedules, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If false, the schedule is resumed. The times that passed while it was paused are skipped.
+    #[prost(bool, tag = "2")]
+    pub paused: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScheduleResponse {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteScheduleResponse {}
 /// The lease, retry, ordering and dead-letter settings of a queue group.
 ///
 /// A record moves through the states
@@ -8035,6 +8130,13 @@ pub mod receive_response {
         /// Confirms Open.report_idle.
         #[prost(bool, tag = "7")]
         pub report_idle: bool,
+        /// As in Group.
+        #[prost(string, tag = "8")]
+        pub priority_by: ::prost::alloc::string::String,
+        #[prost(string, tag = "9")]
+        pub fair_by: ::prost::alloc::string::String,
+        #[prost(int32, tag = "10")]
+        pub max_in_flight_per_tenant: i32,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -8218,6 +8320,60 @@ pub struct SettleResponse {
     /// One result per settlement, in request order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<SettleResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Set exactly one of key, filter and positions. Only the records that were committed before the
+    /// first call are affected.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "4")]
+    pub filter: ::core::option::Option<Filter>,
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "5")]
+    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
+    /// If true, only count the records.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+    #[prost(string, tag = "7")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `CancelRequest`.
+pub mod cancel_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Position {
+        #[prost(int32, tag = "1")]
+        pub partition: i32,
+        #[prost(int64, tag = "2")]
+        pub offset: i64,
+    }
+}
+/// The unsettled records that this call has matched. All counts are 0 if there were none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelResponse {
+    /// These records are not delivered afterwards, unless a seek reopens them. Records that a failed
+    /// call has cancelled are not counted by its retry.
+    #[prost(int64, tag = "1")]
+    pub cancelled: i64,
+    /// Not cancelled, because a worker holds them.
+    #[prost(int64, tag = "2")]
+    pub leased: i64,
+    /// Not cancelled, because an open transaction has a settlement for them.
+    #[prost(int64, tag = "3")]
+    pub pending_commit: i64,
+    /// Not cancelled, because they are replayed dead letters.
+    #[prost(int64, tag = "4")]
+    pub replayed: i64,
+    /// Not cancelled, because they wait to be stored as dead letters.
+    #[prost(int64, tag = "5")]
+    pub archiving: i64,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "6")]
+    pub next_page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadLetter {
@@ -8789,6 +8945,146 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Stats"));
             self.inner.unary(req, path, codec).await
         }
+        /// Cancels records that no worker holds: the group settles them without a delivery or a dead
+        /// letter. Repeat the call with each next_page_token. This call and the following ones require
+        /// feature level 15.
+        pub async fn cancel(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/Cancel");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Cancel"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a schedule, which produces with the caller's permissions.
+        pub async fn create_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/CreateSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "CreateSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the schedules of the topics that the caller may describe.
+        pub async fn list_schedules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListSchedules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListSchedules"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Pauses or resumes a schedule.
+        pub async fn pause_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/PauseSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "PauseSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Produces a schedule's record now, in addition to its regular times.
+        pub async fn run_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/RunSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "RunSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a schedule. Its records remain.
+        pub async fn delete_schedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/DeleteSchedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "DeleteSchedule"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -8869,6 +9165,47 @@ pub mod queue_server {
             &self,
             request: tonic::Request<super::StatsRequest>,
         ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status>;
+        /// Cancels records that no worker holds: the group settles them without a delivery or a dead
+        /// letter. Repeat the call with each next_page_token. This call and the following ones require
+        /// feature level 15.
+        async fn cancel(
+            &self,
+            request: tonic::Request<super::CancelRequest>,
+        ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status>;
+        /// Creates a schedule, which produces with the caller's permissions.
+        async fn create_schedule(
+            &self,
+            request: tonic::Request<super::CreateScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// Lists the schedules of the topics that the caller may describe.
+        async fn list_schedules(
+            &self,
+            request: tonic::Request<super::ListSchedulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchedulesResponse>,
+            tonic::Status,
+        >;
+        /// Pauses or resumes a schedule.
+        async fn pause_schedule(
+            &self,
+            request: tonic::Request<super::PauseScheduleRequest>,
+        ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
+        /// Produces a schedule's record now, in addition to its regular times.
+        async fn run_schedule(
+            &self,
+            request: tonic::Request<super::RunScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunScheduleResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a schedule. Its records remain.
+        async fn delete_schedule(
+            &self,
+            request: tonic::Request<super::DeleteScheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteScheduleResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct QueueServer<T> {
@@ -9260,6 +9597,272 @@ pub mod queue_server {
                     };
                     Box::pin(fut)
                 }
+                "/flotilla.v1.Queue/Cancel" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::CancelRequest>
+                    for CancelSvc<T> {
+                        type Response = super::CancelResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::cancel(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/CreateSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::CreateScheduleRequest>
+                    for CreateScheduleSvc<T> {
+                        type Response = super::Schedule;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::create_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListSchedules" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchedulesSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::ListSchedulesRequest>
+                    for ListSchedulesSvc<T> {
+                        type Response = super::ListSchedulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchedulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_schedules(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchedulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/PauseSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct PauseScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::PauseScheduleRequest>
+                    for PauseScheduleSvc<T> {
+                        type Response = super::Schedule;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PauseScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::pause_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PauseScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/RunSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RunScheduleRequest>
+                    for RunScheduleSvc<T> {
+                        type Response = super::RunScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::run_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/DeleteSchedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteScheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<
+                        T: Queue,
+                    > tonic::server::UnaryService<super::DeleteScheduleRequest>
+                    for DeleteScheduleSvc<T> {
+                        type Response = super::DeleteScheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteScheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::delete_schedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteScheduleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -9581,6 +10184,18 @@ pub struct Group {
     /// of 0.01. Not set by ListGroups.
     #[prost(double, optional, tag = "19")]
     pub canary_percent: ::core::option::Option<f64>,
+    /// The header that holds a record's priority in a queue group, such as `header:priority`. Its
+    /// value is a digit from 0 to 9, and 9 is delivered first. Any other record has priority 4. This
+    /// field and the next two are not set by ListGroups.
+    #[prost(string, tag = "20")]
+    pub priority_by: ::prost::alloc::string::String,
+    /// `key` or `header:NAME`, which identifies a record's tenant. Within a priority, the tenant with
+    /// the fewest leased records is served first.
+    #[prost(string, tag = "21")]
+    pub fair_by: ::prost::alloc::string::String,
+    /// The limit on one tenant's leased records per partition, or 0 for none. Requires fair_by.
+    #[prost(int32, tag = "22")]
+    pub max_in_flight_per_tenant: i32,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
@@ -9786,8 +10401,9 @@ pub struct UpdateGroupRequest {
     /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
     /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
     ///
-    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent. The
-    /// last two require feature level 7, and are also removed if they are unset.
+    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent (from
+    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). A
+    /// setting that is unset is removed.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -9900,7 +10516,7 @@ pub mod explain_group_response {
         pub partition: i32,
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
-        /// MAX_BACKLOG or ARCHIVING.
+        /// MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, LOG_ORDER or SCHEDULE_FAILING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or
