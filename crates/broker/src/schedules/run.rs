@@ -35,7 +35,7 @@ impl Scheduler {
             }
             tokio::select! {
                 biased;
-                Some(created) = runs.next() => _ = running.remove(&created),
+                Some(created) = runs.next() => { running.remove(&created); }
                 _ = routes.changed() => {}
                 () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {}
             }

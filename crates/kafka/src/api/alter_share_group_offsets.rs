@@ -41,7 +41,7 @@ impl Handler for AlterShareGroupOffsetsRequest {
                 }
             }
             Err(error) => {
-                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error));
             }
         }
         call.respond(&response)

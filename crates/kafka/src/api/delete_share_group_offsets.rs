@@ -29,7 +29,7 @@ impl Handler for DeleteShareGroupOffsetsRequest {
                 }
             }
             Err(error) => {
-                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error));
             }
         }
         call.respond(&response)

@@ -78,7 +78,7 @@ impl Handler for ShareFetch {
                 }
             }
             Err(error) => {
-                (response.error_code, response.error_message) = admin::status(&mut call, Err(error))
+                (response.error_code, response.error_message) = admin::status(&mut call, Err(error));
             }
         }
         response.throttle_time_ms = call.throttle_ms();

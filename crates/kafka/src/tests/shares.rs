@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     ListGroupsRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
     ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 const GROUP: &str = "workers";
@@ -287,9 +287,8 @@ async fn a_fetch_does_not_wait_for_records_that_its_own_leases_block() {
     let mut consumer = Consumer::from_start().await;
     assert_eq!(configure(&mut consumer.client, "share.partition.max.record.locks", "2").await, 0);
     assert_eq!(consumer.fetch(&[]).await.1.len(), 2);
-    let (started, request) = (Instant::now(), consumer.next(&[]).with_max_wait_ms(5_000));
-    assert_eq!(read(&consumer.client.call(1, &request).await), (0, vec![]));
-    assert_eq!(started.elapsed().as_secs(), 0);
+    let request = consumer.next(&[]).with_max_wait_ms(5_000);
+    assert_eq!(read(&timeout(SECOND, consumer.client.call(1, &request)).await.unwrap()), (0, vec![]));
     assert_eq!(consumer.fetch(&[(0, 1, &[ACCEPT])]).await, (0, vec![(2, 1), (3, 1)]));
 }
 

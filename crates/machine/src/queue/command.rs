@@ -268,7 +268,7 @@ impl Command {
                 put!(out, kind::SKIP, group, filter_hash, ranges, now);
             }
             Self::Cancel { group, created, ranges, now } => {
-                put!(out, kind::CANCEL, group, created, ranges, now)
+                put!(out, kind::CANCEL, group, created, ranges, now);
             }
             Self::CreateAt { group, settings, policy, paused_until, start, now } => {
                 put!(out, kind::CREATE_AT, group, settings, policy, paused_until, start, now);

@@ -347,7 +347,7 @@ fn control_answer(outcome: controller::Outcome) -> String {
         }
         O::FeatureSet { level } => format!("level {level}\n"),
         O::SchemaRegistered { id, version } => format!("schema {id} is version {version}\n"),
-        O::SettingSet | O::AccessSet | O::SubjectUpdated => "set\n".to_owned(),
+        O::SettingSet | O::AccessSet | O::SubjectUpdated | O::ScheduleSet => "set\n".to_owned(),
         O::StoreRegistered { epoch, controller } => {
             format!("epoch {epoch}, controller generation {controller}\n")
         }

@@ -240,7 +240,7 @@ impl Archiver {
                 Command::CreateSchedule { name: name.clone(), definition, next: progress.next, request };
             match self.core.command(create).await {
                 Err(control::Error::Rules(refusal)) => {
-                    tracing::warn!(schedule = name, %refusal, "a schedule was not restored")
+                    tracing::warn!(schedule = name, %refusal, "a schedule was not restored");
                 }
                 result => drop(result?),
             }

@@ -21,6 +21,8 @@ use std::sync::Arc;
 const READ_BYTES: usize = 256 << 10;
 const READS_MAX: usize = 32;
 
+type Predicate = Arc<dyn Fn(&DecodedBatch, Offset) -> bool + Send + Sync>;
+
 /// The number of unsettled records that a cancellation has matched. Only those in `cancelled` were changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cancelled {
@@ -115,7 +117,7 @@ impl QueueManager {
         target: Match,
         (mut from, to): Run,
     ) -> Result<(Vec<Run>, Offset), Error> {
-        let matches: Arc<dyn Fn(&DecodedBatch, Offset) -> bool + Send + Sync> = match target {
+        let matches: Predicate = match target {
             Match::Offsets(offsets) => {
                 let within = offsets.into_iter().filter(|offset| (from..to).contains(offset));
                 return Ok((within.map(|offset| (offset, offset.next())).collect(), to));

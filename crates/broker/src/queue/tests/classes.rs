@@ -55,8 +55,14 @@ async fn await_scan(broker: &Broker) {
     tokio::time::sleep(Duration::from_secs(1)).await;
 }
 
-async fn causes(broker: &Broker) -> Vec<&'static str> {
-    broker.explain_group(&context(), group()).await.unwrap().iter().map(|finding| finding.cause).collect()
+async fn causes(broker: &Broker) -> Vec<String> {
+    broker
+        .explain_group(&context(), group())
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|finding| finding.cause)
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,7 +88,7 @@ async fn a_tenant_stops_at_its_limit_in_all_priorities_and_explain_names_it() {
     let mut held = take(&node.broker, 10).await;
     held.sort_by_key(|delivery| delivery.offset);
     assert_eq!((offsets(&held), take_now(&node.broker).await), (vec![0, 2, 3], vec![]));
-    assert!(causes(&node.broker).await.contains(&cause::TENANT_LIMIT));
+    assert!(causes(&node.broker).await.iter().any(|found| found == cause::TENANT_LIMIT));
     acknowledge(&node.broker, &held[..1]).await;
     assert_eq!(take_now(&node.broker).await, [1]);
 }

@@ -37,7 +37,7 @@ async fn a_record_that_is_settled_while_the_leader_looks_at_it_goes_to_nobody() 
     let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
     assert_eq!(settle(&node.broker, says(&held, Outcome::Acknowledge)).await, None);
     let as_read_before = (held.offset, RecordFields::default(), Record::default());
-    queue.learn(vec![as_read_before], Offset(1)).unwrap();
+    queue.learn(vec![as_read_before], (Offset(0), Offset(1))).unwrap();
     assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
 }
 

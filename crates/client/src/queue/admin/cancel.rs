@@ -60,7 +60,7 @@ impl Admin {
             CancelTarget::Key(key) => request.key = Some(key.clone()),
             CancelTarget::Filter(filter) => request.filter = Some(filter_to_wire(filter)),
             CancelTarget::Offsets(offsets) => {
-                request.positions = offsets.iter().map(position_to_wire).collect()
+                request.positions = offsets.iter().map(position_to_wire).collect();
             }
         }
         let mut total = Cancelled::default();

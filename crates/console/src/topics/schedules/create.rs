@@ -70,7 +70,7 @@ impl Action for Create {
         match recurrence {
             Recurrence::Every(interval) => options.push(("--every", duration::format(*interval))),
             Recurrence::Cron { expression, zone } => {
-                options.extend([("--cron", expression.clone()), ("--zone", zone.clone())])
+                options.extend([("--cron", expression.clone()), ("--zone", zone.clone())]);
             }
         }
         for (flag, bytes) in [("--key", key), ("--value", value)] {
