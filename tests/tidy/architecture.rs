@@ -6,8 +6,8 @@
 use crate::repository::Repository;
 
 const PAGE: &str = "docs/internals/architecture.md";
-/// Its paths are written in the same way.
-const RECIPES: &str = "docs/CONTRIBUTING.md";
+/// The pages whose paths are written in this way.
+const PAGES: [&str; 3] = [PAGE, "docs/internals/request-paths.md", "docs/CONTRIBUTING.md"];
 
 /// Paths from the root are recognised by their first part, like those in a crate by its name.
 const ROOTS: &[&str] = &["crates", "proto", "tests", "benches", "deploy", "scripts", "docs"];
@@ -17,8 +17,9 @@ pub fn check(repository: &Repository) -> Vec<String> {
     let Some(page) = repository.text(PAGE) else { return vec![format!("{PAGE} is missing")] };
     let crates: Vec<&str> = repository.manifests().into_iter().map(|(name, _)| name).collect();
     let mut found = Vec::new();
-    let recipes = repository.text(RECIPES).unwrap_or_default();
-    let named = paths(page).map(|path| (PAGE, path)).chain(paths(recipes).map(|path| (RECIPES, path)));
+    let named = PAGES.into_iter().flat_map(|source| {
+        paths(repository.text(source).unwrap_or_default()).map(move |path| (source, path))
+    });
     for (source, path) in named {
         let places = places(path, &crates);
         let is_there = |place: &String| repository.has(place) || repository.has(&format!("{place}.rs"));

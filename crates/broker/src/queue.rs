@@ -5,7 +5,7 @@
 //! that they hold, and the other records are redelivered after a short grace period.
 //!
 //! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
-//! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/architecture.md` lists all layers.
+//! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/request-paths.md` lists all layers.
 
 mod aborted;
 pub(crate) mod append_once;
