@@ -171,8 +171,8 @@ pub(crate) const POLICY: Shape = Shape {
         Column::new("filter", "filter that selects the records to deliver; empty if the group has none"),
         Column::new("max_rate", "limit on the deliveries of the whole group; empty if there is none"),
         Column::new("canary_percent", "share of the records for canary workers; empty if there is none"),
-        Column::wide("priority_by", "header that holds a record's priority; empty if there is none"),
-        Column::wide("fair_by", "key or header that identifies a record's tenant; empty if there is none"),
+        Column::new("priority_by", "header that holds a record's priority; empty if there is none"),
+        Column::new("fair_by", "key or header that identifies a record's tenant; empty if there is none"),
         Column::wide(
             "max_in_flight_per_tenant",
             "maximum number of in-flight records per tenant and partition; empty if there is none",

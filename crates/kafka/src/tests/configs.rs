@@ -146,7 +146,7 @@ async fn broker_configs_other_than_topic_defaults_are_read_only() {
         assert_eq!((config.value.as_deref(), config.read_only), (Some(value), key != "log.cleanup.policy"));
     }
     for (resource_type, name, code) in
-        [(4, "", 0), (4, "2", 42), (4, "x", 42), (8, "1", 42), (32, "billing", 42)]
+        [(4, "", 0), (4, "2", 42), (4, "x", 42), (8, "1", 42), (16, "billing", 42)]
     {
         let result = client.call(4, &describe(resource_type, name)).await.results.remove(0);
         assert_eq!((result.error_code, result.configs.len()), (code, 0));

@@ -282,6 +282,10 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::pause::Pause>(), &QUEUE).await;
     table.row(queues, sample::<queue::settings::UpdateSettings>(), &QUEUE).await;
     table.row(queues, sample::<queue::seek::SeekPartition>(), &QUEUE).await;
+    table.row(queues, sample::<queue::cancel::CancelRecords>(), &QUEUE).await;
+    table.row(core, sample::<queue::share::configs::SetGroupConfigs>(), &CONTROLLER_WRITE).await;
+    table.row(&*broker.scheduler, sample::<crate::schedules::CreateSchedule>(), &CONTROLLER_WRITE).await;
+    table.row(&*broker.scheduler, sample::<crate::schedules::ChangeSchedule>(), &CONTROLLER_WRITE).await;
     table.one_node::<queue::throttle::AcquirePermits>(queues).await;
     table.one_node::<queue::pull::Take>(queues).await;
     table.one_node::<queue::pull::Wait>(queues).await;

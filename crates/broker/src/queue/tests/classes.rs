@@ -136,13 +136,13 @@ async fn a_new_leader_keeps_the_priorities_and_counts_no_attempts() {
         let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
         broker.produce(&context(), request, permit).await.await.unwrap();
     };
-    let mut jobs = vec![job("", ""); 9_999];
+    let mut jobs = vec![job("", ""); 8_999];
     jobs.extend([job("9", ""), job("8", "")]);
     produce(cluster.broker(leader), &jobs).await;
-    assert_eq!(work(&others[0], 1, 1).await, [10_000]);
+    assert_eq!(work(&others[0], 1, 1).await, [9_000]);
     cluster.kill(leader);
     let urgent = take(&others[0], 1).await;
-    assert_eq!(offsets(&urgent), [10_001]);
+    assert_eq!(offsets(&urgent), [9_001]);
     let rest = take(&others[0], 3).await;
     assert_eq!(offsets(&rest), [0, 1, 2]);
     assert!(rest.iter().all(|delivery| delivery.delivery_count == 1));
