@@ -119,8 +119,8 @@ const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $
 const FUNCTIONS: &str = "register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
-/// These commands do not reach their prompt on a single node with a correct clock.
-const UNREACHABLE: [&str; 2] = ["cluster reset-time", "node remove"];
+/// These commands do not reach their prompt on a single node with a correct clock and without an archive.
+const UNREACHABLE: [&str; 3] = ["cluster reset-time", "node remove", "archive finish"];
 
 #[test]
 fn every_prompt_has_a_case() {
