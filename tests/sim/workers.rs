@@ -53,11 +53,11 @@ pub struct State {
     has_paused: bool,
 }
 
-/// With every second seed, each key is a tenant, so that records overtake others.
+/// With a third of the seeds, none of which has old builds, each key is a tenant, so that records overtake others.
 pub fn settings(params: &crate::params::Params) -> Vec<queue::Setting> {
     let fairness =
         [queue::Setting::FairBy(Some(Selector::Key)), queue::Setting::MaxInFlightPerTenant(Some(2))];
-    if params.seed % 2 == 1 { fairness.into() } else { Vec::new() }
+    if matches!(params.seed % 6, 1 | 5) { fairness.into() } else { Vec::new() }
 }
 
 /// Makes the group, in a cluster without faults.
