@@ -1,6 +1,6 @@
 //! Recurring schedules, which produce a record to a topic whenever they are due.
 //!
-//! The controller stores them, and its leader [runs](run) them. Any node serves reads from its replica of the controller.
+//! The controller stores them, and its leader runs them (`run`). Any node serves reads from its replica of the controller.
 
 mod rule;
 mod run;

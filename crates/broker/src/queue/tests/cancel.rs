@@ -75,7 +75,7 @@ async fn a_cancelled_record_unblocks_its_key() {
 async fn a_backlog_takes_several_pages_and_later_records_are_kept() {
     let node = node_after(Policy::default(), &[]).await;
     let mut large = keyed("a");
-    record::add_bytes(&mut large, record::field::VALUE, &[7; 100_000]);
+    record::add_bytes(&mut large, record::field::VALUE, &vec![7; 100_000]);
     for _ in 0..40 {
         append_all(&node, &vec![large.clone(); 3]).await;
     }
@@ -131,7 +131,7 @@ async fn no_record_is_delivered_after_its_cancellation_while_leaders_restart() {
         for delivery in taken.unwrap_or_default() {
             assert!(!cancelled.contains(&delivery.offset.get()), "{}", delivery.offset);
             delivered.insert(delivery.offset.get());
-            let outcome = if random.bits() % 2 == 0 { Outcome::Acknowledge } else { Outcome::Retry };
+            let outcome = if random.bits().is_multiple_of(2) { Outcome::Acknowledge } else { Outcome::Retry };
             let settlement = Settlement { delay: Some(Duration::ZERO), ..says(&delivery, outcome) };
             _ = broker.settle(&caller, &group(), vec![settlement]).await;
         }
