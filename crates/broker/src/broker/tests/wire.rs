@@ -658,9 +658,9 @@ impl Samples {
         for (name, target) in
             [("Key", json!("a2V5")), ("Filter", json!("has(key)")), ("Offsets", json!([4, 7]))]
         {
-            let cancel = json!({"group": "g", "shard": 9, "target": {name: target}, "range": [1, 8], "validate_only": true});
+            let cancel = json!({"group": "g", "shard": 1024, "target": {name: target}, "range": [1, 8], "validate_only": true});
             self.add(
-                &format!("Cancel.{name}"),
+                &format!("Queue.Cancel.{name}"),
                 of::<queue::cancel::CancelRecords>(cancel),
                 json!([counts, [5, 8]]),
             );
