@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 /// The commands that print no untrusted text to stdout. All others are in [`OUTPUTS`] or [`RECORD_COMMANDS`].
 const WITHOUT_RESULT: &[&str] = &[
     "topic delete",
+    "schedule delete",
     "schema delete",
     "group delete",
     "group delete-offsets",
