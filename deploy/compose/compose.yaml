@@ -19,7 +19,7 @@ x-node: &node
     args:
       # The commit that --version reports.
       FLOTILLA_BUILD_COMMIT: "${FLOTILLA_BUILD_COMMIT:-}"
-  restart: on-failure
+  restart: unless-stopped
   # Time to finish requests in flight, transfer leadership and close the store.
   stop_grace_period: 30s
   read_only: true
@@ -32,7 +32,7 @@ x-node: &node
 
 # The other services run as unprivileged users in their images and need no further privileges either.
 x-least: &least
-  restart: on-failure
+  restart: unless-stopped
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
@@ -73,7 +73,7 @@ services:
 
   jaeger:
     <<: *least
-    image: ${JAEGER_IMAGE:-jaegertracing/jaeger:latest}
+    image: ${JAEGER_IMAGE:-jaegertracing/jaeger:2.16.0}
     environment:
       # Disables the traces of Jaeger's own queries.
       OTEL_TRACES_SAMPLER: always_off
@@ -81,14 +81,14 @@ services:
 
   prometheus:
     <<: *least
-    image: ${PROMETHEUS_IMAGE:-prom/prometheus:latest}
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
     command: ["--config.file=/etc/prometheus/prometheus.yml", "--enable-feature=exemplar-storage"]
     ports: ["127.0.0.1:9090:9090"]
     volumes: ["../prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
 
   grafana:
     <<: *least
-    image: ${GRAFANA_IMAGE:-grafana/grafana:latest}
+    image: ${GRAFANA_IMAGE:-grafana/grafana:12.2.0}
     environment:
       # Read-only access for any client that can reach the loopback port.
       GF_AUTH_ANONYMOUS_ENABLED: "true"

@@ -32,6 +32,9 @@ COPY target/release/flotilla-server target/release/flotilla /out/
 FROM ${BINARIES} AS binaries
 
 FROM debian:${DEBIAN}-slim
+# The CAs that verify a bucket, a collector or an OpenID provider. A base image that has them needs no network here.
+RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
+    || { apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 RUN groupadd --system --gid 7400 flotilla \
     && useradd --system --uid 7400 --gid 7400 --home-dir /var/lib/flotilla --no-create-home flotilla \
     && install -d -o flotilla -g flotilla -m 0700 /var/lib/flotilla

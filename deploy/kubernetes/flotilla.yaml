@@ -1,59 +1,12 @@
-# A cluster of three or more nodes, for any namespace. Build the image from deploy/docker/Dockerfile.
+# A cluster of three nodes without TLS or authentication, for any namespace. See docs/operating/kubernetes.md.
+# Before the first start, set the image and replace cluster_id with the output of `uuidgen`.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml
-#     kubectl scale statefulset/flotilla --replicas 5      # the new nodes join; also update `replicas` below
 #
-# Run `flotilla node remove` before you scale down; see docs/operating/nodes.md.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: flotilla
-  labels: { app: flotilla }
-data:
-  node.toml: |
-    # node_id is derived from the pod's ordinal. Other defaults are shown in deploy/config/node.toml.
-    node_id = 1
-    # Replace this with the output of `uuidgen` before the first start, and never change it afterwards.
-    cluster_id = "c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"
-    # The nodes that create the cluster. Do not list further pods. Each pod advertises the addresses in its environment.
-    initial_nodes = [
-      { node_id = 1, peer = "flotilla-0.flotilla:7501", client = "flotilla-0.flotilla:7401" },
-      { node_id = 2, peer = "flotilla-1.flotilla:7501", client = "flotilla-1.flotilla:7401" },
-      { node_id = 3, peer = "flotilla-2.flotilla:7501", client = "flotilla-2.flotilla:7401" },
-    ]
-
-    [listen]
-    client = "0.0.0.0:7401"
-    peer = "0.0.0.0:7501"
-    http = "0.0.0.0:7601"
-    # Every pod that can reach the client or Kafka port has full access. Remove this once [tls] and [auth] are configured.
-    insecure = true
-
-    [limits]
-    # With the store and the caches, this fits the pod's memory limit.
-    receive_bytes = "384MiB"
-
-    [log]
-    format = "json"
+# scripts/generate-manifest renders this file from deploy/helm/flotilla.
 ---
-# Headless service: each node has a DNS name even before it is ready, because nodes need each other to become ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: flotilla
-  labels: { app: flotilla }
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: { app: flotilla }
-  ports:
-    - { name: client, port: 7401 }
-    - { name: peer, port: 7501 }
-    - { name: http, port: 7601 }
-    - { name: kafka, port: 9092 }
----
-# Authentication is off, so only this namespace and those labelled flotilla/client=true may reach the client ports. Nodes
-# trust each other's requests, so only they may reach the peer port. The network plugin must support NetworkPolicy.
+# Only this namespace and those labelled flotilla/client=true may reach the client ports. Nodes trust each other's
+# requests, so only they may reach the peer port. The network plugin must support NetworkPolicy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -68,6 +21,7 @@ spec:
         - namespaceSelector: { matchLabels: { flotilla/client: "true" } }
       ports:
         - { port: 7401 }
+        - { port: 7801 }
         - { port: 9092 }
     # Probes and metrics, for Prometheus in any namespace. This port changes nothing and serves no records.
     - ports:
@@ -88,6 +42,55 @@ spec:
   maxUnavailable: 1
   selector: { matchLabels: { app: flotilla } }
 ---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: flotilla
+  labels: { app: flotilla }
+data:
+  node.toml: |
+    # node_id is derived from the pod's ordinal. Further settings are in the environment of the StatefulSet.
+    node_id = 1
+    # Unique to this cluster, from `uuidgen`. Never change it after the first start.
+    cluster_id = "c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"
+    # The nodes that create the cluster. Do not list further pods. Each pod advertises the addresses in its environment.
+    initial_nodes = [
+      { node_id = 1, peer = "flotilla-0.flotilla:7501", client = "flotilla-0.flotilla:7401" },
+      { node_id = 2, peer = "flotilla-1.flotilla:7501", client = "flotilla-1.flotilla:7401" },
+      { node_id = 3, peer = "flotilla-2.flotilla:7501", client = "flotilla-2.flotilla:7401" },
+    ]
+
+    [listen]
+    client = "0.0.0.0:7401"
+    peer = "0.0.0.0:7501"
+    http = "0.0.0.0:7601"
+    # Without [tls] and [auth], every pod that can reach the client, Kafka or web port has full access.
+    insecure = true
+
+    [limits]
+    # With the store and the caches, this fits a memory limit of 3 GiB.
+    receive_bytes = "384MiB"
+
+    [log]
+    format = "json"
+---
+# Headless service: each node has a DNS name even before it is ready, because nodes need each other to become ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: flotilla
+  labels: { app: flotilla }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: flotilla }
+  ports:
+    - { name: client, port: 7401 }
+    - { name: peer, port: 7501 }
+    - { name: http, port: 7601 }
+    - { name: web, port: 7801 }
+    - { name: kafka, port: 9092 }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -95,7 +98,7 @@ metadata:
   labels: { app: flotilla }
 spec:
   serviceName: flotilla
-  # `kubectl apply` restores this value, so keep it equal to the size that you have set with `kubectl scale`.
+  # Run `flotilla node remove` before you lower this value. Applying this object undoes a `kubectl scale`.
   replicas: 3
   # An accidental scale-down must not delete replicas.
   persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
@@ -109,8 +112,9 @@ spec:
     metadata:
       labels: { app: flotilla }
       annotations:
-        prometheus.io/scrape: "true"
         prometheus.io/port: "7601"
+        prometheus.io/scheme: http
+        prometheus.io/scrape: "true"
     spec:
       # Time to finish requests in flight, transfer leadership and close the store.
       terminationGracePeriodSeconds: 40
@@ -124,6 +128,9 @@ spec:
         fsGroup: 7400
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      volumes:
+        - name: config
+          configMap: { name: flotilla }
       affinity:
         podAntiAffinity:
           # Two nodes on the same host would fail together.
@@ -137,58 +144,71 @@ spec:
                 labelSelector: { matchLabels: { app: flotilla } }
       containers:
         - name: node
-          image: flotilla
-          imagePullPolicy: IfNotPresent
-          # flotilla-0 is node 1. exec replaces the shell, so that the node receives SIGTERM. --init=all creates a
+          # The first pod is node 1. exec replaces the shell, so that the node receives SIGTERM. --init=all creates a
           # cluster only if all initial nodes are empty and no pod belongs to an existing cluster.
           command: ["/bin/sh", "-c"]
           args:
             - |
               export FLOTILLA_NODE_ID=$((${POD_NAME##*-} + 1))
               exec /usr/bin/flotilla-server --config /etc/flotilla/node.toml --init=all
+          image: "flotilla"
+          imagePullPolicy: IfNotPresent
           env:
-            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # These are not in node.toml, because they depend on the namespace, and an older build that restarts
-            # during an upgrade would reject them there.
-            - { name: FLOTILLA_JOIN, value: "flotilla.$(POD_NAMESPACE).svc:7501" }
-            - { name: FLOTILLA_ADVERTISE__PEER, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7501" }
-            - { name: FLOTILLA_ADVERTISE__CLIENT, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7401" }
-            - { name: FLOTILLA_LISTEN__KAFKA, value: "0.0.0.0:9092" }
-            # A subdirectory of the volume, so that the node owns it regardless of what else the file system contains.
-            - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
-          ports:
-            - { name: client, containerPort: 7401 }
-            - { name: peer, containerPort: 7501 }
-            - { name: http, containerPort: 7601 }
-            - { name: kafka, containerPort: 9092 }
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Kubernetes 1.35 and later copy this label from the host. Without it, each node counts as its own rack.
+            - name: FLOTILLA_RACK
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - name: FLOTILLA_ADVERTISE__CLIENT
+              value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7401"
+            - name: FLOTILLA_ADVERTISE__PEER
+              value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7501"
+            - name: FLOTILLA_DATA_DIR
+              value: "/var/lib/flotilla/data"
+            - name: FLOTILLA_JOIN
+              value: "flotilla.$(POD_NAMESPACE).svc:7501"
+            - name: FLOTILLA_LISTEN__KAFKA
+              value: "0.0.0.0:9092"
+            - name: FLOTILLA_LISTEN__WEB
+              value: "0.0.0.0:7801"
+            - name: FLOTILLA_LISTEN__WEB_HOSTS
+              value: "flotilla,flotilla.$(POD_NAMESPACE),flotilla.$(POD_NAMESPACE).svc,flotilla.$(POD_NAMESPACE).svc.cluster.local"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           resources:
-            requests: { cpu: "1", memory: 3Gi }
-            limits: { memory: 3Gi }
+            limits:
+              memory: 3Gi
+            requests:
+              cpu: "1"
+              memory: 3Gi
+          volumeMounts:
+            - { name: config, mountPath: /etc/flotilla, readOnly: true }
+            # The data directory is a subdirectory, so that the node owns it regardless of what else the file system contains.
+            - { name: data, mountPath: /var/lib/flotilla }
+          ports:
+            - { name: client, containerPort: 7401 }
+            - { name: peer, containerPort: 7501 }
+            - { name: http, containerPort: 7601 }
+            - { name: web, containerPort: 7801 }
+            - { name: kafka, containerPort: 9092 }
           # Allows time to read a long log at startup.
           startupProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
             periodSeconds: 2
             failureThreshold: 150
           # Checks liveness, not readiness: a node that is waiting for other nodes must not be restarted.
           livenessProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, port: http, scheme: HTTP }
             periodSeconds: 2
-          volumeMounts:
-            - { name: config, mountPath: /etc/flotilla, readOnly: true }
-            - { name: data, mountPath: /var/lib/flotilla }
-      volumes:
-        - name: config
-          configMap: { name: flotilla }
   volumeClaimTemplates:
     - metadata:
         name: data

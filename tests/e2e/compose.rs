@@ -109,6 +109,8 @@ fn containers_may_do_nothing_but_be_nodes(topology: &Topology) {
             let written = topology.within(node, &format!("echo >> {path}"));
             assert_ne!(written.code, Some(0), "{path} can be written: {written:?}");
         }
+        topology.within(node, "test -s /etc/ssl/certs/ca-certificates.crt").succeeded();
+        assert_eq!(topology.inspect(node)["HostConfig"]["RestartPolicy"]["Name"], "unless-stopped");
         topology.within(node, "touch /tmp/new && test -w /var/lib/flotilla").succeeded();
         let ports = &topology.inspect(node)["NetworkSettings"]["Ports"];
         let open = ports.as_object().expect("ports").values().filter_map(Value::as_array).flatten();

@@ -46,18 +46,11 @@ const CONFLICTS: [&str; 4] = [
     "bench produce t --transactional-id x --no-idempotence",
 ];
 
-/// The commands for which the generated reference lists `--unset`.
-fn commands_with_unset() -> Vec<&'static str> {
-    let sections = include_str!("../../docs/reference/cli.md").split("## flotilla ");
-    sections
-        .filter(|section| section.contains("| `--unset "))
-        .filter_map(|section| section.lines().next())
-        .collect()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn opposite_flags_cause_a_warning_or_a_usage_error() {
-    assert_eq!(commands_with_unset(), COMMANDS.map(|(command, ..)| command));
+    let mut covered = COMMANDS.map(|(command, ..)| command);
+    covered.sort_unstable();
+    assert_eq!(flotilla_tests::cli_reference::commands_with("--unset"), covered);
     let mut cluster = Cluster::start(1, "").await;
     for line in ["topic create t", "topic create dead", "queue create t -g g"] {
         flotilla(&cluster, line, "").succeeded();

@@ -25,14 +25,14 @@ struct Beside {
 
 const JAEGER: Beside = Beside {
     service: "jaeger",
-    image: "jaegertracing/jaeger:latest",
+    image: "jaegertracing/jaeger:2.16.0",
     dockerfile: "FROM debian:bookworm-slim\nENV JAEGER_LISTEN_HOST=0.0.0.0\nCOPY program /cmd/jaeger/jaeger-linux\n\
                  USER 10001\nENTRYPOINT [\"/cmd/jaeger/jaeger-linux\"]\n",
 };
 
 const PROMETHEUS: Beside = Beside {
     service: "prometheus",
-    image: "prom/prometheus:latest",
+    image: "prom/prometheus:v3.5.0",
     // Debian's has its series in another place by default.
     dockerfile: "FROM debian:bookworm-slim\nCOPY program /bin/prometheus\n\
                  RUN install -d -o nobody -g nogroup /prometheus /var/lib/prometheus \\\n\

@@ -21,6 +21,7 @@ pub mod capabilities;
 pub mod checkers;
 pub mod child;
 pub mod clock_offset;
+pub mod cli_reference;
 pub mod cluster;
 pub mod collector;
 pub mod command;

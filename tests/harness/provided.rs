@@ -69,7 +69,13 @@ pub fn compose_plugin() -> PathBuf {
 
 /// An archive of a Debian root file system, which replaces the base image.
 pub fn base_image() -> PathBuf {
-    file("the base image", "FLOTILLA_TEST_BASE_IMAGE", "base-image/bookworm.tar")
+    file("the base image", "FLOTILLA_TEST_BASE_IMAGE", "base-image/bookworm-ca.tar")
+}
+
+/// Helm: the one on the `PATH`, else the one that the scripts have installed.
+pub fn helm() -> PathBuf {
+    let installed = Some(cache().join("helm/bin/helm")).filter(|path| path.is_file());
+    on_path("helm").or(installed).unwrap_or_else(|| missing("Helm", "run scripts/generate-manifest --check"))
 }
 
 /// The validator of Kubernetes objects.

@@ -186,24 +186,14 @@ fn compose_takes_its_file() {
     assert!(!output.status.success(), "Compose takes everything");
 }
 
-/// The oldest version whose API takes the objects, and what the program takes for the newest.
-const KUBERNETES_VERSIONS: &[&[&str]] = &[&["--kubernetes-version", "1.27"], &[]];
-
 #[test]
-fn kubernetes_takes_its_objects() {
-    let program = provided::kubernetes_validate();
-    let program = program.to_str().expect("text");
-    let directory = tempfile::tempdir().expect("temporary directory");
-    let broken = directory.path().join("flotilla.yaml");
-    let text = std::fs::read_to_string(repository::root().join(KUBERNETES)).expect("the objects are there");
-    std::fs::write(&broken, text.replacen("terminationGracePeriodSeconds", "terminationGraceSeconds", 1))
-        .expect("writable");
-    let broken = broken.to_str().expect("text");
-    for version in KUBERNETES_VERSIONS {
-        accepted(program, &[&["--strict"], *version, &[KUBERNETES]].concat());
-        let output = judged(program, &[&["--strict"], *version, &[broken]].concat());
-        assert!(!output.status.success(), "kubernetes-validate takes everything: {version:?}");
-    }
+fn compose_pins_its_images_and_restarts_its_services_with_docker() {
+    let text = std::fs::read_to_string(repository::root().join(COMPOSE)).expect("the file exists");
+    let values = |key| text.lines().filter_map(move |line| line.trim().strip_prefix(key));
+    assert_eq!(values("restart: ").collect::<Vec<_>>(), ["unless-stopped"; 2]);
+    let pulled = values("image: ").filter(|image| !image.contains("FLOTILLA_IMAGE"));
+    let versions: Vec<&str> = pulled.filter_map(|image| image.rsplit(':').next()).collect();
+    assert!(versions.len() == 3 && versions.iter().all(|tag| tag.matches('.').count() == 2), "{versions:?}");
 }
 
 #[test]

@@ -13,6 +13,8 @@ pub fn check(repository: &Repository) -> Vec<String> {
     let mut found: Vec<String> = pages
         .filter(|path| path.starts_with("docs/") && is_page(path) && *path != README)
         .filter(|page| !readme.contains(&format!("]({})", &page["docs/".len()..])))
+        // The CLI's overview is generated together with these pages, and lists them.
+        .filter(|page| !page.starts_with("docs/reference/cli/"))
         .map(|page| format!("{README} does not link to {page}"))
         .collect();
     let Some(version) = version(repository) else {

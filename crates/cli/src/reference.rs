@@ -1,6 +1,6 @@
-//! Generates `docs/reference/cli.md` from the command tree, and tests that the page is current.
+//! Generates `docs/reference/cli.md` and a page for each command group, and tests that the pages are current.
 //!
-//! The page is built from clap's unwrapped help texts, so it does not depend on the terminal or the environment.
+//! The pages are built from clap's unwrapped help texts, so they do not depend on the terminal or the environment.
 
 use crate::commands::Cli;
 use crate::environment::VARIABLES;
@@ -9,9 +9,11 @@ use crate::help::PRECEDENCE;
 use crate::output::{Output, Shape};
 use clap::builder::PossibleValue;
 use clap::{Arg, Command, CommandFactory, ValueEnum};
+use std::collections::BTreeMap;
 use std::path::Path;
 
-const PAGE: &str = "docs/reference/cli.md";
+/// The overview is `cli.md` in this directory, and the other pages are in `cli`.
+const DIRECTORY: &str = "docs/reference";
 const REGENERATE: &str = "CLI_REFERENCE=write scripts/test cli_reference";
 
 /// The heading of each kind of output, its fields, and the commands that print it. A command stands for its subcommands
@@ -98,14 +100,23 @@ pub(crate) const RECORD_COMMANDS: &[&str] = &["consume", "tail", "queue receive"
 fn cli_reference() {
     // Read at run time: a build may be reused from another clone.
     let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets the package directory");
-    let path = Path::new(&package).join("../..").join(PAGE);
-    let expected = page();
+    let directory = Path::new(&package).join("../..").join(DIRECTORY);
+    let expected = pages();
     if std::env::var_os("CLI_REFERENCE").is_some_and(|value| value == "write") {
-        std::fs::create_dir_all(path.parent().expect("the page is in a directory")).unwrap();
-        std::fs::write(&path, &expected).unwrap();
+        std::fs::remove_dir_all(directory.join("cli")).ok();
+        std::fs::create_dir_all(directory.join("cli")).unwrap();
+        for (name, text) in &expected {
+            std::fs::write(directory.join(name), text).unwrap();
+        }
     }
-    let is_current = std::fs::read_to_string(&path).is_ok_and(|actual| actual == expected);
-    assert!(is_current, "{PAGE} is missing or stale; regenerate it with:\n  {REGENERATE}");
+    let groups = std::fs::read_dir(directory.join("cli")).into_iter().flatten();
+    let names = groups.map(|entry| format!("cli/{}", entry.unwrap().file_name().to_string_lossy()));
+    let read = |name: String| Some((name.clone(), std::fs::read_to_string(directory.join(name)).ok()?));
+    let actual: BTreeMap<String, String> = names.chain(["cli.md".to_owned()]).filter_map(read).collect();
+    assert!(
+        actual == expected,
+        "the CLI pages in {DIRECTORY} are stale; regenerate them with:\n  {REGENERATE}"
+    );
 }
 
 #[test]
@@ -152,22 +163,33 @@ pub(crate) fn subcommands(parent: &Command) -> Vec<(String, &Command)> {
     all
 }
 
-fn page() -> String {
+/// The text of each page, by its path in `DIRECTORY`.
+fn pages() -> BTreeMap<String, String> {
     let root = built();
-    let all = subcommands(&root);
-    let mut page = vec![
+    let groups: Vec<&Command> = root.get_subcommands().filter(|group| group.get_name() != "help").collect();
+    let pages = groups.iter().map(|group| (format!("cli/{}.md", group.get_name()), group_page(&root, group)));
+    let finish = |(name, mut blocks): (String, Vec<String>)| {
+        blocks.insert(
+            1,
+            format!("<!-- Generated from crates/cli. Do not edit; regenerate it with:\n{REGENERATE}\n-->"),
+        );
+        (name, blocks.join("\n\n") + "\n")
+    };
+    pages.chain([("cli.md".to_owned(), overview(&root, &groups))]).map(finish).collect()
+}
+
+fn overview(root: &Command, groups: &[&Command]) -> Vec<String> {
+    vec![
         "# CLI reference".to_owned(),
-        format!("<!-- Generated from crates/cli. Do not edit; regenerate it with:\n{REGENERATE}\n-->"),
         "`flotilla` produces and consumes records, and manages a cluster. It writes data to stdout, and progress, warnings \
          and errors to stderr. `flotilla COMMAND --help` prints the help of a command, and `flotilla --version` the version."
             .to_owned(),
-        "## Contents".to_owned(),
-        ["Global options", "Environment variables", "Exit codes", "Output formats", "Output fields"]
-            .map(|heading| format!("- {}", link(heading)))
-            .join("\n"),
+        "## Commands".to_owned(),
         table(
             &["Command", "Description"],
-            all.iter().map(|(path, command)| vec![link(&format!("flotilla {path}")), inline(&plain(command.get_about()))]),
+            groups.iter().map(|group| {
+                vec![format!("[flotilla {0}](cli/{0}.md)", group.get_name()), inline(&plain(group.get_about()))]
+            }),
         ),
         "## Global options".to_owned(),
         inline(PRECEDENCE),
@@ -186,24 +208,41 @@ fn page() -> String {
                 .filter_map(ValueEnum::to_possible_value)
                 .map(|value| vec![code(value.get_name()), inline(&plain(value.get_help()))]),
         ),
-    ];
-    for (path, command) in &all {
-        page.extend(command_section(&root, path, command));
-    }
-    page.push("## Output fields".to_owned());
-    page.push(
-        "`-o help` prints these descriptions. A dot in a field name separates nested JSON fields. The default table omits \
-         the fields that are marked as wide."
+        "`-o help` describes the fields of a command's output. A dot in a field name separates nested JSON fields. The \
+         default table omits the fields that are marked as wide."
             .to_owned(),
-    );
-    for &(name, shape, users) in OUTPUTS {
-        page.extend(fields_section(name, shape, users));
+    ]
+}
+
+/// A top-level command, its subcommands and the fields that they print.
+fn group_page(root: &Command, group: &Command) -> Vec<String> {
+    let name = group.get_name();
+    let nested: Vec<(String, &Command)> =
+        subcommands(group).into_iter().map(|(path, command)| (format!("{name} {path}"), command)).collect();
+    let mut page = command_section(root, name, group);
+    if !nested.is_empty() {
+        let row = |(path, command): &(String, &Command)| {
+            vec![link(&format!("flotilla {path}")), inline(&plain(command.get_about()))]
+        };
+        page.push(table(&["Command", "Description"], nested.iter().map(row)));
     }
-    page.join("\n\n") + "\n"
+    page.push("The [CLI reference](../cli.md) has the global options and the exit codes.".to_owned());
+    let mut printed: Vec<&str> = outputs_of(name, group).collect();
+    for (path, command) in &nested {
+        page.extend(command_section(root, path, command));
+        printed.extend(outputs_of(path, command));
+    }
+    if !printed.is_empty() {
+        page.push("## Output fields".to_owned());
+    }
+    for &(output, shape, users) in OUTPUTS.iter().filter(|(output, ..)| printed.contains(output)) {
+        page.extend(fields_section(output, shape, users));
+    }
+    page
 }
 
 fn command_section(root: &Command, path: &str, command: &Command) -> Vec<String> {
-    let level = "#".repeat(path.split(' ').count() + 1);
+    let level = "#".repeat(path.split(' ').count());
     let mut section = vec![format!("{level} flotilla {path}")];
     let about = plain(command.get_long_about().or(command.get_about()));
     section
@@ -280,7 +319,7 @@ fn argument_row(argument: &Arg) -> Vec<String> {
     let mut description = inline(described.map_or(help.as_str(), |(text, _)| text)) + ".";
     let values: Vec<String> = argument.get_possible_values().iter().map(possible_value).collect();
     if argument.get_id() == "output" && values.len() == Output::value_variants().len() {
-        description.push_str(&format!(" See {}.", link("Output formats")));
+        description.push_str(" See [Output formats](../cli.md#output-formats).");
     } else if !values.is_empty() {
         description.push_str(&format!(" Possible values: {}.", values.join(", ")));
     }

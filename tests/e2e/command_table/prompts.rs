@@ -120,15 +120,12 @@ const FUNCTIONS: &str = "register() { flotilla schema register $ID $1.avsc >&2; 
 commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
 is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
 /// These commands do not reach their prompt on a single node with a correct clock and without an archive.
-const UNREACHABLE: [&str; 3] = ["cluster reset-time", "node remove", "archive finish"];
+const UNREACHABLE: [&str; 3] = ["archive finish", "cluster reset-time", "node remove"];
 
 #[test]
 fn every_prompt_has_a_case() {
-    let sections = include_str!("../../../docs/reference/cli.md").split("\n##");
-    let prompting = sections.filter(|section| section.contains("| `--yes` |"));
-    let headings = prompting.map(|section| section.lines().next().unwrap());
-    let commands = headings.map(|heading| heading.split_once("flotilla ").unwrap().1.trim_end_matches('`'));
-    let missing: Vec<_> = commands
+    let missing: Vec<_> = flotilla_tests::cli_reference::commands_with("--yes")
+        .into_iter()
         .filter(|command| !CASES.iter().any(|[args, ..]| args.starts_with(&format!("{command} "))))
         .collect();
     assert_eq!(missing, UNREACHABLE);

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: flotilla
+description: A replicated log and work queue with gRPC and Kafka listeners
+type: application
+version: 0.2.0-dev
+appVersion: 0.2.0-dev
+kubeVersion: ">=1.27.0-0"
