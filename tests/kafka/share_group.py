@@ -32,8 +32,8 @@ Delivery = dict[str, Any]
 
 
 class ShareGroup:
-    def __init__(self, nodes: Nodes, directory: Path, options: str = "") -> None:
-        self.nodes, self.topic, self.log = nodes, nodes.create_topic(), directory / "share.log"
+    def __init__(self, nodes: Nodes, directory: Path, options: str = "", topic_options: str = "") -> None:
+        self.nodes, self.topic, self.log = nodes, nodes.create_topic(topic_options), directory / "share.log"
         self.name = f"share-{self.topic}"
         self.members: dict[int, subprocess.Popen[bytes]] = {}
         self.sent: list[Row] = []

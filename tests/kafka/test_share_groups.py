@@ -31,6 +31,20 @@ def test_history_with_a_grpc_worker(nodes: Nodes, tmp_path: Path, client: str) -
 
 
 @pytest.mark.parametrize("client", SHARE_CLIENTS)
+def test_a_restart_that_keeps_the_leader(nodes: Nodes, tmp_path: Path, client: str) -> None:
+    with closing(ShareGroup(nodes, tmp_path, topic_options="--replication-factor 1")) as group:
+        group.join(0, SHARE_CLIENTS[client])
+        with group.producing():
+            group.progress()
+        for node in NODES:
+            nodes.control("kill", node)
+            nodes.start()
+        with group.producing():
+            group.progress()
+        group.check()
+
+
+@pytest.mark.parametrize("client", SHARE_CLIENTS)
 def test_order_by_key(nodes: Nodes, tmp_path: Path, client: str) -> None:
     with closing(ShareGroup(nodes, tmp_path, "--order key --backoff-initial 10ms")) as group:
         with group.producing():

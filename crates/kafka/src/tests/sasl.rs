@@ -98,12 +98,16 @@ pub(super) async fn exchange(client: &mut Client, message: &str) -> SaslAuthenti
     client.call(2, &request(message)).await
 }
 
-async fn log_in(client: &mut Client, mechanism: &'static str, token: &str) -> SaslAuthenticateResponse {
+pub(super) async fn log_in(
+    client: &mut Client,
+    mechanism: &'static str,
+    token: &str,
+) -> SaslAuthenticateResponse {
     assert_eq!(handshake(client, 1, mechanism).await, 0);
     exchange(client, &message(mechanism, token)).await
 }
 
-async fn session(other: &Client, token: &str) -> Client {
+pub(super) async fn session(other: &Client, token: &str) -> Client {
     let mut client = Tokens::connect(other);
     assert_eq!(log_in(&mut client, "PLAIN", token).await.error_code, 0);
     client

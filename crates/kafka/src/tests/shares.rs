@@ -2,9 +2,10 @@
 
 use super::access::Row;
 use super::*;
+use flotilla_broker::admin::NewToken;
 use flotilla_broker::queue::{ListLetters, Pull, Side};
 use flotilla_testkit::until;
-use flotilla_types::GroupId;
+use flotilla_types::{GroupId, TokenHash, TokenId};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -261,6 +262,27 @@ async fn only_a_lost_connection_counts_an_attempt_when_a_session_ends() {
         let (_, acquired) = consumer.fetch(&[]).await;
         assert_eq!(acquired.first(), Some(&(1, count)), "{ending}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_keeps_its_leases_when_the_client_authenticates_again() {
+    let mut consumer = Consumer::from_start().await;
+    let broker = &consumer.node.broker;
+    for resource in ["topic:*", "group:*"] {
+        access::grant(broker, "billing", "read", resource).await;
+    }
+    for id in [1u8, 2] {
+        let token = NewToken { id: TokenId(id.into()), hash: TokenHash([id; 32]), lifetime: None };
+        broker
+            .create_token(&flotilla_broker::testing::administrator(), "billing".to_owned(), token)
+            .await
+            .unwrap();
+    }
+    consumer.client = sasl::session(&consumer.client, "1").await;
+    assert_eq!(consumer.fetch(&[]).await.1.len(), 5);
+    assert_eq!(sasl::log_in(&mut consumer.client, "PLAIN", "2").await.error_code, 0);
+    sleep(SECOND).await;
+    assert_eq!(consumer.fetch(&[(0, 4, &[ACCEPT])]).await, (0, vec![]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -122,6 +122,39 @@ async fn a_key_with_a_large_backlog_blocks_only_itself() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn with_more_tenants_than_the_table_holds_explain_reports_log_order_and_nothing_is_lost() {
+    let jobs: Vec<_> = (0..BACKLOG).map(|tenant| job("", &tenant.to_string())).collect();
+    let node = ranked(&jobs).await;
+    let mut done = work(&node.broker, 1, 1).await;
+    until("the full table", async || {
+        causes(&node.broker).await.iter().any(|found| found == cause::LOG_ORDER)
+    })
+    .await;
+    done.extend(work(&node.broker, BACKLOG - 1, 1_000).await);
+    done.sort_unstable();
+    assert!(done.into_iter().eq(0..BACKLOG as u64));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "settles 500,000 records: scripts/soak once groups"]
+async fn too_many_gaps_fall_back_to_log_order_and_nothing_is_lost() {
+    // Each urgent record leaves a gap, and the state holds fewer ranges than there are urgent records.
+    const PAIRS: usize = flotilla_machine::queue::RANGES_MAX + 1_000;
+    let jobs: Vec<_> = (0..PAIRS).flat_map(|_| [job("0", ""), job("9", "")]).collect();
+    let node = ranked(&jobs).await;
+    let (mut done, mut was_reported) = (work(&node.broker, 1, 1).await, false);
+    await_scan(&node.broker).await;
+    while done.len() < jobs.len() {
+        let count = (jobs.len() - done.len()).min(1_000);
+        done.extend(work(&node.broker, count, count).await);
+        was_reported |= causes(&node.broker).await.iter().any(|found| found == cause::LOG_ORDER);
+    }
+    assert!(was_reported);
+    done.sort_unstable();
+    assert!(done.into_iter().eq(0..jobs.len() as u64));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_keeps_the_priorities_and_counts_no_attempts() {
     let mut cluster = start(&["first"]).await;
     let (leader, others) = leader_and_others(&cluster);
