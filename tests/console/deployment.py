@@ -55,9 +55,12 @@ class Deployment(Cluster):
 
 
 @contextmanager
-def deploy() -> Iterator[Deployment]:
+def deploy(has_archive: bool = False) -> Iterator[Deployment]:
     with TemporaryDirectory(prefix="flotilla-console-") as directory:
         cluster = Deployment(Path(directory))
+        if has_archive:
+            (cluster.directory / "bucket").mkdir()
+            cluster.settings = f"[archive]\nurl = 'file://{directory}/bucket'"
         try:
             cluster.start()
             yield cluster

@@ -97,6 +97,7 @@ def _hostile_topic(cluster: Deployment) -> None:
         "\n".join(map(json.dumps, records)),
     )
     cluster.cli(f"queue receive webhooks -g dispatcher --reject {quote(HOSTILE)} -n 3 --meta-only")
+    cluster.cli(f"schedule create ping --topic webhooks --cron '0 3 29 2 *' --zone Europe/Berlin --value {quote(HOSTILE)}")
 
 
 def _refunds(cluster: Deployment) -> None:

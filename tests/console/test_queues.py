@@ -37,6 +37,35 @@ def test_a_worker_receives_a_replayed_dead_letter(console: Page, cluster: Deploy
         cluster.cli(f"topic delete {topic} --yes")
 
 
+def test_a_scheduled_job_is_cancelled(console: Page, cluster: Deployment) -> None:
+    cluster.cli("topic create reports -p 1")
+    cluster.cli("queue create reports -g reporter --priority-by header:priority --fair-by key")
+    console.goto(f"{cluster.url()}topics/schedules?topic=reports")
+    console.get_by_role("link", name="Create schedule").click()
+    for label, text in [("Name", "leap-day"), ("Cron expression", "0 25 29 2 *"), ("Key", "acme")]:
+        console.get_by_label(label, exact=True).fill(text)
+    console.get_by_role("button", name="Create schedule").click()
+    expect(console.get_by_role("alert")).to_contain_text("25")
+    console.get_by_label("Cron expression", exact=True).fill("0 3 29 2 *")
+    console.get_by_role("button", name="Create schedule").click()
+    console.get_by_role("link", name="Run now").click()
+    console.get_by_role("button", name="Run schedule").click()
+    expect(console.get_by_text("Ran schedule leap-day")).to_be_visible()
+    audit(console)
+
+    console.goto(f"{cluster.url()}groups/group?group=reporter")
+    console.get_by_role("link", name="Cancel records").click()
+    console.get_by_label("Key", exact=True).fill("acme")
+    console.get_by_role("button", name="Show dry run").click()
+    expect(console.get_by_text("This cancels 1 record")).to_be_visible()
+    audit(console)
+    console.get_by_label("Confirmation").fill("reporter")
+    console.get_by_role("button", name="Cancel records").click()
+    expect(console.get_by_text("Cancelled 1 record")).to_be_visible()
+    cluster.cli("schedule delete leap-day --yes")
+    cluster.cli("topic delete reports --yes")
+
+
 def test_the_depth_is_live_and_survives_a_dead_leader(console: Page, cluster: Deployment) -> None:
     cluster.cli("topic create thumbnails -p 6 --replication-factor 1")
     cluster.cli("queue create thumbnails -g resizer")

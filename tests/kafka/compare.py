@@ -30,7 +30,12 @@ SECTIONS = {
 }
 HELPERS = {commands: (command_list, output)}
 # Only the timers differ from the defaults.
-KAFKA_SETTINGS = {"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 0, "group.initial.rebalance.delay.ms": 0}
+KAFKA_SETTINGS = {
+    "log.retention.check.interval.ms": 500,
+    "log.cleaner.backoff.ms": 500,
+    "log.initial.task.delay.ms": 0,
+    "group.initial.rebalance.delay.ms": 0,
+}
 FLOTILLA_SETTINGS = "[broker]\nretention_interval = '500ms'\nbalance_moves = 0"
 
 

@@ -47,10 +47,12 @@ def fill(server: Server, configs: Mapping[str, object], age: int) -> str:
 
 def await_retention(server: Server) -> None:
     """Waits until later records have expired twice, so that a whole retention pass has run."""
-    topic = server.topic({"retention.ms": 1000})
+    # In Kafka, the log cleaner deletes the expired records of compacted topics, on its own schedule.
+    topics = [server.topic({"retention.ms": 1000, "cleanup.policy": policy}) for policy in ("delete", "compact,delete")]
     for _ in range(2):
-        server.wire.produce(topic, batch([Record()]))
-        wait(lambda: server.wire.offset(topic, -2).offset == server.wire.offset(topic, -1).offset)
+        for topic in topics:
+            server.wire.produce(topic, batch([Record()]))
+        wait(lambda: all(server.wire.offset(topic, -2).offset == server.wire.offset(topic, -1).offset for topic in topics))
 
 
 def delete_records(server: Server, policy: str) -> object:
