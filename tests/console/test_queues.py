@@ -62,7 +62,7 @@ def test_a_scheduled_job_is_cancelled(console: Page, cluster: Deployment) -> Non
     console.get_by_label("Confirmation").fill("reporter")
     console.get_by_role("button", name="Cancel records").click()
     expect(console.get_by_text("Cancelled 1 record")).to_be_visible()
-    cluster.cli("schedule delete leap-day --yes")
+    cluster.cli("schedule delete leap-day")
     cluster.cli("topic delete reports --yes")
 
 
