@@ -58,7 +58,8 @@ fn render(values: &str, options: &[&str]) -> Result<Objects, String> {
 fn everything(options: &[&str]) -> Objects {
     let rules = "--set-file=monitoring.prometheus.rules=deploy/prometheus/alerts.yml";
     let dashboard = "--set-file=monitoring.dashboards.overview=deploy/grafana/dashboards/overview.json";
-    render(EVERYTHING, &[&[CLUSTER_ID, SECURE, rules, dashboard], options].concat()).unwrap()
+    render(EVERYTHING, &[&[CLUSTER_ID, SECURE, rules, dashboard], options].concat())
+        .expect("the values are valid")
 }
 
 fn file(path: &str) -> String {
