@@ -19,14 +19,14 @@ tolerations: [{ key: dedicated, operator: Exists }]
 priorityClassName: high
 podAnnotations: { team: "queues: all" }
 serviceAccountName: archive
-auth: { adminTokenSecretName: admin, openid: { issuer: "https://id.example.com", audience: flotilla } }
+auth: { adminTokenSecretName: admin, openid: { issuer: "https://127.0.0.1:1", audience: flotilla } }
 listeners:
   web: { hosts: [console.example.com] }
   external: { domain: example.com, annotations: { internal: "true" }, sourceRanges: [198.51.100.0/24] }
-archive: { url: "s3://backups/q", endpoint: "https://s3.example.com", region: eu, credentialsSecretName: s3 }
+archive: { url: "s3://backups/q", endpoint: "https://127.0.0.1:2", region: eu, credentialsSecretName: s3 }
 monitoring:
   prometheus: { podMonitor: true, labels: { release: monitoring } }
-  traces: { endpoint: "http://jaeger:4317", sampleRatio: 0.25, jaegerUrl: "https://jaeger.example.com" }
+  traces: { endpoint: "http://127.0.0.1:3", sampleRatio: 0.25, jaegerUrl: "https://jaeger.example.com" }
 settings:
   raft.cache_node_bytes: 268435456
   broker: { balancer: { enabled: false } }

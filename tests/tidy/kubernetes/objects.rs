@@ -3,6 +3,7 @@
 use flotilla_tests::{binaries, provided};
 use serde::Deserialize;
 use serde_json::Value;
+use std::path::Path;
 use std::process::Command;
 
 /// The oldest version whose API accepts the objects, and the newest that the validator knows.
@@ -10,6 +11,9 @@ const KUBERNETES_VERSIONS: [&[&str]; 2] = [&["--kubernetes-version", "1.27"], &[
 
 /// The zone label of every pod.
 pub const ZONE: &str = "zone-of-the-host";
+
+/// Where pods mount their Secrets.
+const SECRETS: &str = "/run/flotilla";
 
 /// The documents of a YAML file.
 pub struct Objects(pub Vec<Value>);
@@ -54,16 +58,22 @@ impl Objects {
             .replace(" --init=all", "")
             .replace("/usr/bin/flotilla-server", r#""$SERVER" --check-config"#)
             .replace("/etc/flotilla/node.toml", r#""$CONFIG""#);
+        let secrets = directory.path().to_str().expect("the path is text");
+        let variables = environment(&self.pod()["containers"][0], pod, namespace);
+        if variables.iter().any(|(_, value)| value.starts_with(SECRETS)) {
+            write_secrets(directory.path());
+        }
         let output = Command::new("/bin/sh")
             .args(["-c", script.as_str()])
             .env_clear()
-            .envs(environment(&self.pod()["containers"][0], pod, namespace))
+            .envs(variables.iter().map(|(name, value)| (name, value.replace(SECRETS, secrets))))
             .env("SERVER", &binaries::plain().server)
             .env("CONFIG", &config)
             .output()
             .expect("sh is installed");
         assert!(output.status.success(), "{pod}: {}", String::from_utf8_lossy(&output.stderr));
-        toml::from_str(&String::from_utf8_lossy(&output.stdout)).expect("the settings are TOML")
+        toml::from_str(&String::from_utf8_lossy(&output.stdout).replace(secrets, SECRETS))
+            .expect("the settings are TOML")
     }
 
     /// What the schemas of each Kubernetes version find wrong. Custom resources have no schema there.
@@ -81,6 +91,20 @@ impl Objects {
         };
         KUBERNETES_VERSIONS.into_iter().filter_map(validate).collect()
     }
+}
+
+/// Writes the keys that `values.yaml` documents for each Secret.
+fn write_secrets(directory: &Path) {
+    let script = r#"
+        umask 077 && mkdir tls auth archive
+        "$0" cert ca --dir tls
+        "$0" cert node tls '*.queue.team.svc' queue.team.svc queue-0.queue queue-1.queue queue-2.queue --dir tls
+        "$0" token generate >auth/admin.token
+        printf 'aws_access_key_id = test\naws_secret_access_key = test\n' >archive/credentials"#;
+    let mut shell = Command::new("sh");
+    let output = shell.args(["-ec", script]).arg(&binaries::plain().cli).current_dir(directory).output();
+    let output = output.expect("sh is installed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// A container's environment. As in Kubernetes, `$(NAME)` refers only to an earlier variable, and `$$` is a dollar sign.
