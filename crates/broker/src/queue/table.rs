@@ -156,6 +156,8 @@ pub(super) struct Table {
     blocked: usize,
     leases: BTreeSet<(Monotonic, Offset)>,
     held: BTreeMap<Holder, BTreeSet<Offset>>,
+    /// The leased records that are delivered alone.
+    held_alone: BTreeSet<(Holder, Offset)>,
     /// Records that are not settled, by key.
     keys: BTreeMap<u64, BTreeSet<Offset>>,
     /// The leased record of each key.
@@ -194,6 +196,7 @@ impl Table {
             blocked: 0,
             leases: BTreeSet::new(),
             held: BTreeMap::new(),
+            held_alone: BTreeSet::new(),
             keys: BTreeMap::new(),
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -404,6 +407,7 @@ impl Table {
             }
             State::Leased(lease) => {
                 self.leases.remove(&(lease.until, offset));
+                self.held_alone.remove(&(lease.holder, offset));
                 if let Some(held) = self.held.get_mut(&lease.holder) {
                     held.remove(&offset);
                     if held.is_empty() {
@@ -429,6 +433,7 @@ impl Table {
             State::Leased(lease) => {
                 self.leases.insert((lease.until, offset));
                 self.held.entry(lease.holder).or_default().insert(offset);
+                self.held_alone.extend(goes_alone.then_some((lease.holder, offset)));
                 self.out.extend(key.map(|key| (key, offset)));
             }
             State::Delayed(until) => _ = self.delayed.insert((until, offset)),

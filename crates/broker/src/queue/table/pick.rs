@@ -1,10 +1,11 @@
 //! Chooses the records for a worker and leases them.
 
 use super::order::PICKED_MAX;
-use super::{Entry, Holder, Lease, State, Table, goes_alone};
+use super::{Entry, Holder, Lease, State, Table};
 use crate::queue::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
+use std::collections::BTreeSet;
 
 /// The backoff before an expired record is picked again, in case it could not be dead-lettered.
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
@@ -151,11 +152,7 @@ impl Table {
 
     /// The number of records that a worker holds, and whether one of them was delivered alone.
     pub fn holdings(&self, holder: Holder) -> (usize, bool) {
-        let Some(held) = self.held.get(&holder) else { return (0, false) };
-        let is_alone = |offset: &Offset| {
-            let failures = self.entries.get(offset).map_or(0, |entry| entry.failures);
-            goes_alone(failures, self.policy.max_deliveries)
-        };
-        (held.len(), held.iter().any(is_alone))
+        let alone = self.held_alone.range((holder, Offset(0))..).next();
+        (self.held.get(&holder).map_or(0, BTreeSet::len), alone.is_some_and(|(of, _)| *of == holder))
     }
 }
