@@ -86,7 +86,7 @@ impl Archiver {
         }
     }
 
-    /// Returns `None` if a longer limit may succeed. With the longest, slow nodes count as offline.
+    /// Returns `None` if a later attempt may succeed. With the longest limit, slow nodes count as offline.
     async fn attempt_cut(&self, limit: Duration) -> Result<Option<Cut>, Error> {
         let (core, token) = (&self.core, NonZeroU64::MIN.saturating_add(self.core.random.bits()));
         let hold = HoldApplies { token, limit_ms: limit.as_millis() as u64 };
@@ -103,9 +103,20 @@ impl Archiver {
         let positions: BTreeMap<NodeId, Vec<Reported>> =
             released.into_iter().filter_map(|(node, positions)| Some((node, positions?))).collect();
         let is_slow = positions.len() < held.len() || slow.keys().any(|node| self.is_responsive(*node));
-        Ok(inventory
-            .filter(|_| !is_slow || limit >= HOLD_LIMIT_MAX)
-            .and_then(|known| Cut::new(token, known, &positions)))
+        let cut = inventory.and_then(|known| Cut::new(token, known, &positions));
+        Ok(cut.filter(|cut| limit >= HOLD_LIMIT_MAX || !(is_slow || self.lacks_new_partition(cut))))
+    }
+
+    /// Whether a partition has no position because its replicas are still starting.
+    fn lacks_new_partition(&self, cut: &Cut) -> bool {
+        let (routes, now) = (self.core.routes(), self.core.clock.wall());
+        let lacks_position = |shard: &ShardId| cut.sources.get(shard).is_some_and(Result::is_err);
+        cut.topics.iter().filter(|topic| topic.partitions.iter().any(lacks_position)).any(|topic| {
+            // The routes follow the controller's state with a short delay.
+            routes.topics.get(&topic.name).filter(|route| route.id == topic.id).is_none_or(|route| {
+                Duration::from_millis(now.abs_diff(route.created_at)) < self.core.config.create_wait
+            })
+        })
     }
 
     /// A planted bug: the nodes report one after the other.

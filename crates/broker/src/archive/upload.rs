@@ -100,6 +100,8 @@ impl Archiver {
             };
         }
         drop(round.pin);
+        // The next round may start before the reconciler's next turn.
+        self.core.intent_changed.notify_one();
         packer.flush().await?;
         Ok(uploaded)
     }

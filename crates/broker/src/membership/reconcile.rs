@@ -152,6 +152,8 @@ impl Reconciler {
             let fate = controller.read(|s| s.controller().map_or(ShardFate::Unknown, |c| c.fate(shard)));
             let tombstone = match fate {
                 _ if self.core.notices.seeds.lock().get(&shard) == Some(&Seeding::Running) => continue,
+                // A restore point from before the deletion may still be uploaded.
+                ShardFate::Deleted if host.is_pinned() => continue,
                 ShardFate::Deleted => None,
                 ShardFate::Placed => match self.removed_generation(host, controller, shard) {
                     Some(generation) => Some(generation),

@@ -9,7 +9,9 @@ use crate::testing::{Cluster, context, copy_bucket, create, restore_store};
 use flotilla_store::bucket::{Cause, Fault, Operation};
 use flotilla_testkit::{eventually, until};
 use flotilla_types::topic::TopicSettings;
+use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]
@@ -71,6 +73,32 @@ async fn the_newest_complete_point_outlasts_the_retention_while_later_ones_are_p
     let request = RestoreCluster { accept_data_loss: true, ..RestoreCluster::default() };
     let (partial, _) = restore_store(&copy_bucket(&bucket), request, 8).await.unwrap();
     assert_eq!((partial.losses.len(), Some(partial.point.number)), (1, complete.skipped_partial));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_waits_for_the_replicas_of_a_new_topic() {
+    let site = Site::start(3, TopicSettings::default()).await;
+    let broker = site.cluster.broker(site.broker().routes().controller.unwrap().0);
+    let topic = CreateTopic { partition_count: 4, replication_factor: 3, ..create("new") };
+    let cut = async {
+        broker.watch_routes().wait_for(|routes| routes.topics.len() == 2).await.unwrap();
+        broker.archiver.cut().await.unwrap()
+    };
+    let ((), cut) = tokio::join!(site.create(topic), cut);
+    assert_eq!(cut.topics.len(), 2);
+    assert!(cut.sources.values().all(Result::is_ok), "{:?}", cut.sources);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_topic_keeps_its_replicas_until_the_upload_has_read_them() {
+    let site = Site::start(1, TopicSettings::default()).await;
+    let (broker, shard) = site.leader().await;
+    let upload = broker.core.serving().unwrap().host.hold_applies(NonZeroU64::MIN, Duration::ZERO);
+    broker.delete_topic(&context(), &orders(), None).await.unwrap();
+    sleep(10 * SECOND).await;
+    assert!(!shard.is_stopped());
+    drop(upload);
+    eventually("the removal", || broker.core.shard(shard.id()).is_none()).await;
 }
 
 #[tokio::test(start_paused = true)]
