@@ -285,13 +285,12 @@ impl Admin {
 
     async fn await_leaders(&self, context: &Context, name: &TopicName, id: TopicId) {
         let wait = context.remaining(self.clock.monotonic(), self.config.create_wait);
-        let led = |routes: &Arc<Routes>| {
+        let led = |routes: &Routes| {
             routes.topics.get(name).is_some_and(|topic| {
                 topic.id == id && topic.partitions.iter().all(|partition| partition.leader.is_some())
             })
         };
-        let mut routes = self.watch_routes();
-        if !wait.is_zero() && tokio::time::timeout(wait, routes.wait_for(led)).await.is_err() {
+        if !wait.is_zero() && !self.await_routes(wait, led).await && !self.is_draining() {
             tracing::warn!(topic = %name, "not all partitions have a leader yet");
         }
     }

@@ -220,12 +220,11 @@ impl Admin {
         if to != Some(leader) {
             self.membership.send(leader, TransferLeadership { shard: placed.shard, to }).await?;
             tracing::info!(%topic, %partition, from = %leader, to = to.map(NodeId::get), client = %context.client, "leadership moved");
-            let moved = |routes: &Arc<Routes>| {
+            let moved = |routes: &Routes| {
                 let found = routes.find(topic, partition, None).ok();
                 found.is_none_or(|(_, placed)| placed.leader.is_some_and(|(node, _)| node != leader))
             };
-            let mut watch = self.watch_routes();
-            let _ = tokio::time::timeout(self.config.forward_timeout, watch.wait_for(moved)).await;
+            self.await_routes(self.config.forward_timeout, moved).await;
         }
         // Else balancing would move it back.
         if let Some(leader) = to.filter(|to| placed.replicas.first() != Some(to))

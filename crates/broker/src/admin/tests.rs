@@ -66,6 +66,53 @@ async fn a_topic_is_made_described_changed_and_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_that_commits_after_the_broker_has_stopped_is_answered_without_waiting_for_its_routes() {
+    use crate::membership::{CancelMoves, MovePartition, UpdateBalancer};
+    use futures::{FutureExt, TryFutureExt};
+    let wait = Duration::from_secs(3600);
+    let cluster = Cluster::start(4, |config| config.create_wait = wait).await;
+    let is_current = |broker: &Arc<crate::Broker>| broker.has_level(flotilla_types::FeatureLevel::LATEST);
+    cluster.until("the feature level", |cluster| cluster.brokers().all(is_current)).await;
+    let controller = cluster.broker(NodeId(1)).routes().controller.unwrap().0;
+    let mut others = cluster.ids().into_iter().filter(|node| *node != controller);
+    let (broker, context) = (cluster.broker(others.next().unwrap()), context());
+    let (other, placement) = (others.next().unwrap(), [vec![controller]]);
+    let topic = broker.create_topic_on(&context, create("orders"), Some(&placement)).await.unwrap();
+    broker.shutdown().await;
+
+    let update = UpdateTopic {
+        name: topic.name.clone(),
+        id: Some(topic.id),
+        fields: vec!["labels".to_owned()],
+        config: TopicSettings::default(),
+        labels: BTreeMap::from([("team".to_owned(), "blue".to_owned())]),
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    let moved = MovePartition {
+        topic: topic.name.clone(),
+        partition: PartitionId(0),
+        to: vec![other],
+        unpin: false,
+        validate_only: false,
+        any_factor: false,
+    };
+    let balancer = UpdateBalancer { enabled: Some(false), ..UpdateBalancer::default() };
+    for (case, change) in [
+        ("create", broker.create_topic(&context, create("late")).map_ok(drop).boxed()),
+        ("update", broker.update_topic(&context, update).map_ok(drop).boxed()),
+        ("move", broker.move_partition(&context, moved).boxed()),
+        ("cancel", broker.cancel_moves(&context, CancelMoves { partition: None }).map_ok(drop).boxed()),
+        ("balancer", broker.update_balancer(&context, balancer).map_ok(drop).boxed()),
+        ("delete", broker.delete_topic(&context, &topic.name, Some(topic.id)).boxed()),
+    ] {
+        let response = tokio::time::timeout(wait / 2, change).await;
+        assert!(matches!(response, Ok(Ok(()))), "{case}: {response:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn shards_of_deleted_topics_go_and_unknown_ones_stay() {
     let node = Node::start(config()).await;
     let topic = node.topic("orders", 2, TopicSettings::default()).await;

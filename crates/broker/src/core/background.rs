@@ -17,15 +17,19 @@ impl Background {
 
     /// The task's result is discarded.
     pub fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        let sender = self.stopped.clone();
+        let background = self.clone();
         self.runtime.spawn(async move {
-            let mut stopped = sender.subscribe();
             tokio::select! {
                 biased;
                 _ = task => {}
-                _ = stopped.wait_for(|stopped| *stopped) => {}
+                () = background.stopped() => {}
             }
         });
+    }
+
+    /// Returns once the broker has stopped.
+    pub async fn stopped(&self) {
+        self.stopped.subscribe().wait_for(|stopped| *stopped).await.ok();
     }
 
     /// Ends all tasks at their next suspension point, including those that are spawned later.

@@ -38,10 +38,8 @@ impl Core {
 
     /// How many coordinators there are. A new cluster places them in its first moments, which are waited for.
     pub(crate) async fn coordinators(&self, wait: Duration) -> Option<u32> {
-        let mut routes = self.watch_routes();
-        let placed = routes.wait_for(|routes| !routes.coordinators.is_empty());
-        let placed = tokio::time::timeout(wait, placed).await.ok()?.ok()?;
-        Some(placed.coordinators.len() as u32)
+        let are_placed = self.await_routes(wait, |routes| !routes.coordinators.is_empty()).await;
+        are_placed.then(|| self.routes().coordinators.len() as u32)
     }
 
     /// Ends when another node is known to lead the coordinator: a node that hangs does not say so itself.

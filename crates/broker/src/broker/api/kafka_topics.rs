@@ -45,7 +45,7 @@ impl Broker {
         let propagated = async {
             if let Ok(routes) = self.current_routes().await {
                 self.core.spread(routes.version).await;
-                self.await_topic_leaders(topics).await;
+                self.await_topic_leaders(topics, self.core.config.create_wait).await;
             }
         };
         tokio::time::timeout(self.core.config.create_wait, propagated).await.ok();
@@ -61,16 +61,16 @@ impl Broker {
             age.is_some_and(|age| age < self.core.config.create_wait)
                 && self.core.may(context, Operation::Describe, &Resource::topic(name.as_str()))
         });
-        tokio::time::timeout(NEW_LEADERS_WAIT, self.await_topic_leaders(&new)).await.ok();
+        self.await_topic_leaders(&new, NEW_LEADERS_WAIT).await;
     }
 
-    /// Waits without a time limit until each of the topics has all its leaders or is deleted.
-    async fn await_topic_leaders(&self, names: &[TopicName]) {
-        let is_ready = |routes: &Arc<Routes>| {
+    /// Waits until each of the topics has all its leaders or is deleted.
+    async fn await_topic_leaders(&self, names: &[TopicName], wait: Duration) {
+        let is_ready = |routes: &Routes| {
             let mut topics = names.iter().filter_map(|name| routes.topics.get(name));
             topics.all(|topic| topic.partitions.iter().all(|partition| partition.leader.is_some()))
         };
-        self.core.watch_routes().wait_for(is_ready).await.ok();
+        self.core.await_routes(wait, is_ready).await;
     }
 
     /// Applies the change that `edit` computes from the current topic. If the labels change concurrently, `edit` is

@@ -3,6 +3,7 @@
 use super::{ControllerLeader, Error, read_state};
 use crate::core::Core;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::routes::Routes;
 use flotilla_machine::controller::Controller;
 use flotilla_types::{LogIndex, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -73,9 +74,19 @@ impl Core {
 
     /// Whether this node has applied `version` in time.
     pub(crate) async fn await_version(&self, version: LogIndex, wait: Duration) -> bool {
+        self.await_routes(wait, |routes| routes.version >= version).await
+    }
+
+    /// Whether the routes meet the condition in time. The routes of a stopped broker no longer change, so the wait ends
+    /// with the broker, and the caller responds before its connection is closed.
+    pub(crate) async fn await_routes(&self, wait: Duration, is_met: impl Fn(&Routes) -> bool) -> bool {
         let mut routes = self.watch_routes();
-        let known = tokio::time::timeout(wait, routes.wait_for(|routes| routes.version >= version)).await;
-        matches!(known, Ok(Ok(_)))
+        tokio::select! {
+            biased;
+            met = routes.wait_for(|routes| is_met(routes)) => met.is_ok(),
+            () = self.background.stopped() => false,
+            () = tokio::time::sleep(wait) => false,
+        }
     }
 
     /// Waits until the nodes have applied the controller's log up to `version`. Returns those that did not confirm it.
