@@ -1,5 +1,8 @@
-//! A rolling upgrade from the previous release, under load.
+//! A rolling upgrade from the previous release, under load from the clients of both versions.
 
+mod applications;
+
+use applications::{Application, Client};
 use flotilla_proto::v1::TopicConfig;
 use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::binaries::{self, Binaries};
@@ -16,6 +19,8 @@ const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 6;
 /// Records that must be acknowledged in each state of the cluster.
 const RECORDS: usize = 2000;
+/// The level of the first release with packages for Python and TypeScript.
+const PACKAGES_LEVEL: u32 = 14;
 
 fn upgrade(cluster: &Cluster, command: &str) -> Value {
     flotilla(cluster, &format!("cluster upgrade {command} -o json"), "").json()
@@ -69,6 +74,12 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let load = Running::start(&cluster, paced).await;
     load.acknowledges(RECORDS, PROGRESS).await;
     let old_level = initial_level(&cluster);
+    let mut applications = vec![Application::start(&cluster, &old, Client::Cli).await];
+    if old_level >= PACKAGES_LEVEL {
+        for client in [Client::Python, Client::TypeScript] {
+            applications.push(Application::start(&cluster, &old, client).await);
+        }
+    }
     if old_level == latest {
         // No level is raised, so every node can be rolled back at any time.
         for build in [new, &old, new] {
@@ -84,6 +95,9 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let arguments = ["cluster", "health", "--endpoints", &cluster.nodes[0].client()];
     ended(binaries::command(&old.cli).args(arguments), &arguments, "").succeeded();
 
+    for application in applications {
+        application.finish(&cluster).await;
+    }
     let history = load.stop().await;
     println!("figure: {} records acknowledged during the upgrade", history.acknowledged());
     scan(&cluster, TOPIC, PARTITIONS, &history).await;

@@ -99,12 +99,15 @@ impl Going {
 
     /// The same for nodes that the test has not started itself, and for a directory of the test's.
     pub fn start_at(endpoints: &str, directory: &Path, name: &str, arguments: &[&str]) -> Self {
+        Self::spawn(command(endpoints, arguments).stdin(Stdio::null()), directory, name)
+    }
+
+    /// Starts any program. Its output goes into files of this name in `directory`.
+    pub fn spawn(command: &mut Command, directory: &Path, name: &str) -> Self {
         let place = |end: &str| directory.join(format!("{name}.{end}"));
         let file = |path: &Path| std::fs::File::create(path).expect("the directory can be written");
         let out = place("out");
-        let mut command = command(endpoints, arguments);
-        command.stdin(Stdio::null()).stdout(file(&out)).stderr(file(&place("err")));
-        Self { child: child::start(&mut command), out }
+        Self { child: child::start(command.stdout(file(&out)).stderr(file(&place("err")))), out }
     }
 
     /// The whole lines that it has printed so far.
@@ -123,6 +126,11 @@ impl Going {
     pub fn terminate(mut self) -> Option<i32> {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::TERM).expect("a child that was not waited for is there");
+        self.wait()
+    }
+
+    /// Waits until it exits, and returns its exit code.
+    pub fn wait(&mut self) -> Option<i32> {
         self.child.wait().expect("a child of this process").code()
     }
 }

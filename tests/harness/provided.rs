@@ -100,6 +100,16 @@ pub fn previous_release() -> Binaries {
     programs
 }
 
+/// The directory in which `scripts/soak` has prepared the client packages of the previous release: `python`, and
+/// `flotilla-client` for TypeScript.
+pub fn previous_packages() -> PathBuf {
+    let directory = cache().join("previous-packages");
+    if !directory.join("commit").is_file() {
+        missing("the previous release's client packages", "run scripts/soak once upgrade");
+    }
+    directory
+}
+
 /// The file that `variable` names, else `cached` within the cache.
 fn file(what: &str, variable: &str, cached: &str) -> PathBuf {
     let path = settings::text(variable).map_or_else(|| cache().join(cached), PathBuf::from);

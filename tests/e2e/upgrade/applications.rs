@@ -1,0 +1,122 @@
+//! Applications that use the clients of the old release: a producer, a group consumer and a queue worker for each.
+
+use flotilla_testkit::until;
+use flotilla_tests::binaries::{self, Binaries};
+use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::{Going, flotilla};
+use flotilla_tests::{provided, root};
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::process::Command;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The time between two records of a producer.
+const PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy, Debug)]
+pub enum Client {
+    /// The command line, and thereby the Rust library.
+    Cli,
+    Python,
+    TypeScript,
+}
+
+impl Client {
+    fn topic(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// `role` is `produce`, `consume` or `work`.
+    fn command(self, old: &Binaries, role: &str) -> Command {
+        let (topic, group) = (self.topic(), format!("{}-{role}", self.topic()));
+        let mut command;
+        match self {
+            Self::Cli => {
+                command = binaries::command(&old.cli);
+                match role {
+                    "produce" => command.args([role, &topic]),
+                    "consume" => command.args([role, &topic, "--group", &group]),
+                    _ => command.args(["queue", "receive", &topic, "--group", &group, "--ack"]),
+                };
+            }
+            Self::Python => {
+                command = binaries::command(&provided::python());
+                command.env("PYTHONPATH", provided::previous_packages().join("python/src")).arg("-B");
+                command.arg(root().join("tests/interop/released.py")).args([role, &topic, &group]);
+            }
+            Self::TypeScript => {
+                command = binaries::command("node".as_ref());
+                command.env("NODE_PATH", provided::previous_packages());
+                command.arg(root().join("tests/interop/released.cjs")).args([role, &topic, &group]);
+            }
+        }
+        command
+    }
+}
+
+/// The records are the numbers from 0.
+pub struct Application {
+    client: Client,
+    producer: Going,
+    receivers: [Going; 2],
+    /// Dropping it ends the producer's input.
+    stop: Sender<()>,
+    /// Returns the number of records.
+    input: JoinHandle<u64>,
+}
+
+impl Application {
+    /// Returns when the consumer and the worker receive records.
+    pub async fn start(cluster: &Cluster, old: &Binaries, client: Client) -> Self {
+        let topic = client.topic();
+        flotilla(cluster, &format!("topic create {topic} --partitions 3"), "").succeeded();
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        let start = |role: &str, input: std::process::Stdio| {
+            let mut command = client.command(old, role);
+            command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(input);
+            Going::spawn(&mut command, cluster.path(), &format!("{topic}-{role}"))
+        };
+        let producer = start("produce", reader.into());
+        let receivers = ["consume", "work"].map(|role| start(role, std::process::Stdio::null()));
+        let (stop, stopped) = channel();
+        let input = std::thread::spawn(move || {
+            let mut count = 0;
+            while stopped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+                writeln!(writer, "{count}").expect("the producer is running");
+                count += 1;
+            }
+            count
+        });
+        await_numbers(client, &receivers, 1).await;
+        Self { client, producer, receivers, stop, input }
+    }
+
+    /// Verifies that no client has failed, that each record is stored once, and that both receivers have all of them.
+    pub async fn finish(self, cluster: &Cluster) {
+        let Self { client, mut producer, receivers, stop, input } = self;
+        drop(stop);
+        let count = input.join().unwrap_or_else(|_| panic!("{client:?}: {}", producer.errors()));
+        assert_eq!(producer.wait(), Some(0), "{client:?}: {}", producer.errors());
+        await_numbers(client, &receivers, count).await;
+        let read = flotilla(cluster, &format!("consume {} --until-end", client.topic()), "").succeeded();
+        let mut stored: Vec<u64> = read.out.lines().map(|line| line.parse().unwrap()).collect();
+        stored.sort_unstable();
+        assert!(stored.iter().copied().eq(0..count), "{client:?}: {} of {count} records", stored.len());
+        println!("figure: {count} records from the old {client:?} client");
+    }
+}
+
+async fn await_numbers(client: Client, receivers: &[Going], count: u64) {
+    for receiver in receivers {
+        until(&format!("the records of {client:?}"), async || {
+            let received: BTreeSet<u64> = receiver.lines().iter().map(|line| line.parse().unwrap()).collect();
+            match (0..count).find(|number| !received.contains(number)) {
+                Some(number) => Err(format!("record {number} is missing: {}", receiver.errors())),
+                None => Ok(()),
+            }
+        })
+        .await;
+    }
+}
