@@ -55,6 +55,7 @@ def test_consumer_group_command_shows_kip848_and_grpc_members(nodes: Nodes, tmp_
         group.join(2, client=grpc_member(nodes))
         group.process()
         assert group_command(version, group, "--list", "--type", "consumer", "--state") == [["Consumer", "Stable"]]
+        # In CSV, a member ID that starts with a plus sign is quoted, so that spreadsheets do not evaluate it.
         assert [row[1:6] for row in group_command(version, group, "--describe", "--group", group.name)] == [
-            [row["partition"], "10", "10", "0", row["member_id"]] for row in group.query("lag")
+            [row["partition"], "10", "10", "0", row["member_id"].removeprefix("'")] for row in group.query("lag")
         ]

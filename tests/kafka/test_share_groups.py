@@ -68,7 +68,8 @@ def test_the_script_lists_describes_resets_and_deletes(nodes: Nodes, tmp_path: P
             group.progress()
             assert group.name in run("--list")
             assert "Stable" in run(f"--describe --group {group.name} --state")
-            assert f"{group.topic}:0,1" in run(f"--describe --group {group.name} --members")
+            # A coordinator that has just moved lists a member after its next heartbeat.
+            group.wait(lambda: f"{group.topic}:0,1" in run(f"--describe --group {group.name} --members"))
         group.check()
         run(f"--reset-offsets --group {group.name} --topic {group.topic} --to-earliest --execute")
         rows = [line.split() for line in run(f"--describe --group {group.name}").splitlines() if group.topic in line]
