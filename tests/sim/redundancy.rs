@@ -123,5 +123,7 @@ pub fn depends_on(cluster: &Cluster, shard: ShardId, node: NodeId) -> bool {
         let current = cluster.disk(voter.node).store_id();
         voter.node == node || cluster.ledger.store_of(shard, voter).is_some_and(|store| store != current)
     };
-    voters.iter().filter(|voter| is_lost(**voter)).count() * 2 >= voters.len()
+    // One learner is promoted without a joint membership, and then counts towards the majority of its own promotion.
+    let joining = usize::from(membership.learners().any(|learner| !is_lost(learner)));
+    voters.iter().filter(|voter| is_lost(**voter)).count() * 2 >= voters.len() + joining
 }

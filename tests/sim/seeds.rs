@@ -16,8 +16,8 @@ use std::time::Duration;
 pub const HUNG: Duration = Duration::from_secs(300);
 /// Seeds of a run as a test: those that found something once, the first ones with workers, and the first hundred. New
 /// seeds may find an old bug, which is for a search (`--seeds`), not for a check of the latest change.
-const FOUND: [u64; 6] =
-    [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211];
+const FOUND: [u64; 7] =
+    [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211, 100_000_000_026];
 const FIRST_WITH_WORKERS: u64 = 15;
 const FIRST: u64 = 100;
 /// The test also runs this many seeds with changes of the nodes. The last one has workers too.
