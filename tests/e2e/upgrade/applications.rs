@@ -8,7 +8,7 @@ use flotilla_tests::{provided, root};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::Command;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub struct Application {
     producer: Going,
     receivers: [Going; 2],
     /// Dropping it ends the producer's input.
-    stop: Sender<()>,
+    stop: SyncSender<()>,
     /// Returns the number of records.
     input: JoinHandle<u64>,
 }
@@ -72,7 +72,7 @@ impl Application {
     pub async fn start(cluster: &Cluster, old: &Binaries, client: Client) -> Self {
         let topic = client.topic();
         flotilla(cluster, &format!("topic create {topic} --partitions 3"), "").succeeded();
-        let (reader, mut writer) = std::io::pipe().unwrap();
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let start = |role: &str, input: std::process::Stdio| {
             let mut command = client.command(old, role);
             command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(input);
@@ -80,7 +80,7 @@ impl Application {
         };
         let producer = start("produce", reader.into());
         let receivers = ["consume", "work"].map(|role| start(role, std::process::Stdio::null()));
-        let (stop, stopped) = channel();
+        let (stop, stopped) = sync_channel(0);
         let input = std::thread::spawn(move || {
             let mut count = 0;
             while stopped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
@@ -101,7 +101,7 @@ impl Application {
         assert_eq!(producer.wait(), Some(0), "{client:?}: {}", producer.errors());
         await_numbers(client, &receivers, count).await;
         let read = flotilla(cluster, &format!("consume {} --until-end", client.topic()), "").succeeded();
-        let mut stored: Vec<u64> = read.out.lines().map(|line| line.parse().unwrap()).collect();
+        let mut stored: Vec<u64> = read.out.lines().map(|line| line.parse().expect("a number")).collect();
         stored.sort_unstable();
         assert!(stored.iter().copied().eq(0..count), "{client:?}: {} of {count} records", stored.len());
         println!("figure: {count} records from the old {client:?} client");
@@ -111,7 +111,8 @@ impl Application {
 async fn await_numbers(client: Client, receivers: &[Going], count: u64) {
     for receiver in receivers {
         until(&format!("the records of {client:?}"), async || {
-            let received: BTreeSet<u64> = receiver.lines().iter().map(|line| line.parse().unwrap()).collect();
+            let received: BTreeSet<u64> =
+                receiver.lines().iter().map(|line| line.parse().expect("a number")).collect();
             match (0..count).find(|number| !received.contains(number)) {
                 Some(number) => Err(format!("record {number} is missing: {}", receiver.errors())),
                 None => Ok(()),
