@@ -15,11 +15,10 @@ use super::Error;
 use super::point::{self, Point};
 use super::replay::{Replayed, Source, write};
 use crate::core::objects::Objects;
-use crate::recovery::amend::{Amendment, EndMarker};
+use crate::recovery::amend::{Amendment, EndMarker, skip_sealed_entries};
 use crate::recovery::contents::decision;
 use crate::transactions::open::Open;
-use flotilla_machine::partitions::Seal;
-use flotilla_machine::{Command, Shard as State};
+use flotilla_machine::Shard as State;
 use flotilla_raft::seed::Seed;
 use flotilla_store::Store;
 use flotilla_types::{Chunk, ShardId, Term, TimestampMs};
@@ -178,16 +177,7 @@ async fn finish_shard(
 ) -> Result<(), Error> {
     let (last, now) = (state.applied().unwrap_or_default(), state.log_time().unwrap_or_default());
     // The log starts at the base checkpoint, so earlier records must be read from their chunks.
-    let sealed = state.partition().filter(|partition| partition.entries_start() < partition.sealed_to());
-    let seal = sealed.map(flotilla_machine::partitions::Partition::sealed_to).map(|sealed_to| {
-        Command::SealRemote(Seal {
-            remove: Vec::new(),
-            add: Vec::new(),
-            sealed_to,
-            entries_start: sealed_to,
-            now,
-        })
-    });
+    let seal = skip_sealed_entries(&state);
     let mut commands = amendment.commands(state, now)?;
     commands.extend(seal);
     write(store, seed.finish(last, &commands)).await

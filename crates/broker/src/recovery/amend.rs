@@ -5,7 +5,7 @@ use super::contents::{Ends, offsets_beyond};
 use crate::core::control::{Error, ShardLeader};
 use crate::forward::{Retry, Wire, declare_request};
 use flotilla_machine::groups::{self, OffsetCommit};
-use flotilla_machine::partitions::Marker;
+use flotilla_machine::partitions::{Marker, Seal};
 use flotilla_machine::{Command, Shard as State, transactions};
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
 use flotilla_types::{
@@ -55,6 +55,14 @@ declare_request! {
         }
         Ok(count)
     }
+}
+
+/// The command after which a partition reads all records of its remote chunks from there, instead of from its log.
+pub(crate) fn skip_sealed_entries(state: &State) -> Option<Command> {
+    let partition = state.partition()?;
+    let (sealed_to, now) = (partition.sealed_to(), state.log_time().unwrap_or_default());
+    let seal = Seal { remove: Vec::new(), add: Vec::new(), sealed_to, entries_start: sealed_to, now };
+    (partition.entries_start() < sealed_to).then_some(Command::SealRemote(seal))
 }
 
 /// Commands, and a copy of the state with them applied.

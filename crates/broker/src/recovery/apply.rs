@@ -8,7 +8,7 @@
 //! 4. The partitions are forced, each with its markers.
 //! 5. The coordinators are forced. Only now do they forget the outcomes of their transactions.
 
-use super::amend::{AmendShard, Amendment};
+use super::amend::{AmendShard, Amendment, skip_sealed_entries};
 use super::plan::{Plan, lost_nodes};
 use super::report::RecoveryPlan;
 use super::sources::Source;
@@ -261,8 +261,14 @@ impl RecoveryManager {
         };
         wait_until(is_running, &format!("the replica of shard {shard} on node {}", self.core.info.id))
             .await?;
-        let state = self.replay(&*self.running_shard(shard)?)?.state;
-        let commands = amendment.commands(state, self.core.clock.wall())?;
+        let replica = self.running_shard(shard)?;
+        let state = self.replay(&replica)?.state;
+        let lacks_entries = state
+            .partition()
+            .is_some_and(|partition| replica.first_logged_offset(partition) > partition.entries_start());
+        drop(replica);
+        let mut commands = Vec::from_iter(skip_sealed_entries(&state).filter(|_| lacks_entries));
+        commands.extend(amendment.commands(state, self.core.clock.wall())?);
         for range in &amendment.lost_ranges {
             tracing::warn!(%shard, start = %range.start, end = %range.end, "forced recovery: no survivor has these offsets");
         }

@@ -69,8 +69,9 @@ fn push_range(ranges: &mut Vec<Range<Offset>>, range: Range<Offset>) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SealedExtent {
     pub log_start: Offset,
-    pub entries_start: Offset,
-    /// Records from `entries_start` to here are neither in its log nor in a chunk that it lists.
+    #[serde(rename = "entries_start")]
+    pub sealed_to: Offset,
+    /// Records from `sealed_to` to here are neither in its log nor in a chunk that it lists.
     pub first_logged: Offset,
 }
 
@@ -78,9 +79,9 @@ impl SealedExtent {
     /// `None` if the log has all records.
     pub(super) fn of(shard: &Shard, state: &flotilla_machine::Shard) -> Option<Self> {
         let partition = state.partition()?;
-        let (log_start, entries_start) = (partition.log_start(), partition.entries_start());
+        let (log_start, sealed_to) = (partition.log_start(), partition.sealed_to());
         let first_logged = shard.first_logged_offset(partition);
-        (first_logged > log_start).then_some(Self { log_start, entries_start, first_logged })
+        (first_logged > log_start).then_some(Self { log_start, sealed_to, first_logged })
     }
 }
 
@@ -97,9 +98,9 @@ impl RecoveryManager {
     ) -> Result<Vec<Range<Offset>>, Error> {
         let (mut lost, mut from) = (Vec::new(), extent.log_start);
         let nodes = [&[source][..], others].concat();
-        while from < extent.entries_start {
+        while from < extent.sealed_to {
             let mut chunks = self.send_within(source, ListChunks { shard, from }, STEP_TIMEOUT).await?;
-            from = chunks.last().map_or(extent.entries_start, |last| last.end);
+            from = chunks.last().map_or(extent.sealed_to, |last| last.end);
             for node in &nodes {
                 if chunks.is_empty() {
                     break;
@@ -116,7 +117,7 @@ impl RecoveryManager {
                 push_range(&mut lost, chunk.start.max(extent.log_start)..chunk.end);
             }
         }
-        push_range(&mut lost, extent.entries_start..extent.first_logged);
+        push_range(&mut lost, extent.sealed_to..extent.first_logged);
         Ok(lost)
     }
 

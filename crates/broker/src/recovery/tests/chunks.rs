@@ -3,6 +3,7 @@
 use super::fixture::{Fixture, replicate};
 use super::transactions::ended;
 use crate::recovery::RecoveryPlan;
+use crate::recovery::amend::skip_sealed_entries;
 use crate::testing::context;
 use crate::testing::sealing::seal_log;
 use bytes::Bytes;
@@ -68,6 +69,34 @@ async fn a_snapshot_without_its_seal_is_a_reported_loss() {
     assert_eq!(lost_ranges(&fixture.recover(&[1, 2]).await), [(3, 5)]);
     fixture.produce("orders", "x").await;
     fixture.assert_records("orders", "abcx").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_remote_chunks_that_a_snapshot_lists_are_kept() {
+    for (lists_all, ranges, records) in [(true, vec![], "abx"), (false, vec![(1, 2)], "ax")] {
+        let (mut fixture, orders) = Fixture::with_archive().await;
+        let leader = fixture.leader(orders).await.core.shard(orders).unwrap();
+        let sealed_to = || leader.read(|state| state.partition().unwrap().sealed_to().get());
+        fixture.cluster.until("the first chunk", |_| sealed_to() == 1).await;
+        fixture.refuse_records(3, true);
+        fixture.produce("orders", "b").await;
+        if lists_all {
+            fixture.cluster.until("the second chunk", |_| sealed_to() == 2).await;
+        }
+        leader.propose(Command::Checkpoint { now: 0 }, Bytes::new()).await.unwrap();
+        // This batch stays in the log, and keeps node 3 from receiving the commands after it.
+        fixture.begin(&["orders"], "t").await;
+        fixture.cluster.until("the second chunk", |_| sealed_to() == 2).await;
+        leader.propose(leader.read(skip_sealed_entries).unwrap(), Bytes::new()).await.unwrap();
+        let survivor = fixture.cluster.broker(NodeId(3)).core.shard(orders).unwrap();
+        fixture.cluster.until("the snapshot", |_| survivor.progress().high_watermark.get() == 2).await;
+        assert_eq!(survivor.progress().entries_start.get(), 0);
+        fixture.lose(&[1, 2]).await;
+        fixture.refuse_records(3, false);
+        assert_eq!(lost_ranges(&fixture.recover(&[1, 2]).await), ranges);
+        fixture.produce("orders", "x").await;
+        fixture.assert_records("orders", records).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

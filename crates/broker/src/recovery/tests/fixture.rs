@@ -9,7 +9,7 @@ use crate::recovery::{RecoveryPlan, ShardRecovery};
 use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
 use crate::transactions::InitProducer;
 use crate::{Broker, Config, produce};
-use flotilla_store::{Identity, MemoryStore};
+use flotilla_store::{Identity, MemoryBucket, MemoryStore};
 use flotilla_types::{GroupId, NodeId, ProducerStamp, Sequence, ShardId, TopicName, TransactionalId};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -24,15 +24,30 @@ pub(super) struct Fixture {
     pub cluster: Cluster,
 }
 
+fn configure(config: &mut Config) {
+    config.groups.coordinators = 1;
+    // A measurement would undo `refuse_records`.
+    config.disk.interval = Duration::from_secs(3600);
+}
+
 impl Fixture {
     /// `count` nodes, of which node 1 leads the controller. The topic `orders` is on `nodes` and has the record `a`.
     pub async fn with_orders(count: u32, nodes: &[u32]) -> (Self, ShardId) {
-        let configure = |config: &mut Config| {
-            config.groups.coordinators = 1;
-            // A measurement would undo `refuse_records`.
-            config.disk.interval = Duration::from_secs(3600);
-        };
-        let fixture = Self { cluster: Cluster::start(count, configure).await };
+        Self::on(Cluster::start(count, configure).await, nodes).await
+    }
+
+    /// The same on three nodes with an archive, which seals records after a second.
+    pub async fn with_archive() -> (Self, ShardId) {
+        let (mut config, second) = (crate::testing::config(), Duration::from_secs(1));
+        configure(&mut config);
+        (config.archive.interval, config.archive.seal_after, config.retention_interval) =
+            (second, second, second);
+        let bucket = Arc::new(MemoryBucket::new("memory://test"));
+        Self::on(Cluster::start_archiving(config, Cluster::new_stores(3), bucket).await, &[1, 2, 3]).await
+    }
+
+    async fn on(cluster: Cluster, nodes: &[u32]) -> (Self, ShardId) {
+        let fixture = Self { cluster };
         let orders = fixture.topic("orders", nodes).await;
         fixture.produce("orders", "a").await;
         replicate().await;
