@@ -12,6 +12,7 @@ mod kafka;
 mod model;
 mod node_changes;
 mod queue;
+mod released;
 mod replica_sets;
 mod restore;
 mod rounds;
