@@ -1,9 +1,11 @@
 //! Data directories that earlier versions have written open whole. `formats/make` writes one with the programs of any version.
 
+use flotilla_testkit::until;
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::run;
+use flotilla_tests::command::{flotilla, run};
 use flotilla_types::FeatureLevel;
+use serde_json::json;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -17,10 +19,15 @@ fn words(line: &str) -> Vec<&str> {
 
 /// A node on a copy of the packed directory. Its clock starts a minute after the directory was written, so message ids
 /// and committed offsets have not expired, whatever today's date is.
-fn cluster(packed: &Path, data: &Path) -> Cluster {
+fn cluster(packed: &Path, data: &Path, bucket: &Path) -> Cluster {
     let unpacked = Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(data).status();
     assert!(unpacked.expect("tar is there").success(), "{}", packed.display());
-    let mut cluster = Cluster::with_data(1, "", |_| Some(data.to_owned()));
+    let mut settings = String::new();
+    if data.join("bucket").exists() {
+        std::fs::rename(data.join("bucket"), bucket).expect("both are temporary directories");
+        settings = format!("[archive]\nurl = \"file://{}\"\n", bucket.display());
+    }
+    let mut cluster = Cluster::with_data(1, &settings, |_| Some(data.to_owned()));
     let written = std::fs::metadata(data.join("marker")).expect("every format has a marker").mtime();
     set_wall_clock(&mut cluster.nodes[0], (written + 60) * 1000);
     let config = cluster.nodes[0].config();
@@ -62,9 +69,63 @@ fn assert_whole(cluster: &Cluster, format: u32) {
         let decoded = run(cluster, &words("consume typed --until-end"), "").json();
         assert_eq!(decoded["cents"], 1250, "{decoded}");
     }
+    if format >= 3 + FeatureLevel::COMPACTION.get() {
+        expected.push("prices");
+        assert_eq!(output(cluster, "consume prices --until-end -f %k,%v\\n"), "pear,20\napple,12\n");
+    }
+    if format >= 3 + FeatureLevel::V0_2.get() {
+        expected.extend(["jobs", "shared", "tiered", "trimmed"]);
+        assert_level_15_state(cluster);
+    }
+    expected.sort_unstable();
     assert_eq!(names, expected, "what was deleted stays away");
     let lag = run(cluster, &words("group lag billing --by group -o json"), "").json();
     assert_eq!(lag[0]["lag"], 420, "the group goes on where it was: {lag}");
+}
+
+fn output(cluster: &Cluster, line: &str) -> String {
+    flotilla(cluster, line, "").succeeded().out
+}
+
+fn assert_tiered_records(cluster: &Cluster, topic: &str) {
+    let read = output(cluster, &format!("consume {topic} --until-end"));
+    assert!(read.lines().map(str::parse::<u32>).eq((1..=50).map(Ok)), "{topic}: {read}");
+}
+
+fn assert_level_15_state(cluster: &Cluster) {
+    assert_tiered_records(cluster, "tiered");
+    let offsets = output(cluster, "consume shared --until-end -f %o\\n");
+    assert!(offsets.lines().map(str::parse::<u32>).eq((0..200).map(Ok)), "{offsets}");
+    let repeated = flotilla(cluster, "produce trimmed -f %i,%v\\n -o json", "id-1,again\n").json();
+    assert_eq!(repeated["duplicates"], 1, "a message id outlives its record");
+    for (command, field, value) in [
+        ("queue describe -g render", "/priority_by", json!("header:priority")),
+        ("queue describe -g render", "/max_in_flight_per_tenant", json!(5)),
+        ("queue stats jobs -g render", "/0/total", json!(2)),
+        ("schedule list", "/0/zone", json!("Europe/Berlin")),
+        ("schedule list", "/0/state", json!("PAUSED")),
+        ("access password list", "/0/principal", json!("billing")),
+        ("quota list", "/0/requests_per_second", json!(1000)),
+    ] {
+        let found = flotilla(cluster, &format!("{command} -o json"), "").json();
+        assert_eq!(found.pointer(field), Some(&value), "{command}: {found}");
+    }
+}
+
+/// Restores a topic from the packed restore point, and drains the queue.
+async fn use_level_15_state(cluster: &Cluster) {
+    let points = until("the moved archive", async || {
+        let listed = flotilla(cluster, "archive list --topic tiered -o json", "");
+        if listed.code == Some(0) { Ok(listed.json()) } else { Err(listed.errors) }
+    })
+    .await;
+    let oldest = points.as_array().and_then(|points| points.last()).expect("a restore point");
+    let time = oldest["time"].as_str().expect("the point is readable");
+    output(cluster, &format!("archive verify --full --point {}", oldest["number"]));
+    output(cluster, &format!("topic restore tiered --as restored --at {time}"));
+    assert_tiered_records(cluster, "restored");
+    output(cluster, "schedule run nightly");
+    assert_eq!(output(cluster, "queue receive jobs -g render --ack -n 3"), "urgent\nscheduled\nroutine\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +137,8 @@ async fn what_earlier_versions_have_written_opens_whole() {
     for packed in packed {
         println!("{}", packed.display());
         let data = tempfile::tempdir().expect("temporary directory");
-        let mut cluster = cluster(&packed, data.path());
+        let bucket = tempfile::tempdir().expect("temporary directory");
+        let mut cluster = cluster(&packed, data.path(), bucket.path());
         let written = format(data.path());
         cluster.start_all().await;
         assert_whole(&cluster, written);
@@ -98,6 +160,9 @@ async fn what_earlier_versions_have_written_opens_whole() {
         assert_whole(&cluster, written);
         let once = run(&cluster, &words("consume once --until-end -f %v\\n"), "").succeeded();
         assert_eq!(once.out.lines().count(), 12, "{}", once.out);
+        if written >= 3 + FeatureLevel::V0_2.get() {
+            use_level_15_state(&cluster).await;
+        }
         cluster.assert_healthy();
     }
 }
