@@ -1,9 +1,10 @@
 //! Data directories that earlier versions have written open whole. `formats/make` writes one with the programs of any version.
 
 use flotilla_testkit::until;
+use flotilla_tests::binaries;
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::{flotilla, run};
+use flotilla_tests::command::{ended, flotilla, run};
 use flotilla_types::FeatureLevel;
 use serde_json::json;
 use std::os::unix::fs::MetadataExt;
@@ -12,6 +13,8 @@ use std::process::Command;
 
 /// As `formats/make` has it.
 const CLUSTER_ID: &str = "f0071a00-0000-4000-8000-000000000001";
+/// Only an administrator can list passwords and quotas.
+const TOKEN_FILE: &str = "admin.token";
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -25,7 +28,16 @@ fn cluster(packed: &Path, data: &Path, bucket: &Path) -> Cluster {
     let mut settings = String::new();
     if data.join("bucket").exists() {
         std::fs::rename(data.join("bucket"), bucket).expect("both are temporary directories");
-        settings = format!("[archive]\nurl = \"file://{}\"\n", bucket.display());
+        let token = data.join(TOKEN_FILE);
+        let generated =
+            ended(binaries::command(&binaries::plain().cli).args(["token", "generate"]), &["token"], "")
+                .succeeded();
+        std::fs::write(&token, generated.out).expect("a temporary directory");
+        settings = format!(
+            "[archive]\nurl = \"file://{}\"\n[auth]\nmode = \"optional\"\nadmin_token_file = \"{}\"\n",
+            bucket.display(),
+            token.display()
+        );
     }
     let mut cluster = Cluster::with_data(1, &settings, |_| Some(data.to_owned()));
     let written = std::fs::metadata(data.join("marker")).expect("every format has a marker").mtime();
@@ -98,6 +110,7 @@ fn assert_level_15_state(cluster: &Cluster) {
     assert!(offsets.lines().map(str::parse::<u32>).eq((0..200).map(Ok)), "{offsets}");
     let repeated = flotilla(cluster, "produce trimmed -f %i,%v\\n -o json", "id-1,again\n").json();
     assert_eq!(repeated["duplicates"], 1, "a message id outlives its record");
+    let token = cluster.nodes[0].data.join(TOKEN_FILE);
     for (command, field, value) in [
         ("queue describe -g render", "/priority_by", json!("header:priority")),
         ("queue describe -g render", "/max_in_flight_per_tenant", json!(5)),
@@ -107,7 +120,8 @@ fn assert_level_15_state(cluster: &Cluster) {
         ("access password list", "/0/principal", json!("billing")),
         ("quota list", "/0/requests_per_second", json!(1000)),
     ] {
-        let found = flotilla(cluster, &format!("{command} -o json"), "").json();
+        let found =
+            flotilla(cluster, &format!("{command} -o json --token-file {}", token.display()), "").json();
         assert_eq!(found.pointer(field), Some(&value), "{command}: {found}");
     }
 }
