@@ -1,5 +1,5 @@
 //! A record whose message id is known is not appended again: by the next leader, by a replica that was brought up to
-//! date by a snapshot, and after all nodes were killed; and what has left the log may come again.
+//! date by a snapshot, and after all nodes were killed. That includes the records that retention has deleted.
 
 use flotilla_client::{Client, Delivery, ProducerOptions, Record, types};
 use flotilla_proto::v1::TopicConfig;
@@ -12,7 +12,6 @@ use std::time::Duration;
 
 const TOPIC: &str = "payments";
 const HERE: types::PartitionId = types::PartitionId(0);
-const RETENTION_INTERVAL: Duration = Duration::from_millis(500);
 const VALUE_BYTES: usize = 256 << 10;
 
 /// Sends the next records, each with an id, and notes the offset of each.
@@ -40,40 +39,19 @@ async fn note(oldest: Option<Delivery>, offsets: &mut Vec<u64>) {
     offsets.push(stored.offset.get());
 }
 
-/// Sends everything in the log again, as another producer that retries records of unknown outcome.
-async fn all_are_known(cluster: &Cluster, offsets: &[u64], start: u64) -> usize {
+/// Sends every record again, as another producer that retries records of unknown outcome.
+async fn all_are_known(cluster: &Cluster, offsets: &[u64]) {
     let client = client(cluster).await;
     let producer = client.producer(ProducerOptions::default());
-    let kept: Vec<(usize, u64)> =
-        offsets.iter().copied().enumerate().filter(|(_, at)| *at >= start).collect();
     let mut again = Vec::new();
-    for (number, _) in &kept {
+    for number in 0..offsets.len() {
         let record = Record::new("again").message_id(format!("payment-{number}"));
         again.push(producer.send_to(TOPIC, HERE, record).await.expect("taken"));
     }
-    for ((number, first), delivery) in kept.iter().zip(again) {
+    for ((number, first), delivery) in offsets.iter().enumerate().zip(again) {
         let stored = delivery.await.unwrap_or_else(|error| panic!("payment {number}: {error}"));
         assert_eq!((stored.duplicate, stored.offset.get()), (true, *first), "payment {number}");
     }
-    kept.len()
-}
-
-/// The log's start, as the leader reports it, once retention has nothing more to remove.
-async fn settled_start(cluster: &Cluster) -> u64 {
-    let mut before = None;
-    for _ in 0..40 {
-        let leader = Wire::to(&cluster.nodes[0].client()).leader(TOPIC, 0).await;
-        let bounds = Wire::to(&cluster.nodes[leader as usize - 1].client()).bounds(TOPIC, 0).await;
-        // It may have led before it was killed, and another node since.
-        if let Ok((start, _)) = bounds
-            && before.replace(start) == Some(start)
-        {
-            return start;
-        }
-        // Several looks of retention's.
-        tokio::time::sleep(RETENTION_INTERVAL * 3).await;
-    }
-    panic!("retention has moved the log's start for a minute: {before:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +66,7 @@ async fn message_ids_outlive_leaders_snapshots_and_restarts() {
     let client = client(&cluster).await;
     let mut offsets = Vec::new();
     fill(&client, &mut offsets, 8).await;
-    assert_eq!(all_are_known(&cluster, &offsets, 0).await, 8);
+    all_are_known(&cluster, &offsets).await;
 
     let leader = wire.leader(TOPIC, 0).await;
     let away = (1..=3).find(|id| *id != leader).expect("three nodes");
@@ -110,23 +88,13 @@ async fn message_ids_outlive_leaders_snapshots_and_restarts() {
     Wire::to(&cluster.node(leader).client()).transfer(TOPIC, 0, away).await;
     let installed = cluster.node(away).metric("flotilla_raft_snapshots_installed_total", "");
     assert!(installed >= 1.0, "it came up to date by a snapshot: {installed}");
-    start = settled_start(&cluster).await;
-    let kept = all_are_known(&cluster, &offsets, start).await;
-    println!("figure: {kept} of {} message ids known to a leader that had a snapshot", offsets.len());
-    assert!(kept > 20, "{kept} records show little");
-
-    // One that has left the log is new.
-    let record = Record::new("much later").message_id("payment-0");
-    let producer = client.producer(ProducerOptions::default());
-    let stored = producer.send_to(TOPIC, HERE, record).await.expect("taken").await.expect("stored");
-    assert!(!stored.duplicate && stored.offset.get() as usize >= offsets.len(), "{stored:?}");
-    offsets[0] = stored.offset.get();
+    all_are_known(&cluster, &offsets).await;
+    fill(&client, &mut offsets, 1).await;
 
     for node in &mut cluster.nodes {
         node.kill();
     }
     cluster.start_all().await;
-    start = settled_start(&cluster).await;
-    assert!(all_are_known(&cluster, &offsets, start).await > 20);
+    all_are_known(&cluster, &offsets).await;
     cluster.assert_healthy();
 }
