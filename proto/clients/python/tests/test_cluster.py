@@ -104,14 +104,16 @@ def test_a_consumer_reports_a_deleted_topic(client: fc.Client, caplog: pytest.Lo
 
 
 def test_the_warnings_of_the_node_are_logged(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
-    client.create_topic("warned", retention=3, dedup_window=3600)
-    assert "dedup_window 1h is longer than retention 3s" in caplog.text
-    client.update_topic("warned", dedup_window=60)
-    assert "dedup_window 1m is longer" in caplog.text
-    client.producer().send("warned", "x", delay=60).result()
-    assert "not within the retention of 3s" in caplog.text or "no response within" in caplog.text
-    client.reader("warned", filter='route("a,b")').close()
-    assert "is one pattern" in caplog.text
+    client.create_topic("warned", retention=3, replication_factor=2)
+    assert "with replication factor 2" in caplog.text
+    # The client skips a check that a slow node does not complete in time.
+    while "not within the retention of 3s" not in caplog.text:
+        client.producer().send("warned", "x", delay=60).result()
+    while "is one pattern" not in caplog.text:
+        client.reader("warned", filter='route("a,b")').close()
+    client.update_topic("warned", cleanup="compact+delete")
+    assert "records older than 3s are deleted" in caplog.text
+    client.delete_topic("warned")
 
 
 def test_topic_administration(client: fc.Client) -> None:

@@ -15,7 +15,8 @@ import { Cluster } from "./cluster.js";
 
 const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
 
-describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
+// More concurrent tests would overload the unoptimized nodes, so that requests time out.
+describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
   const cluster = new Cluster();
   let client: flotilla.Client;
   before(async () => {
@@ -120,19 +121,22 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
     while (!warnings.join().includes("topic deleted was deleted")) await setTimeout(20, null, { signal: t.signal });
   });
 
-  test("the warnings of the node are logged", async () => {
+  test("the warnings of the node are logged", async (t) => {
     const { endpoints, cafile, token } = cluster;
     const warnings: string[] = [];
     const logger = { warn: (message: string) => warnings.push(message) };
     await using own = await flotilla.connect(endpoints, { cafile, token, logger });
-    await own.createTopic("warned", { retentionMs: 3000, dedupWindowMs: 3_600_000 });
-    await own.updateTopic("warned", { dedupWindowMs: 60_000 });
-    const producer = own.producer();
-    await producer.send("warned", "x", { delayMs: 60_000 });
-    await producer.flush();
-    await own.reader("warned", { filter: 'route("a,b")' });
-    assert.match(warnings.join(), /window 1h is longer.*window 1m is longer.*is one pattern/);
-    assert.match(warnings.join(), /not within the retention of 3s|no response within/);
+    await own.createTopic("warned", { retentionMs: 3000, replicationFactor: 2 });
+    // The client skips a check that a slow node does not complete in time.
+    while (!/not within the retention of 3s.*is one pattern/.test(warnings.join())) {
+      t.signal.throwIfAborted();
+      const producer = own.producer();
+      await producer.send("warned", "x", { delayMs: 60_000 });
+      await producer.flush();
+      await own.reader("warned", { filter: 'route("a,b")' });
+    }
+    await own.updateTopic("warned", { cleanup: "compact+delete" });
+    assert.match(warnings.join(), /with replication factor 2.*records older than 3s are deleted/);
   });
 
   test("a certificate for another address is rejected", async (t) => {

@@ -21,7 +21,7 @@ import { startServer, type TestServer } from "../src/testing.js";
 const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
 const program = resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server");
 
-describe("a node from the fixture", { concurrency: true, skip }, () => {
+describe("a node from the fixture", { concurrency: 3, skip }, () => {
   let server: TestServer;
   let client: Client;
   before(async () => {
