@@ -11,7 +11,7 @@ use crate::queue::ListedQueue;
 use crate::queue::warnings::{Facts, warnings};
 use flotilla_filter::Filter;
 use flotilla_types::topic::warnings as text;
-use flotilla_types::{Operation, Resource, TopicName, duration};
+use flotilla_types::{FeatureLevel, Operation, Resource, TopicName, duration};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -39,7 +39,12 @@ impl Broker {
     ) -> Vec<String> {
         let sets_only_cleanup =
             update.is_some_and(|update| update.lists("config.cleanup") && update.config.retention.is_none());
-        let mut found = text::of_settings(&topic.config, sets_only_cleanup);
+        let mut settings = topic.config.clone();
+        if self.has_level(FeatureLevel::V0_2) {
+            // Message ids outlive their records, so the retention does not shorten the window.
+            settings.dedup_window = None;
+        }
+        let mut found = text::of_settings(&settings, sets_only_cleanup);
         if topic.replication_factor == 2 && update.is_none_or(|update| update.lists("replication_factor")) {
             found.push(text::TWO_REPLICAS.to_owned());
         }

@@ -26,18 +26,15 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
     for (field, text, config, expected) in [
         ("retention_bytes", "1GiB", v1::TopicConfig { retention_bytes: 1 << 30, ..empty() }, "even if group"),
         (
-            "retention",
-            "1m",
-            v1::TopicConfig { retention: seconds(60), ..empty() },
-            "is longer than retention 1m",
+            "tombstone_retention",
+            "1h",
+            v1::TopicConfig { tombstone_retention: seconds(3600), ..empty() },
+            "without cleanup compact",
         ),
     ] {
-        let config = v1::TopicConfig { dedup_window: seconds(3600), ..config };
         let request = v1::UpdateTopicRequest {
             topic: Some(v1::Topic { topic: topic.clone(), config: Some(config), ..Default::default() }),
-            update_mask: Some(prost_types::FieldMask {
-                paths: vec![format!("config.{field}"), "config.dedup_window".to_owned()],
-            }),
+            update_mask: Some(prost_types::FieldMask { paths: vec![format!("config.{field}")] }),
             validate_only: true,
         };
         // A check that a slow machine does not complete in time is reported instead.
@@ -46,7 +43,7 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
             topic.warnings.unwrap().messages.into_iter().find(|message| message.contains(expected))
         })
         .await;
-        let changes = [(field, text), ("dedup_window", "1h")];
+        let changes = [(field, text)];
         flotilla_testkit::until(&warning, async || {
             fill(&mut browser, &update, &changes).await.shows(&warning)
         })
@@ -67,7 +64,7 @@ async fn a_change_has_the_same_warnings_in_the_console_and_the_api() {
     .await;
     browser.until_shown(&format!("/console/topics/trim?topic={topic}&before=end"), &[&unsettled]).await;
 
-    let fields = [("name", "new"), ("dedup_window", "1h"), ("retention", "1m")];
-    fill(&mut browser, "/console/topics/create", &fields).await.expect(200, "is longer than retention 1m");
+    let fields = [("name", "new"), ("tombstone_retention", "1h")];
+    fill(&mut browser, "/console/topics/create", &fields).await.expect(200, "without cleanup compact");
     site.stop().await;
 }
