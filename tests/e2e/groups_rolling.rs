@@ -1,6 +1,6 @@
 //! New versions of everything, one process after the other: of static members, and of nodes.
 
-use flotilla_testkit::PROGRESS;
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::group::{Watcher, all_done, owners, settled};
 use flotilla_tests::history::{History, Operation};
@@ -28,6 +28,15 @@ async fn begin() -> (Cluster, Running, Watcher) {
     let running = Running::start(&cluster, load).await;
     let watcher = Watcher::start(&cluster, &running.history, GROUP, TOPIC, PARTITIONS);
     (cluster, running, watcher)
+}
+
+/// The number of partitions that the members own, according to their own reports.
+fn owned(history: &History) -> usize {
+    history.events().into_iter().fold(0, |count, event| match event.operation {
+        Operation::Owned { partitions, .. } => count + partitions.len(),
+        Operation::Released { partitions, .. } => count - partitions.len(),
+        _ => count,
+    })
 }
 
 /// Every partition that a member of this number ever had.
@@ -105,6 +114,8 @@ async fn nodes_restart_and_no_partition_moves() {
         members.push(Member::start(&client(&cluster).await, &manner, &history, FIRST + number));
     }
     let before = settled(&mut cluster, GROUP, 3, LIMIT).await;
+    // The coordinator reports an assignment before the member has received it.
+    until("the members' assignments", async || owned(&history) == PARTITIONS as usize).await;
     let had = ever_had(&history);
     for id in 1..=3 {
         running.acknowledges(200, LIMIT).await;
