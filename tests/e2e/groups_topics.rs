@@ -1,11 +1,13 @@
 //! Topics that come, grow and begin anew while a group reads them.
 
 use flotilla_client::admin::{NewTopic, TopicUpdate};
-use flotilla_client::{Client, GroupConsumer, ProducerOptions, Record};
+use flotilla_client::groups::State;
+use flotilla_client::{Client, GroupConsumer, GroupOptions, ProducerOptions, Record};
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::history::machine_time;
 use flotilla_tests::workload::client;
-use flotilla_types::PartitionId;
+use flotilla_types::{PartitionId, Reason};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -84,6 +86,55 @@ async fn a_topic_that_is_made_again_begins_at_its_beginning() {
     expect(&mut consumer, records("orders", 0, 0, 200..205)).await;
     consumer.close().await.expect("leaves");
     cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_commit_waits_for_a_deleted_topic() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let cluster = Cluster::start(3, "").await;
+    let client = client(&cluster).await;
+    let unknown = Some(Reason::UnknownTopicOrPartition);
+    for case in ["revocation", "commit", "transaction", "close"] {
+        create(&client, case, 1).await;
+        append(&client, case, 0, 0..1).await;
+        let options = GroupOptions {
+            auto_commit: Some(HOUR),
+            commit_timeout: HOUR,
+            close_timeout: HOUR,
+            transactional: case == "transaction",
+            ..GroupOptions::default()
+        };
+        let mut consumer = client.group(case).topics([case]).options(options).start().unwrap();
+        expect(&mut consumer, records(case, 0, 0, 0..1)).await;
+        client.admin().delete_topic(case).await.unwrap();
+        until("the revocation", async || consumer.state() == State::Reconciling).await;
+        let commit = async {
+            match case {
+                "revocation" => {
+                    consumer.mark_processed();
+                    until("the release", async || consumer.state() == State::Stable).await;
+                }
+                "commit" => assert_eq!(consumer.commit().await.unwrap_err().reason(), unknown),
+                "transaction" => {
+                    let mut producer =
+                        client.transactional_producer(case).call_timeout(HOUR).start().await.unwrap();
+                    let transaction = producer.begin().await.unwrap();
+                    assert_eq!(
+                        transaction.send_offsets(&consumer).await.unwrap_err().error().reason(),
+                        unknown
+                    );
+                }
+                _ => {
+                    consumer.mark_processed();
+                    // The revocation may attempt the commit first.
+                    if let Err(error) = consumer.close().await {
+                        assert_eq!(error.reason(), unknown);
+                    }
+                }
+            }
+        };
+        tokio::time::timeout(PROGRESS, Box::pin(commit)).await.expect(case);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::retry::Backoff;
 use flotilla_proto::v1;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
-use flotilla_types::{Action, Reason};
+use flotilla_types::{Action, PartitionId, Reason, TopicName};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -213,6 +213,7 @@ async fn attempt(
         Ok(answer) => answer.errors,
         Err(error) => return Ok(Attempt { session, epoch, moved, more, refused: Some(error) }),
     };
+    let is_final = are_of_deleted_topics(shared, &errors);
     let mut errors: HashMap<(String, i32), Error> = errors
         .into_iter()
         .filter_map(|e| Some(((e.topic, e.partition), Error::from_wire(e.error?))))
@@ -231,7 +232,23 @@ async fn attempt(
             }
         }
     });
-    Ok(Attempt { session, epoch, moved, more, refused })
+    match refused {
+        Some(error) if is_final => Err(error),
+        refused => Ok(Attempt { session, epoch, moved, more, refused }),
+    }
+}
+
+/// Whether all errors are for unknown partitions that the group has revoked. A retry would only delay the rebalance. An unknown
+/// partition that is still assigned may be missing only from the metadata of a new coordinator.
+pub(crate) fn are_of_deleted_topics(shared: &Shared, errors: &[v1::PartitionError]) -> bool {
+    errors.iter().all(|failed| {
+        let reason = failed.error.clone().and_then(|error| Error::from_wire(error).reason());
+        reason == Some(Reason::UnknownTopicOrPartition)
+            && TopicName::new(failed.topic.as_str()).is_ok_and(|topic| {
+                let key = (topic, PartitionId(failed.partition.cast_unsigned()));
+                shared.look(|inside| inside.member.assigned_at(&key).is_none())
+            })
+    })
 }
 
 /// Which of several refusals decides what to do.

@@ -328,11 +328,15 @@ impl Transaction<'_> {
             };
             let refused = match answer {
                 Ok(errors) => {
+                    let is_final = commits::are_of_deleted_topics(group, &errors);
                     let worst = errors.into_iter().filter_map(|e| {
                         let what = format!("{}/{}", e.topic.escape_default(), e.partition);
                         Some(Error::from_wire(e.error?).context(what))
                     });
                     let Some(worst) = worst.max_by_key(commits::weight) else { return Ok(picked) };
+                    if is_final {
+                        return Err(worst);
+                    }
                     worst
                 }
                 Err(error) => error,

@@ -226,6 +226,20 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     assert.equal((await deadLetters(group, 1))[0]?.reason, "no such order");
   });
 
+  test("a transaction does not retry the offsets of a deleted topic", async () => {
+    const group = "gone";
+    await fill(group, ["a"]);
+    await using patient = await server.connect({ timeoutMs: 3_600_000, logger: { warn: () => undefined } });
+    await using producer = await patient.transactionalProducer(group);
+    await using consumer = await patient.consumer(group, { group, transactional: true });
+    const records = [];
+    while (records.length === 0) records.push(...(await consumer.poll()));
+    const transaction = await producer.begin({ consumer });
+    await client.deleteTopic(group);
+    await assert.rejects(transaction.commit(), { reason: "UNKNOWN_TOPIC_OR_PARTITION" });
+    await (await producer.begin()).commit();
+  });
+
   test("a fenced producer cannot commit, and does not use up the attempts of jobs", async () => {
     const group = "fenced";
     await fill(group, ["job"]);

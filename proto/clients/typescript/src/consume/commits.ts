@@ -1,6 +1,7 @@
 // Offset commits of a group member.
 
 import { amend, createError, type FlotillaError, NotFoundError } from "../errors.js";
+import type { Error as WireError } from "../generated/flotilla/v1/errors_pb.js";
 import { type Assignment_Entry, Groups } from "../generated/flotilla/v1/groups_pb.js";
 import { fromWire } from "../net/status.js";
 import type { CommitBarrier } from "../produce/outcomes.js";
@@ -107,9 +108,7 @@ export class Committer {
       for (const failed of response.errors) {
         if (!failed.error) continue;
         sent.delete(nameOf(failed));
-        const error = fromWire(failed.error);
-        // The topic with this ID was deleted.
-        errors.push(error instanceof NotFoundError ? amend(error, { action: "FAIL" }) : error);
+        errors.push(commitError(failed.error));
       }
       for (const [progress, offset] of sent.values()) {
         if (progress.commitNumber === commitNumber) progress.committed = offset;
@@ -119,6 +118,12 @@ export class Committer {
     const error = errors.find(({ action }) => action !== "FAIL") ?? errors[0];
     if (error) throw error;
   }
+}
+
+/** The error of one partition in a commit. An unknown topic is permanent, because the topic with this ID was deleted. */
+export function commitError(wire: WireError): FlotillaError {
+  const error = fromWire(wire);
+  return error instanceof NotFoundError ? amend(error, { action: "FAIL" }) : error;
 }
 
 /** Applies the error of a commit to the member, and returns whether to retry. */

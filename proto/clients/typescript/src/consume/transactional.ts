@@ -8,7 +8,7 @@ import { ATTEMPT_TIMEOUT_MS } from "../net/retry.js";
 import { fromWire } from "../net/status.js";
 import { type ConsumedRecord, nameOf, type TopicPartitionOffset } from "../records.js";
 import type { FetchBuffer } from "./buffer.js";
-import { OFFSETS_PER_REQUEST, type Progress, recoverCommit, toOffsetCommit } from "./commits.js";
+import { commitError, OFFSETS_PER_REQUEST, type Progress, recoverCommit, toOffsetCommit } from "./commits.js";
 import type { Checkpoint } from "./cursor.js";
 import { isSameOwnership, type Member, type Membership } from "./member.js";
 
@@ -114,7 +114,7 @@ export class TransactionalOffsets {
       await member.transport.retry(`add the offsets of group ${group}`, { signal, shouldRetry }, async (timeoutMs) => {
         checkOwnership();
         const request = { groupId: group, memberId: member.id, memberEpoch: membership.epoch, offsets };
-        for (const { error } of await send(request, timeoutMs)) if (error) throw fromWire(error);
+        for (const { error } of await send(request, timeoutMs)) if (error) throw commitError(error);
       });
     }
     return () => {
