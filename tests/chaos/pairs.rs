@@ -98,7 +98,7 @@ struct Figures {
     seconds: u64,
 }
 
-/// Strikes until the time is over.
+/// Injects faults for `time`. A slow machine continues until the pair has its share of [`FAULTS`] and [`ACKNOWLEDGED`].
 async fn strike_for(
     arena: &mut Arena,
     running: &Running,
@@ -111,7 +111,11 @@ async fn strike_for(
     let mut struck: BTreeMap<Fault, u32> = BTreeMap::new();
     // Each kind has its turn, in an order of its own each time round.
     let mut turn: Vec<Fault> = Vec::new();
-    while machine_time() - begun < time.as_nanos() as u64 {
+    let share = |total: u64| total.div_ceil(PAIRS.len() as u64) * time.as_secs().min(SECONDS) / SECONDS;
+    while machine_time() - begun < time.as_nanos() as u64
+        || figures.faults < share(FAULTS)
+        || (running.history.acknowledged() as u64) < share(ACKNOWLEDGED)
+    {
         if turn.is_empty() {
             turn = pair.faults.to_vec();
         }
