@@ -13,13 +13,15 @@ pub struct Binaries {
     pub cli: PathBuf,
 }
 
-/// A child process without this one's `FLOTILLA_` and `OTEL_` variables: those of the tests and scripts are no
-/// settings of what they start.
+/// Variables that a child process does not inherit. A node would read those of the tests and scripts as settings. Cargo
+/// would treat those of the test's package as a change, and rebuild `ring` and all of its dependents.
+const PRIVATE_PREFIXES: [&str; 4] = ["FLOTILLA_", "OTEL_", "CARGO_MANIFEST_", "CARGO_PKG_"];
+
+/// A child process without the environment variables that belong to this test.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    let own = std::env::vars_os().filter(|(name, _)| {
-        ["FLOTILLA_", "OTEL_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
-    });
+    let own = std::env::vars_os()
+        .filter(|(name, _)| PRIVATE_PREFIXES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)));
     for (name, _) in own {
         command.env_remove(name);
     }
@@ -61,7 +63,7 @@ fn build(variant: &str, features: &[&str]) -> Binaries {
     // A test binary that is run directly may belong to another checkout, whose build cache this build would invalidate.
     let cargo = std::env::var_os("CARGO")
         .expect("run this test with cargo, or set FLOTILLA_BIN to a directory with prebuilt binaries");
-    let done = Command::new(cargo)
+    let done = command(Path::new(&cargo))
         .args(["build", "--quiet"])
         .args(selection)
         .args(["--bin", "flotilla", "--bin", "flotilla-server"])
