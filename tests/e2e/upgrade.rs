@@ -112,7 +112,9 @@ fn initial_level(cluster: &Cluster) -> u32 {
     if status.code == Some(0) {
         return status.json()["level"].as_u64().expect("a level") as u32;
     }
-    assert!(status.errors.contains("upgrade one node first"), "{status:?}");
+    assert_eq!(status.refused().0, "UNSUPPORTED_VERSION", "{status:?}");
+    let text = flotilla(cluster, "cluster upgrade status", "");
+    assert!(text.errors.contains("upgrade one node first"), "{text:?}");
     0
 }
 
