@@ -285,7 +285,7 @@ fn records_outlive_containers_but_not_volumes(topology: &Topology) {
             if log.contains("--init") { Ok(()) } else { Err(log) }
         });
     }
-    // Each attempt answers /healthz while it opens the store, but is never ready.
+    // Each attempt serves /healthz while it opens the store, but is never ready.
     assert!(http_get("127.0.0.1:7601", "/readyz").is_none_or(|(status, _)| status != 200));
     topology.up(&[("INIT", "1")]);
     healthy(topology, &NODES);
