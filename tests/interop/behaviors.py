@@ -68,7 +68,8 @@ def circuit_breaker(client: Client, topic: str) -> Result:
         if calls[-1] < calls[0] + 2:
             raise Retry("the database is unavailable")
 
-    client.configure_queue_group(topic, group=topic, max_deliveries=3, backoff=0.01)
+    # Retries can overtake fresh jobs, so one job may have all ten failures that open the breaker.
+    client.configure_queue_group(topic, group=topic, max_deliveries=12, backoff=0.01, backoff_max=0.01)
     return {"completed": work(client, topic, handle)}
 
 

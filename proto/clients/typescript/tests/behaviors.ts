@@ -39,7 +39,8 @@ const rows: Record<string, (client: Client) => Promise<object>> = {
   },
 
   async "circuit-breaker"(client) {
-    await client.configureQueueGroup(topic, { group, maxDeliveries: 3, backoffMs: 10 });
+    // Retries can overtake fresh jobs, so one job may have all ten failures that open the breaker.
+    await client.configureQueueGroup(topic, { group, maxDeliveries: 12, backoffMs: 10, backoffMaxMs: 10 });
     let recoversAt: number | undefined;
     const handler = () => {
       recoversAt ??= performance.now() + 2000;
