@@ -24,7 +24,12 @@ func (d *natsDrv) conn() (*nats.Conn, jetstream.JetStream, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncTimeout(2*time.Second),
+	// A saturated server can take seconds to acknowledge a full window. In a failover, the timeout triggers the retry.
+	timeout := 30 * time.Second
+	if *mode == "failover" {
+		timeout = 2 * time.Second
+	}
+	js, err := jetstream.New(nc, jetstream.WithPublishAsyncTimeout(timeout),
 		jetstream.WithPublishAsyncMaxPending(1<<20))
 	return nc, js, err
 }
