@@ -9,9 +9,10 @@ Median = Callable[[str, str, str], tuple[float, str] | None]
 
 # The workload and the title of each panel.
 PANELS = {
-    "a12": "Batched produce, 1 KiB",
-    "s12": "Batched produce, 100 bytes",
-    "d12": "Catch-up read",
+    "a1": "Batched produce, 1 KiB, 1 partition",
+    "a12": "Batched produce, 1 KiB, 12 partitions",
+    "s12": "Batched produce, 100 bytes, 12 partitions",
+    "d12": "Catch-up read, 1 KiB, 12 partitions",
 }
 COLUMNS = 2
 # Sizes in pixels.
@@ -39,7 +40,7 @@ SERIES = (
     Series("kafka-default", "Kafka, default", UNSYNCED),
     Series("nats-default", "NATS, default", UNSYNCED),
 )
-DESCRIPTION = "Median records per second with 12 partitions"
+DESCRIPTION = "Median records per second"
 NOISE_NOTE = "† Includes runs with JIT compilation, a slow disk or other CPU load, so it may understate the rate."
 
 

@@ -6,6 +6,7 @@ runs the same workloads, and is removed. The order of the servers rotates. A run
 CPU load from other processes is marked as noisy and repeated. All runs, including noisy ones, are saved as JSON lines.
 """
 import argparse, itertools, json, os, platform, re, socket, statistics, subprocess, sys, time
+from typing import Any
 
 sys.dont_write_bytecode = True
 import chart
@@ -95,7 +96,7 @@ TABLES = [
       ("e", "p50_ms", "End to end, 1,000 records/s")]),
     ("Work queues", "Throughput is measured with 4,000 records in flight, and latency with 50 workers at 1,000 records/s. A record is complete\n"
      "when the server confirms the worker's acknowledgement. RabbitMQ sends no confirmation, so its records are complete when\n"
-     "the acknowledgement is sent. Each release of Flotilla runs its own `flotilla bench queue`.",
+     "the acknowledgement is sent. Flotilla's load generator is `flotilla bench queue`.",
      [("h1", "msg_per_s", "Records/s, 1 worker"), ("h50", "msg_per_s", "Records/s, 50 workers"), ("i", "p50_ms", "Latency in ms, p50 / p99")]),
     ("Leader failure and idle usage", "The leader is killed with SIGKILL at 200 records/s. Idle usage is per node, with 100 partitions.",
      [("f", "longest_ack_gap_ms", "Longest acknowledgement gap, ms"), ("g", "cpu_pct", "Idle CPU, % of a core"),
@@ -423,6 +424,13 @@ def machine():
     }
 
 
+def describe_failure(run: dict[str, Any]) -> str:
+    """The page's entry for a failed run, with the noise that may have caused the failure."""
+    workload = WORKS[run["work"]][0] if run["work"] in WORKS else "Startup"
+    disturbance = f" ({'; '.join(run['noisy'])})" if run.get("noisy") else ""
+    return f"- {SERVERS[run['server']][3]}, round {run['round'] + 1}. {workload}:\n  {run.get('failed') or run['why']}{disturbance}"
+
+
 def page():
     lines = [json.loads(l) for l in open(o.runs)]
     m = next(l for l in lines if l["kind"] == "machine")
@@ -503,8 +511,7 @@ def page():
             v = [of(r) for r in rs if r["probe"].get("acked")]
             cells.append(f"{statistics.median(v):,.1f}{mark}" if v else "–")
         out.append(f"| {SERVERS[s][3]} | {' | '.join(cells)} |")
-    troubles = [f"- {SERVERS[r['server']][3]}, {r['work']}, round {r['round'] + 1}: {r.get('failed') or r.get('why')}" for r in lines
-                if r["kind"] == "broken" or r["kind"] == "run" and r["failed"]]
+    troubles = [describe_failure(r) for r in lines if r["kind"] == "broken" or r["kind"] == "run" and r["failed"]]
     out += ["", "Failed runs, which are excluded:", "", *(t.replace(WORK, "$PEERS_WORK") for t in troubles)] if troubles else []
     # The rest of the page has other figures and stays as it is.
     begin, end = "<!-- comparison: written by scripts/bench -->", "<!-- end of comparison -->"
