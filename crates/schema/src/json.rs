@@ -13,7 +13,7 @@ mod unevaluated;
 mod bundle;
 mod close;
 mod compare;
-mod containment;
+pub(crate) mod containment;
 mod cost;
 mod emit;
 mod prove;

@@ -13,7 +13,15 @@ pub(super) enum Verdict {
     Undecided,
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The reader of each call on this thread.
+    pub(crate) static READERS: std::cell::RefCell<Vec<String>> = std::cell::RefCell::default();
+}
+
 pub(super) fn covers(reader: &Value, writer: &Value) -> Verdict {
+    #[cfg(test)]
+    READERS.with_borrow_mut(|readers| readers.push(reader.to_string()));
     match canonicalize(reader).and_then(|reader| reader.covers(&canonicalize(writer)?).ok()) {
         Some(Containment::Yes) => Verdict::Covered,
         Some(Containment::No) => Verdict::Rejected,

@@ -20,12 +20,41 @@ const STEPS_PER_COMBINATION: usize = 1024;
 const NEGATION_FACTOR: usize = 4;
 const STEPS_PER_REQUIRED_PAIR: usize = 8;
 const PATTERN_BYTES_PER_STEP: usize = 16;
+/// The library does not merge the cases of a wider union.
+const MERGED_CASES_MAX: usize = 256;
+const STEPS_PER_MERGE: usize = 128;
+const STEPS_PER_MERGED_NAME: usize = 32;
+/// The limit for one difference, counting only the cases that come from required names.
+const REQUIRED_DIFFERENCE_STEPS_MAX: usize = 8_000_000;
 
-/// The steps for the structure of a subschema, or `None` if it is recursive or too large.
-pub(super) fn of_structure(graph: &Graph, id: NodeId) -> Option<usize> {
+pub(super) struct Structure {
+    /// The steps for this subschema by itself.
+    pub steps: usize,
+    /// Required names, in all nested subschemas.
+    required: usize,
+    /// The ways in which all branches can fail together.
+    failures: usize,
+    has_negation: bool,
+}
+
+/// The steps for subtracting the reader from the writer, or `None` if they require too many names. The difference has a
+/// case for each way in which the reader can fail, and the library tries to merge each pair of cases.
+///
+/// This is a worst case: the library often finds a proof or a counterexample first.
+pub(super) fn of_difference(reader: &Structure, writer: &Structure) -> Option<usize> {
+    let steps = |cases: usize| {
+        cases.min(MERGED_CASES_MAX).pow(2) * (STEPS_PER_MERGE + STEPS_PER_MERGED_NAME * writer.required)
+    };
+    let written = if writer.has_negation { writer.failures } else { 1 };
+    (steps(reader.required) <= REQUIRED_DIFFERENCE_STEPS_MAX)
+        .then(|| steps((reader.required + reader.failures) * written))
+}
+
+/// `None` if the subschema is recursive or too large.
+pub(super) fn of_structure(graph: &Graph, id: NodeId) -> Option<Structure> {
     // The number of constraints on properties outside all branches, and then in each branch.
     let mut widths = vec![0_usize];
-    let (mut nodes, mut factor, mut pending) = (1, 1, vec![(id, 0)]);
+    let (mut nodes, mut required, mut has_negation, mut pending) = (1, 0, false, vec![(id, 0)]);
     while let Some((id, branch)) = pending.pop() {
         let node = &graph.nodes[id];
         widths[branch] += node.required().count()
@@ -33,9 +62,8 @@ pub(super) fn of_structure(graph: &Graph, id: NodeId) -> Option<usize> {
             + node.edges("patternProperties").count();
         let dependencies = node.assertions.get("dependentRequired").into_iter().flat_map(members);
         widths.extend(dependencies.map(|(_, names)| names.as_array().map_or(0, Vec::len)));
-        if node.has_any(&["not", "if"]) {
-            factor = NEGATION_FACTOR;
-        }
+        required += node.required().count();
+        has_negation |= node.has_any(&["not", "if"]);
         nodes += node.edges.len();
         if nodes > NODES_MAX {
             return None;
@@ -50,12 +78,18 @@ pub(super) fn of_structure(graph: &Graph, id: NodeId) -> Option<usize> {
         }
     }
     let branches = &widths[1..];
+    let failures = branches.iter().map(|width| width + 1).fold(1, usize::saturating_mul);
     let combinations = match branches.iter().filter(|&&width| width > 0).count() {
         0 | 1 => 0,
-        _ => branches.iter().map(|width| width + 1).fold(factor, usize::saturating_mul),
+        _ if has_negation => failures.saturating_mul(NEGATION_FACTOR),
+        _ => failures,
     };
-    (branches.len() <= BRANCHES_MAX && combinations <= COMBINATIONS_MAX)
-        .then(|| STEPS_PER_CASE * (nodes << branches.len()) + STEPS_PER_COMBINATION * combinations)
+    (branches.len() <= BRANCHES_MAX && combinations <= COMBINATIONS_MAX).then(|| Structure {
+        steps: STEPS_PER_CASE * (nodes << branches.len()) + STEPS_PER_COMBINATION * combinations,
+        required,
+        failures,
+        has_negation,
+    })
 }
 
 /// Estimates the keywords whose cost is not proportional to their length.

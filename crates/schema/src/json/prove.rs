@@ -21,6 +21,10 @@ const STEPS_PER_LIBRARY_CALL: usize = 1000;
 /// The library's time is quadratic in the length of lists such as `enum`.
 const LIBRARY_INPUT_MAX_BYTES: usize = 16 << 10;
 const SQUARE_BYTES_PER_STEP: usize = 512;
+/// Differences have their own limit, because their estimate is a worst case. Beyond it, the proof continues, and the
+/// library gets only small differences.
+const DIFFERENCE_STEPS_MAX: usize = 8_000_000;
+const SMALL_DIFFERENCE_STEPS_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Goal {
@@ -52,6 +56,7 @@ pub(super) struct Prover<'a> {
     /// The library's verdicts, by the text of the reader and the writer.
     verdicts: BTreeMap<[String; 2], Verdict>,
     steps: usize,
+    difference_steps: usize,
 }
 
 impl<'a> Prover<'a> {
@@ -65,6 +70,7 @@ impl<'a> Prover<'a> {
             keyword_costs: KeywordCosts::default(),
             verdicts: BTreeMap::new(),
             steps: 0,
+            difference_steps: 0,
         }
     }
 
@@ -160,7 +166,15 @@ impl<'a> Prover<'a> {
                 part.remove("pattern");
             }
         }
-        self.call_library(&json!({ keyword: value }), &json!({ "allOf": parts }), 0) == Some(Verdict::Covered)
+        let assertions = json!({ "allOf": parts });
+        let mut holds = |value: &Value| {
+            self.call_library(&json!({ keyword: value }), &assertions, 0, 0) == Some(Verdict::Covered)
+        };
+        // The library's time is cubic in the number of missing names.
+        if keyword == "required" {
+            return strings(value).all(|name| writer.required.contains(name) || holds(&json!([name])));
+        }
+        holds(value)
     }
 
     fn state(&mut self, goal: Goal) -> &mut State {
@@ -308,17 +322,28 @@ impl<'a> Prover<'a> {
             return None;
         }
         self.spend(STEPS_PER_GOAL)?;
-        let steps = cost::of_structure(self.graph, reader)? + cost::of_structure(self.graph, writer)?;
+        let (read, written) =
+            (cost::of_structure(self.graph, reader)?, cost::of_structure(self.graph, writer)?);
+        let difference_steps = cost::of_difference(&read, &written)?;
         let [reader, writer] = [reader, writer].map(|id| emit::document(self.graph, id, Purpose::Comparison));
-        self.call_library(&reader, &writer, steps)
+        self.call_library(&reader, &writer, read.steps + written.steps, difference_steps)
     }
 
-    fn call_library(&mut self, reader: &Value, writer: &Value, structure_steps: usize) -> Option<Verdict> {
+    fn call_library(
+        &mut self,
+        reader: &Value,
+        writer: &Value,
+        structure_steps: usize,
+        difference_steps: usize,
+    ) -> Option<Verdict> {
         let texts = [reader, writer].map(Value::to_string);
         let bytes = texts[0].len() + texts[1].len();
         self.spend(bytes).filter(|()| bytes <= LIBRARY_INPUT_MAX_BYTES)?;
         if let Some(&verdict) = self.verdicts.get(&texts) {
             return Some(verdict);
+        }
+        if self.difference_steps > DIFFERENCE_STEPS_MAX && difference_steps > SMALL_DIFFERENCE_STEPS_MAX {
+            return None;
         }
         let steps = structure_steps + self.keyword_costs.of(reader) + self.keyword_costs.of(writer);
         // One expensive pair must leave steps for locating the breaking changes.
@@ -326,6 +351,7 @@ impl<'a> Prover<'a> {
             return None;
         }
         self.spend(STEPS_PER_LIBRARY_CALL + steps + bytes * bytes / SQUARE_BYTES_PER_STEP)?;
+        self.difference_steps += difference_steps;
         let verdict = containment::covers(reader, writer);
         self.verdicts.insert(texts, verdict);
         Some(verdict)

@@ -86,11 +86,15 @@ fn deep_and_explosive_values_are_refused() {
 /// The library needs from many seconds to minutes for each of these.
 #[test]
 fn short_schemas_with_many_combinations_are_not_expanded() {
-    for (keyword, count, width, branch) in [
-        ("allOf", 9, 3, "{'not':{'required':[NAMES]}}"),
-        ("allOf", 3, 60, "{'not':{'required':[NAMES]}}"),
-        ("allOf", 5, 20, "{'if':{'required':[NAMES]},'then':{'required':['z']}}"),
-        ("anyOf", 9, 30, "{'required':[NAMES]}"),
+    for (keyword, count, width, branch, calls_max) in [
+        ("allOf", 9, 3, "{'not':{'required':[NAMES]}}", 200),
+        ("allOf", 9, 10, "{'not':{'required':[NAMES]}}", 10),
+        ("allOf", 3, 60, "{'not':{'required':[NAMES]}}", 2),
+        ("allOf", 5, 20, "{'if':{'required':[NAMES]},'then':{'required':['z']}}", 2),
+        ("allOf", 9, 8, "{'if':{'required':[NAMES]},'then':{'required':['z']}}", 3),
+        ("anyOf", 9, 30, "{'required':[NAMES]}", 10),
+        ("oneOf", 9, 30, "{'required':[NAMES]}", 10),
+        ("anyOf", 2, 300, "{'required':[NAMES]}", 0),
     ] {
         let [old, new] = [0, 1].map(|shift| {
             let branches = joined(count, ",", |n| {
@@ -99,7 +103,25 @@ fn short_schemas_with_many_combinations_are_not_expanded() {
             parse(JsonSchema, &format!("{{'{keyword}':[{branches}]}}"))
         });
         assert_ne!(new.check(&[old], Compatibility::Backward, Strictness::Strict), []);
+        // Each name has one underscore.
+        let readers = crate::json::containment::READERS.take();
+        let calls = readers.iter().filter(|reader| reader.matches('_').count() >= width).count();
+        assert!(
+            calls <= calls_max,
+            "{calls} calls for {keyword} of {count} times {branch} with {width} names"
+        );
     }
+}
+
+#[test]
+fn a_wide_union_is_proved_after_many_branches_have_failed() {
+    let [old, new] = [21, 20].map(|width| {
+        let branches = joined(12, ",", |n| {
+            format!("{{'type':'object','required':[{}]}}", joined(width, ",", |m| format!("'{n}_{m}'")))
+        });
+        parse(JsonSchema, &format!("{{'anyOf':[{branches}]}}"))
+    });
+    assert_eq!(new.check(&[old], Compatibility::Backward, Strictness::Strict), []);
 }
 
 #[test]
