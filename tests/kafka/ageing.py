@@ -25,7 +25,10 @@ SECONDS = 60 * float(os.environ.get("FLOTILLA_TEST_MINUTES", "30"))
 # Slightly more than ten volumes in 30 minutes.
 BYTES_PER_SECOND = 12 * MIB
 VALUE_BYTES = 64 << 10
-RESTARTS = 9
+TURNS = 9
+# A single restart time varies by more than the tolerance. More turns would shorten the uptime in which a leak can show.
+RESTARTS_PER_TURN = 12
+RESTART_PAUSE_SECONDS = 2
 TOLERANCE = 1.15
 NODES = (1, 2, 3)
 EVENT_PARTITIONS = 2
@@ -145,22 +148,30 @@ def use_grpc_clients(run: Run) -> None:
 
 
 def restart_nodes(run: Run) -> None:
-    for restart in range(RESTARTS):
-        for _ in run.rounds():
-            if run.elapsed() >= (restart + 0.5) * SECONDS / RESTARTS:
-                break
-            time.sleep(0.5)
-        else:
-            return
-        pids = {node: run.pid(node) for node in NODES}
-        assert all(map(_is_running, pids.values())), f"a node has exited: {pids}"
-        pid = pids[NODES[restart % len(NODES)]]
-        os.kill(pid, signal.SIGTERM)
-        while _is_running(pid):
-            time.sleep(0.05)
-        started = time.monotonic()
-        run.nodes.control("up")
-        run.sample("restart seconds", time.monotonic() - started)
+    for turn in range(TURNS):
+        due = (turn + 0.5) * SECONDS / TURNS
+        for _ in range(RESTARTS_PER_TURN):
+            for _ in run.rounds():
+                if run.elapsed() >= due:
+                    break
+                time.sleep(0.1)
+            else:
+                return
+            _restart(run, NODES[turn % len(NODES)])
+            due = run.elapsed() + RESTART_PAUSE_SECONDS
+
+
+def _restart(run: Run, node: int) -> None:
+    pids = {member: run.pid(member) for member in NODES}
+    assert all(map(_is_running, pids.values())), f"a node has exited: {pids}"
+    os.kill(pids[node], signal.SIGTERM)
+    while _is_running(pids[node]):
+        time.sleep(0.05)
+    started = time.monotonic()
+    run.nodes.control("up")
+    seconds = time.monotonic() - started
+    print(f"at {run.elapsed():.0f} s: node {node} restarted in {seconds:.2f} s", flush=True)
+    run.sample("restart seconds", seconds)
 
 
 def _is_running(pid: int) -> bool:
