@@ -66,6 +66,11 @@ impl Objects {
         let output = Command::new("/bin/sh")
             .args(["-c", script.as_str()])
             .env_clear()
+            // In `scripts/soak once future`, the node needs the shifted clock that dated its certificate.
+            .envs(
+                std::env::vars_os()
+                    .filter(|(name, _)| name == "LD_PRELOAD" || name == "CLOCK_OFFSET_SECONDS"),
+            )
             .envs(variables.iter().map(|(name, value)| (name, value.replace(SECRETS, secrets))))
             .env("SERVER", &binaries::plain().server)
             .env("CONFIG", &config)
