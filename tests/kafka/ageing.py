@@ -164,14 +164,21 @@ def restart_nodes(run: Run) -> None:
 def _restart(run: Run, node: int) -> None:
     pids = {member: run.pid(member) for member in NODES}
     assert all(map(_is_running, pids.values())), f"a node has exited: {pids}"
+    # The speed of a shared machine varies by more than the tolerance. With all nodes running, the command does the same
+    # work at any age, so its time is the reference.
+    reference = _seconds_until_ready(run)
     os.kill(pids[node], signal.SIGTERM)
     while _is_running(pids[node]):
         time.sleep(0.05)
+    seconds = _seconds_until_ready(run)
+    print(f"at {run.elapsed():.0f} s: node {node} restarted in {seconds:.2f} s, reference {reference:.2f} s", flush=True)
+    run.sample("relative restart time", seconds / reference)
+
+
+def _seconds_until_ready(run: Run) -> float:
     started = time.monotonic()
     run.nodes.control("up")
-    seconds = time.monotonic() - started
-    print(f"at {run.elapsed():.0f} s: node {node} restarted in {seconds:.2f} s", flush=True)
-    run.sample("restart seconds", seconds)
+    return time.monotonic() - started
 
 
 def _is_running(pid: int) -> bool:
