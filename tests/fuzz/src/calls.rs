@@ -2,11 +2,14 @@
 //! and the node goes on.
 
 use bytes::{Buf, BufMut};
+use flotilla_proto::FILE_DESCRIPTOR_SET;
 use flotilla_server::config::Config;
 use flotilla_server::node::Node;
 use flotilla_store::OpenMode;
 use flotilla_types::bytesize::ByteSize;
-use std::sync::OnceLock;
+use prost::Message;
+use prost_types::FileDescriptorSet;
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tonic::client::Grpc;
@@ -15,80 +18,20 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-/// Methods by number; the flag says whether it streams.
-pub const METHODS: &[(&str, bool)] = &[
-    ("/flotilla.v1.Log/Produce", true),
-    ("/flotilla.v1.Log/Fetch", false),
-    ("/flotilla.v1.Log/ListOffsets", false),
-    ("/flotilla.v1.Admin/CreateTopic", false),
-    ("/flotilla.v1.Admin/UpdateTopic", false),
-    ("/flotilla.v1.Admin/DeleteTopic", false),
-    ("/flotilla.v1.Admin/GetTopic", false),
-    ("/flotilla.v1.Admin/ListTopics", false),
-    ("/flotilla.v1.Cluster/GetMetadata", false),
-    ("/flotilla.v1.Cluster/TransferLeadership", false),
-    ("/flotilla.v1.Groups/Heartbeat", false),
-    ("/flotilla.v1.Groups/CommitOffsets", false),
-    ("/flotilla.v1.Groups/FetchOffsets", false),
-    ("/flotilla.v1.Groups/GetGroup", false),
-    ("/flotilla.v1.Groups/ListGroups", false),
-    ("/flotilla.v1.Groups/DeleteGroup", false),
-    ("/flotilla.v1.Groups/DeleteOffsets", false),
-    ("/flotilla.v1.Transactions/InitProducer", false),
-    ("/flotilla.v1.Transactions/EndTransaction", false),
-    ("/flotilla.v1.Transactions/ListTransactions", false),
-    ("/flotilla.v1.Groups/UpdateGroup", false),
-    ("/flotilla.v1.Queue/Receive", true),
-    ("/flotilla.v1.Queue/Pull", false),
-    ("/flotilla.v1.Queue/Settle", false),
-    ("/flotilla.v1.Queue/ListDeadLetters", false),
-    ("/flotilla.v1.Queue/ReplayDeadLetters", true),
-    ("/flotilla.v1.Queue/PurgeDeadLetters", true),
-    ("/flotilla.v1.Queue/Stats", false),
-    ("/flotilla.v1.Admin/CreateAcl", false),
-    ("/flotilla.v1.Admin/ListAcls", false),
-    ("/flotilla.v1.Admin/DeleteAcl", false),
-    ("/flotilla.v1.Admin/CheckAccess", false),
-    ("/flotilla.v1.Admin/CreateToken", false),
-    ("/flotilla.v1.Admin/ListTokens", false),
-    ("/flotilla.v1.Admin/RotateToken", false),
-    ("/flotilla.v1.Admin/RevokeToken", false),
-    ("/flotilla.v1.Admin/SetQuota", false),
-    ("/flotilla.v1.Admin/ListQuotas", false),
-    ("/flotilla.v1.Cluster/GetFeatures", false),
-    ("/flotilla.v1.Cluster/UpdateFeatures", false),
-    ("/flotilla.v1.Cluster/ResetLogTime", false),
-    ("/flotilla.v1.Cluster/HealNode", false),
-    ("/flotilla.v1.Cluster/MoveReplicas", true),
-    ("/flotilla.v1.Cluster/DrainNode", true),
-    ("/flotilla.v1.Cluster/AddNode", false),
-    ("/flotilla.v1.Cluster/RemoveNode", true),
-    ("/flotilla.v1.Cluster/WatchMoves", true),
-    ("/flotilla.v1.Cluster/ListNodes", false),
-    ("/flotilla.v1.Cluster/CheckStop", false),
-    ("/flotilla.v1.Cluster/ListMoves", false),
-    ("/flotilla.v1.Cluster/CancelMoves", false),
-    ("/flotilla.v1.Cluster/UpdateBalancer", false),
-    ("/flotilla.v1.Cluster/Scrub", false),
-    ("/flotilla.v1.Cluster/PlanRecovery", false),
-    ("/flotilla.v1.Cluster/ApplyRecovery", false),
-    ("/flotilla.v1.Admin/CompactTopic", false),
-    ("/flotilla.v1.Admin/SetPassword", false),
-    ("/flotilla.v1.Admin/DeletePassword", false),
-    ("/flotilla.v1.Admin/ListPasswords", false),
-    ("/flotilla.v1.Cluster/GetArchiveStatus", false),
-    ("/flotilla.v1.Cluster/ListRestorePoints", false),
-    ("/flotilla.v1.Cluster/FlushArchive", false),
-    ("/flotilla.v1.Cluster/VerifyArchive", false),
-    ("/flotilla.v1.Cluster/RestoreTopic", false),
-    ("/flotilla.v1.Cluster/FinishRestore", false),
-    ("/flotilla.v1.Queue/Cancel", false),
-    ("/flotilla.v1.Queue/CreateSchedule", false),
-    ("/flotilla.v1.Queue/ListSchedules", false),
-    ("/flotilla.v1.Queue/PauseSchedule", false),
-    ("/flotilla.v1.Queue/RunSchedule", false),
-    ("/flotilla.v1.Queue/DeleteSchedule", false),
-];
+/// The paths of all methods of the public API. An input selects one by its index.
+pub static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let descriptors = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("the descriptors are generated");
+    let mut paths = Vec::new();
+    for file in &descriptors.file {
+        for service in &file.service {
+            for method in &service.method {
+                paths.push(format!("/{}.{}/{}", file.package(), service.name(), method.name()));
+            }
+        }
+    }
+    assert!(paths.len() <= 256, "one byte cannot select among {} methods", paths.len());
+    paths
+});
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.
 const ANSWER: Duration = Duration::from_millis(300);
@@ -153,37 +96,26 @@ pub fn run(data: &[u8]) {
             let length = usize::from(u16::from_le_bytes([head[1], head[2]])).min(after.len());
             let (message, after) = after.split_at(length);
             rest = after;
-            let (method, streams) = METHODS[usize::from(head[0]) % METHODS.len()];
-            if let Ok(Err(status)) =
-                tokio::time::timeout(ANSWER, call(&mut grpc, method, streams, message)).await
-            {
+            let method = &METHODS[usize::from(head[0]) % METHODS.len()];
+            if let Ok(Err(status)) = tokio::time::timeout(ANSWER, call(&mut grpc, method, message)).await {
                 // What a later version may be asked is refused with details.
                 let is_served = status.code() != Code::Unimplemented || !status.details().is_empty();
                 assert!(is_served, "{method} is not served");
             }
         }
-        let alive = call(&mut grpc, "/flotilla.v1.Cluster/GetMetadata", false, &[]);
+        let alive = call(&mut grpc, "/flotilla.v1.Cluster/GetMetadata", &[]);
         let alive = tokio::time::timeout(Duration::from_secs(20), alive).await;
         assert!(matches!(alive, Ok(Ok(()))), "the node does not serve any more: {alive:?}");
     });
 }
 
-async fn call(
-    grpc: &mut Grpc<Channel>,
-    method: &'static str,
-    streams: bool,
-    message: &[u8],
-) -> Result<(), Status> {
+async fn call(grpc: &mut Grpc<Channel>, method: &'static str, message: &[u8]) -> Result<(), Status> {
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::from_static(method);
-    let message = message.to_vec();
-    if streams {
-        let once = tonic::codegen::tokio_stream::once(message);
-        let mut answers = grpc.streaming(Request::new(once), path, Raw).await?.into_inner();
-        answers.message().await.map(drop)
-    } else {
-        grpc.unary(Request::new(message), path, Raw).await.map(drop)
-    }
+    // On the wire, a unary call is a stream of one message in each direction.
+    let once = tonic::codegen::tokio_stream::once(message.to_vec());
+    let mut answers = grpc.streaming(Request::new(once), path, Raw).await?.into_inner();
+    answers.message().await.map(drop)
 }
 
 /// Bytes as they are.

@@ -179,13 +179,45 @@ pub fn settings() -> Vec<Vec<u8>> {
     ]
 }
 
+fn call(method: &str, message: Vec<u8>) -> Vec<u8> {
+    let at = crate::calls::METHODS.iter().position(|name| name.ends_with(method));
+    let mut bytes = vec![at.unwrap_or_else(|| panic!("unknown method {method}")) as u8];
+    bytes.extend((message.len() as u16).to_le_bytes());
+    bytes.extend(message);
+    bytes
+}
+
+fn messaging_calls() -> Vec<u8> {
+    let record = v1::NewRecord { message_id: Some("one".into()), partition: Some(0), ..Default::default() };
+    let send = v1::SendRequest { topic: "fuzzed".into(), records: vec![record] };
+    let read =
+        v1::ReadRequest { topic: "fuzzed".into(), max_records: 2, max_wait_ms: 10, ..Default::default() };
+    let open =
+        v1::Subscription { group_id: "readers".into(), topics: vec!["fuzzed".into()], ..Default::default() };
+    let subscribe = v1::SubscribeRequest { open: Some(open), ..Default::default() };
+    [
+        call("/Send", send.encode_to_vec()),
+        call("/Read", read.encode_to_vec()),
+        call("/Subscribe", subscribe.encode_to_vec()),
+    ]
+    .concat()
+}
+
+fn schema_calls(format: v1::SchemaFormat, definition: &str) -> Vec<u8> {
+    let schema = Some(v1::Schema {
+        subject: format.as_str_name().into(),
+        format: format.into(),
+        definition: definition.into(),
+        ..Default::default()
+    });
+    let register = v1::RegisterSchemaRequest { schema: schema.clone(), ..Default::default() };
+    let check = v1::CheckCompatibilityRequest { schema, ..Default::default() };
+    [call("/RegisterSchema", register.encode_to_vec()), call("/CheckCompatibility", check.encode_to_vec())]
+        .concat()
+}
+
 /// For [`crate::calls`].
 pub fn calls() -> Vec<Vec<u8>> {
-    let call = |method: &str, bytes: Vec<u8>| {
-        let at = crate::calls::METHODS.iter().position(|(name, _)| name.ends_with(method));
-        let number = at.unwrap_or_else(|| panic!("{method} is no method")) as u8;
-        [&[number][..], &(bytes.len() as u16).to_le_bytes(), &bytes].concat()
-    };
     let create = call(
         "/CreateTopic",
         v1::CreateTopicRequest { topic: Some(topic()), validate_only: false }.encode_to_vec(),
@@ -216,8 +248,24 @@ pub fn calls() -> Vec<Vec<u8>> {
         call("/PurgeDeadLetters", letters.encode_to_vec()),
         call("/Stats", letters.encode_to_vec()),
     ];
+    let messaging = [create.clone(), messaging_calls()];
+    let schemas = [
+        schema_calls(v1::SchemaFormat::Protobuf, r#"syntax = "proto3"; message A { int32 a = 1; }"#),
+        schema_calls(
+            v1::SchemaFormat::JsonSchema,
+            r#"{"properties":{"a":{"type":"integer"}},"required":["a"]}"#,
+        ),
+        schema_calls(
+            v1::SchemaFormat::Avro,
+            r#"{"type":"record","name":"A","fields":[{"name":"a","type":"int"}]}"#,
+        ),
+    ];
     let group = [create, call("/Heartbeat", heartbeat().encode_to_vec()), call("/GetGroup", Vec::new())];
     let all = crate::calls::METHODS.chunks(crate::calls::CALLS_MAX);
-    let all = all.map(|some| some.iter().flat_map(|(method, _)| call(method, Vec::new())).collect());
-    [log.concat(), group.concat(), queue.concat()].into_iter().chain(all).collect()
+    let all = all.map(|some| some.iter().flat_map(|method| call(method, Vec::new())).collect());
+    [log.concat(), group.concat(), queue.concat(), messaging.concat()]
+        .into_iter()
+        .chain(schemas)
+        .chain(all)
+        .collect()
 }
