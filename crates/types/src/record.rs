@@ -8,6 +8,7 @@ pub mod kafka;
 mod key;
 mod locate;
 mod parts;
+mod validate;
 
 pub use find::{find_header, find_key, find_shared_header, find_value};
 pub use key::RecordKey;
@@ -15,7 +16,8 @@ pub use locate::{Located, locate, sparse_body};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};
 
 use crate::limits;
-use crate::trace::Carried;
+use crate::trace::{Carried, TRACEPARENT};
+use validate::Field;
 
 /// Why a body is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,8 +76,7 @@ pub trait Visit<'a> {
     /// A record has a message id.
     fn message_id(&mut self, index: u32, id: &'a [u8]);
 
-    /// A record has a header `traceparent`, well-formed or not. Called only for headers in the usual protobuf
-    /// field order, key first.
+    /// A record has a header `traceparent`, well-formed or not.
     fn traceparent(&mut self, index: u32, carried: Carried) {
         let _ = (index, carried);
     }
@@ -97,7 +98,7 @@ impl<'a, F: FnMut(u32, &'a [u8])> Visit<'a> for F {
     }
 }
 
-/// Walks an uncompressed body, checks count and sizes, and reports its content to `visit`.
+/// Walks an uncompressed body, checks its encoding, count and sizes, and reports its content to `visit`.
 pub fn walk<'a>(body: &'a [u8], expected_count: u32, visit: &mut impl Visit<'a>) -> Result<(), WalkError> {
     walk_within(body, expected_count, limits::LARGE_RECORD_MAX_BYTES, visit)
 }
@@ -111,7 +112,7 @@ pub fn walk_within<'a>(
 ) -> Result<(), WalkError> {
     let mut cursor = Cursor { bytes: body, at: 0 };
     let mut found = 0u32;
-    while let Some((field, value)) = cursor.field()? {
+    while let Some((field, value)) = cursor.strict_field()? {
         if field != RECORDS_FIELD {
             continue;
         }
@@ -121,7 +122,10 @@ pub fn walk_within<'a>(
         if found >= limits::BATCH_MAX_RECORDS {
             return Err(WalkError::TooManyRecords);
         }
-        check_record(record, found, max_record_bytes, visit)?;
+        // Surplus records are only counted, for the error.
+        if found < expected_count {
+            check_record(cursor.nested(record), found, max_record_bytes, visit)?;
+        }
         found += 1;
     }
     if found != expected_count {
@@ -131,38 +135,40 @@ pub fn walk_within<'a>(
 }
 
 fn check_record<'a>(
-    record: &'a [u8],
+    mut cursor: Cursor<'a>,
     index: u32,
     limit: usize,
     visit: &mut impl Visit<'a>,
 ) -> Result<(), WalkError> {
+    let record = &cursor.bytes[cursor.at..];
     if record.len() > limit {
         let bytes = content_len(record)?;
         if bytes > limit {
             return Err(WalkError::RecordTooLarge { index, bytes, limit });
         }
     }
-    let (mut headers, mut timestamp_delta, mut has_key) = (0usize, 0, false);
-    let mut cursor = Cursor { bytes: record, at: 0 };
-    while let Some((field, value)) = cursor.field()? {
-        match (field, value) {
-            (field::OFFSET_DELTA, _) => return Err(WalkError::OffsetDelta { index }),
-            (field::TIMESTAMP_DELTA, Value::Number(delta)) => timestamp_delta = delta as i64,
-            (field::KEY, Value::Bytes(_)) => has_key = true,
-            (field::HEADER, header) => {
+    let (mut headers, mut timestamp_delta, mut has_key, mut message_id) = (0usize, 0, false, None);
+    while let Some(field) = cursor.record_field()? {
+        match field {
+            Field::OffsetDelta => return Err(WalkError::OffsetDelta { index }),
+            Field::TimestampDelta(delta) => timestamp_delta = delta,
+            Field::Key(_) => has_key = true,
+            Field::Header(key, value) => {
                 headers += 1;
-                if let Value::Bytes(header) = header
-                    && let Some(value) = header.strip_prefix(TRACEPARENT_HEADER)
-                {
-                    visit.traceparent(index, traceparent(value));
+                if key == TRACEPARENT {
+                    visit.traceparent(index, Carried::read(value));
                 }
             }
-            (MESSAGE_ID_FIELD, Value::Bytes(id)) => visit.message_id(index, id),
-            _ => {}
+            // In Protobuf, the last occurrence of a field wins.
+            Field::MessageId(id) => message_id = Some(id),
+            Field::DeliverAt(_) | Field::ExpireAt(_) | Field::Other => {}
         }
         if headers > limits::RECORD_MAX_HEADERS {
             return Err(WalkError::TooManyHeaders { index });
         }
+    }
+    if let Some(id) = message_id {
+        visit.message_id(index, id);
     }
     if !has_key {
         visit.missing_key(index);
@@ -183,20 +189,6 @@ fn content_len(record: &[u8]) -> Result<usize, WalkError> {
         }
     }
     Ok(bytes)
-}
-
-/// A header's key field, `traceparent`.
-const TRACEPARENT_HEADER: &[u8] = b"\x0a\x0btraceparent";
-const HEADER_VALUE_FIELD: u64 = 2;
-
-/// What follows the key: the value field, or nothing.
-fn traceparent(rest: &[u8]) -> Carried {
-    let mut cursor = Cursor { bytes: rest, at: 0 };
-    match cursor.field() {
-        Ok(Some((HEADER_VALUE_FIELD, Value::Bytes(value)))) => Carried::read(value),
-        Ok(None) => Carried::Absent,
-        _ => Carried::Malformed,
-    }
 }
 
 enum Value<'a> {
@@ -305,6 +297,16 @@ mod tests {
         walk(&body, 3, &mut |index, id| ids.push((index, id))).unwrap();
         assert_eq!(ids, [(0, &b"x"[..]), (2, &b"y"[..])]);
         assert_eq!(walk(&body, 2, &mut |_, _: &[u8]| ()), Err(WalkError::Count { said: 2, found: 3 }));
+    }
+
+    #[test]
+    fn each_declared_record_reports_only_its_last_message_id() {
+        let merged = [record(b"a", Some("x")), record(b"a", Some("y"))].concat();
+        let body = records(&[merged, record(b"b", Some("z"))]);
+        let mut ids = Vec::new();
+        let result = walk(&body, 1, &mut |index, id| ids.push((index, id)));
+        assert_eq!(result, Err(WalkError::Count { said: 1, found: 2 }));
+        assert_eq!(ids, [(0, &b"y"[..])]);
     }
 
     #[test]

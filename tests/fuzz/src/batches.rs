@@ -1,6 +1,9 @@
-//! Bodies of batches: decompressed within bounds, walked without trusting a length.
+//! Bodies of batches: decompressed within bounds, walked without trusting a length, and accepted only if consumers
+//! can decode them.
 
+use flotilla_proto::v1;
 use flotilla_types::{Compression, compression, record};
+use prost::Message;
 
 /// The first byte says how it is compressed, the next two how many records it is said to have.
 pub fn run(data: &[u8]) {
@@ -17,13 +20,18 @@ pub fn run(data: &[u8]) {
         plain.len(),
         body.len()
     );
-    let mut seen = 0;
-    if record::walk(&plain, count, &mut |index: u32, id: &[u8]| {
+    let mut ids = Vec::new();
+    let result = record::walk(&plain, count, &mut |index: u32, id: &[u8]| {
         assert!(index < count && id.len() <= plain.len());
-        seen += 1;
-    })
-    .is_ok()
-    {
-        assert!(seen <= count, "{seen} ids of {count} records");
+        ids.push((index, id.to_vec()));
+    });
+    if result.is_ok() {
+        let records = v1::Records::decode(&plain[..]).expect("an accepted body can be decoded").records;
+        assert_eq!(records.len(), count as usize);
+        let decoded: Vec<(u32, Vec<u8>)> = (0..)
+            .zip(records)
+            .filter_map(|(index, record)| Some((index, record.message_id?.into_bytes())))
+            .collect();
+        assert_eq!(ids, decoded, "the node and consumers read the same message IDs");
     }
 }

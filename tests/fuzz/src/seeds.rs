@@ -14,6 +14,8 @@ use prost::Message;
 fn records(count: usize) -> Vec<u8> {
     let record = |number: usize| v1::Record {
         value: Some(format!("value {number}").into_bytes().into()),
+        headers: vec![v1::Header { key: "kind".to_owned(), value: b"order".to_vec().into() }],
+        message_id: Some(format!("id-{number}")),
         ..v1::Record::default()
     };
     v1::Records { records: (0..count).map(record).collect() }.encode_to_vec()

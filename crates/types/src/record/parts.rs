@@ -1,6 +1,7 @@
 //! Access to the individual records of a body: reading the fields that queues need, and rewriting fields.
 
-use super::{Cursor, MESSAGE_ID_FIELD, RECORDS_FIELD, Value, WalkError};
+use super::{Cursor, Field, RECORDS_FIELD, Value, WalkError};
+use crate::trace::TRACEPARENT;
 use std::ops::Range;
 
 /// The protobuf field numbers of a record.
@@ -52,29 +53,19 @@ pub struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Parses a record. Rejects input that other protobuf decoders would also reject, because batches are not
-    /// checked for that on append.
+    /// Parses a record. Rejects input that other protobuf decoders would also reject, because version 0.1.0
+    /// stored such records.
     pub fn read(record: &'a [u8]) -> Result<Self, WalkError> {
         let mut cursor = Cursor { bytes: record, at: 0 };
         let mut parts = Self::default();
-        while let Some((number, value)) = cursor.field()? {
-            match (number, value) {
-                (field::TIMESTAMP_DELTA, Value::Number(delta)) => parts.timestamp_delta = delta as i64,
-                (field::DELIVER_AT_MS, Value::Number(at)) => parts.deliver_at_ms = Some(at as i64),
-                (field::EXPIRE_AT_MS, Value::Number(at)) => parts.expire_at_ms = Some(at as i64),
-                (field::KEY, Value::Bytes(key)) => parts.key = Some(key),
-                (MESSAGE_ID_FIELD, Value::Bytes(id)) if std::str::from_utf8(id).is_ok() => {}
-                (field::HEADER, Value::Bytes(bytes)) => {
-                    let (key, value) = header(bytes)?;
-                    if key == crate::trace::TRACEPARENT {
-                        parts.traceparent = Some(value);
-                    }
-                }
-                (field::OFFSET_DELTA, Value::Number(_)) | (field::VALUE, Value::Bytes(_)) => {}
-                (field::OFFSET_DELTA..=field::EXPIRE_AT_MS, _) => {
-                    return Err(cursor.malformed("a field with the wrong wire type"));
-                }
-                _ => {}
+        while let Some(field) = cursor.record_field()? {
+            match field {
+                Field::TimestampDelta(delta) => parts.timestamp_delta = delta,
+                Field::DeliverAt(at) => parts.deliver_at_ms = Some(at),
+                Field::ExpireAt(at) => parts.expire_at_ms = Some(at),
+                Field::Key(key) => parts.key = Some(key),
+                Field::Header(TRACEPARENT, value) => parts.traceparent = Some(value),
+                Field::OffsetDelta | Field::Header(..) | Field::MessageId(_) | Field::Other => {}
             }
         }
         Ok(parts)
@@ -87,29 +78,10 @@ pub fn headers(record: &[u8]) -> Result<Vec<(&str, &[u8])>, WalkError> {
     let mut headers = Vec::new();
     while let Some((number, value)) = cursor.field()? {
         if let (field::HEADER, Value::Bytes(bytes)) = (number, value) {
-            headers.push(header(bytes)?);
+            headers.push(cursor.nested(bytes).header()?);
         }
     }
     Ok(headers)
-}
-
-fn header(bytes: &[u8]) -> Result<(&str, &[u8]), WalkError> {
-    let mut cursor = Cursor { bytes, at: 0 };
-    let (mut key, mut content): (&str, &[u8]) = ("", &[]);
-    while let Some((number, value)) = cursor.field()? {
-        match (number, value) {
-            (HEADER_KEY, Value::Bytes(bytes)) => {
-                let text = std::str::from_utf8(bytes);
-                key = text.map_err(|_| cursor.malformed("a header key that is not UTF-8"))?;
-            }
-            (HEADER_VALUE, Value::Bytes(bytes)) => content = bytes,
-            (HEADER_KEY | HEADER_VALUE, _) => {
-                return Err(cursor.malformed("a field with the wrong wire type"));
-            }
-            _ => {}
-        }
-    }
-    Ok((key, content))
 }
 
 /// Copies the record without the fields for which `is_dropped` returns true. It receives each field's number
@@ -163,6 +135,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::MESSAGE_ID_FIELD;
 
     fn record() -> Vec<u8> {
         let mut record = Vec::new();
