@@ -9,11 +9,13 @@ mod cluster;
 #[cfg(test)]
 pub(crate) mod sealing;
 mod start;
+mod unchecked;
 
 pub use crate::access::quotas::Used;
 pub use archive::{copy_bucket, restore_store};
 pub use cluster::{Cluster, Script};
 pub use start::Setup;
+pub use unchecked::append_unchecked;
 
 use crate::admin::{CreateTopic, Rule};
 use crate::broker::Broker;

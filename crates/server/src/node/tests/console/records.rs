@@ -4,10 +4,10 @@ use super::browser::{Browser, Page, encode};
 use super::site::Site;
 use crate::node::tests::access;
 use flotilla_broker::schemas::{NewSchema, RegisterSchema};
-use flotilla_broker::testing::record;
+use flotilla_broker::testing::{append_unchecked, record};
 use flotilla_types::error::Describe;
 use flotilla_types::record::{add_bytes, add_header, field};
-use flotilla_types::{Reason, SubjectName};
+use flotilla_types::{Reason, SubjectName, TopicName};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -154,13 +154,14 @@ async fn every_kind_of_value_is_shown() {
         (plain(&vec![b'x'; 1 << 20]), None, "Showing the first 64.0KiB of 1.0MiB"),
         (record(b"v", Some("m-1")), None, "Message ID m-1"),
         (traced, None, "Trace ID 0af7651916cd43dd8448eb211c80319c"),
-        (malformed, None, "The record is malformed"),
     ];
     let mut admin = site.admin().await;
     for (offset, (record, schema_id, text)) in cases.into_iter().enumerate() {
         site.append("orders", &[record], schema_id).await;
         admin.until_shown(&format!("{RECORD}&offset={offset}"), &[text]).await;
     }
+    append_unchecked(site.broker(), &TopicName::new("orders").unwrap(), malformed).await;
+    admin.until_shown(&format!("{RECORD}&offset=15"), &["The record is malformed"]).await;
     admin.get(&format!("{RECORD}&offset=16")).await.expect(404, "next offset is 16");
     admin.get(EXPORT).await.expect(400, "offset 15 of partition 0 is malformed");
     assert_eq!(
