@@ -5,7 +5,7 @@ use crate::repository::{Repository, dependencies};
 /// What each crate may use. A new edge is a decision, so it is made here.
 const LAYERS: &[(&str, &[&str])] = &[
     ("types", &[]),
-    ("commit", &[]),
+    ("macros", &[]),
     ("filter", &["types"]),
     ("export", &["schema", "types"]),
     ("input", &["types"]),
@@ -17,10 +17,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &["types"]),
     ("archive", &["store", "tls", "types"]),
     ("machine", &["types"]),
-    ("raft", &["machine", "store", "types"]),
-    ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
+    ("raft", &["machine", "store", "types", "macros"]),
+    ("broker", &["raft", "machine", "store", "filter", "schema", "types", "macros"]),
     ("console", &["broker", "export", "filter", "schema", "input", "types"]),
-    ("kafka", &["broker", "types"]),
+    ("kafka", &["broker", "types", "macros"]),
     (
         "server",
         &[
@@ -36,11 +36,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "tls",
             "types",
             "http-client",
-            "commit",
+            "macros",
         ],
     ),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
-    ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client", "commit"]),
+    ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client", "macros"]),
 ];
 
 /// Every crate is in the table and has no edge that is not; every crate of the table is there.

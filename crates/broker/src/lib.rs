@@ -70,6 +70,4 @@ pub use flotilla_machine::controller::NodeSpec;
 /// For callers that open the store and start the broker on it.
 pub use flotilla_store as store;
 
-/// Makes an `async fn` return a boxed future. Use it for a non-generic function that another crate calls, whose body
-/// would otherwise be compiled again in each crate that awaits it.
-pub(crate) use async_recursion::async_recursion as boxed;
+pub(crate) use flotilla_macros::boxed;

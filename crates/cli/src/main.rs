@@ -1,5 +1,5 @@
 //! The `flotilla` command.
 
 fn main() -> std::process::ExitCode {
-    flotilla_cli::main(flotilla_commit::commit!())
+    flotilla_cli::main(flotilla_macros::commit!())
 }

@@ -48,6 +48,4 @@ pub use metrics::Metrics;
 pub use request::validate_request;
 pub use service::{Options, Service};
 
-/// Makes an `async fn` return a boxed future. Use it for a non-generic function that another crate calls, whose body
-/// would otherwise be compiled again in each crate that awaits it.
-pub(crate) use async_recursion::async_recursion as boxed;
+pub(crate) use flotilla_macros::boxed;

@@ -95,6 +95,4 @@ pub use status::{KnownLeaders, Leadership, Progress, ReplicaStatus};
 pub use transport::{EntryTrace, Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 pub use wire::FrameKind;
 
-/// Makes an `async fn` return a boxed future. Use it for a non-generic function that another crate calls, whose body
-/// would otherwise be compiled again in each crate that awaits it.
-pub(crate) use async_recursion::async_recursion as boxed;
+pub(crate) use flotilla_macros::boxed;

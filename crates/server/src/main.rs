@@ -6,5 +6,5 @@ use flotilla_server::command::{self, Arguments};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
-    command::run(Arguments::from_command_line(flotilla_commit::commit!())).into()
+    command::run(Arguments::from_command_line(flotilla_macros::commit!())).into()
 }

@@ -13,7 +13,7 @@ use flotilla_proto::v1::partition_state::replica::Role as WireRole;
 use flotilla_types::{Offset, TopicId};
 use tonic::{Request, Response, Status};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Admin for Api {
     async fn create_topic(
         &self,

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Cluster for Api {
     async fn get_metadata(
         &self,

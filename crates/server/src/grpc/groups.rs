@@ -14,7 +14,7 @@ use flotilla_proto::v1::groups_server::Groups;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Groups for Api {
     async fn heartbeat(
         &self,

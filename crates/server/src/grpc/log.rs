@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Log for Api {
     type ProduceStream = BoxStream<'static, Result<v1::ProduceResponse, Status>>;
 

@@ -17,7 +17,7 @@ use futures::stream::BoxStream;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Messaging for Api {
     async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
         let (context, (topic, records)) = self.calls.accept("Send", request, send_from_wire)?;

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 type ProgressStream = BoxStream<'static, Result<v1::DeadLetterProgress, Status>>;
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Queue for Api {
     type ReceiveStream = BoxStream<'static, Result<v1::ReceiveResponse, Status>>;
 

@@ -9,7 +9,7 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::schemas_server::Schemas;
 use tonic::{Request, Response, Status};
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Schemas for Api {
     async fn register_schema(
         &self,

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_128;
 /// Longest `request_id`, in bytes.
 const REQUEST_ID_MAX: usize = 128;
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Transactions for Api {
     async fn init_producer(
         &self,

@@ -135,7 +135,7 @@ impl DiscoveryService {
     }
 }
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Discovery for DiscoveryService {
     async fn probe(
         &self,

@@ -12,6 +12,7 @@ use flotilla_proto::peer::v1::peer_server::{Peer, PeerServer};
 use flotilla_raft::Lane;
 use flotilla_types::trace::Carried;
 use flotilla_types::{LogIndex, NodeId};
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use std::sync::{Arc, OnceLock};
@@ -109,7 +110,7 @@ impl PeerService {
     }
 }
 
-#[tonic::async_trait]
+#[flotilla_macros::service]
 impl Peer for PeerService {
     type ExchangeStream = BoxStream<'static, Result<wire::Receipt, Status>>;
 
@@ -168,7 +169,7 @@ impl Peer for PeerService {
                 }
             }
         });
-        Ok(Response::new(Box::pin(receipts)))
+        Ok(Response::new(receipts.boxed()))
     }
 
     async fn forward(

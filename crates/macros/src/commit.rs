@@ -7,12 +7,12 @@ use proc_macro::TokenStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Expands to the abbreviated commit as a `&'static str`, or to `"unknown"` outside a checkout. The variable
-/// `FLOTILLA_BUILD_COMMIT` overrides it at build time.
-#[proc_macro]
-pub fn commit(_input: TokenStream) -> TokenStream {
+pub(crate) fn expand() -> TokenStream {
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
-    let (commit, files) = read_head(&package).unwrap_or_else(|| ("unknown".to_owned(), Vec::new()));
+    // An overridden commit must not depend on Git's files, or each new commit would recompile the programs.
+    let is_overridden = std::env::var_os("FLOTILLA_BUILD_COMMIT").is_some_and(|commit| !commit.is_empty());
+    let head = if is_overridden { None } else { read_head(&package) };
+    let (commit, files) = head.unwrap_or_else(|| ("unknown".to_owned(), Vec::new()));
     // Cargo compiles the caller again when a file that it includes changes.
     let mut includes = String::new();
     for file in files {

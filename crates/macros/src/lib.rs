@@ -1,0 +1,36 @@
+//! Procedural macros that shorten the build. See "The build" in `docs/internals/decisions/performance.md`.
+
+mod boxed;
+mod commit;
+mod service;
+
+use proc_macro::TokenStream;
+use quote::ToTokens;
+use syn::parse_macro_input;
+
+/// Makes an `async fn` return a `BoxFuture`, so that its body is compiled only in its own crate.
+///
+/// The future and all borrowed arguments share one lifetime: the function's own, if it declares one.
+#[proc_macro_attribute]
+pub fn boxed(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    parse_macro_input!(arguments as syn::parse::Nothing);
+    into_tokens(boxed::expand(parse_macro_input!(item)))
+}
+
+/// Implements a tonic service. It replaces `#[tonic::async_trait]`, and compiles faster.
+#[proc_macro_attribute]
+pub fn service(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    parse_macro_input!(arguments as syn::parse::Nothing);
+    into_tokens(service::expand(parse_macro_input!(item)))
+}
+
+/// Expands to the abbreviated commit as a `&'static str`, or to `"unknown"` outside a checkout. The variable
+/// `FLOTILLA_BUILD_COMMIT` overrides it at build time.
+#[proc_macro]
+pub fn commit(_input: TokenStream) -> TokenStream {
+    commit::expand()
+}
+
+fn into_tokens(expansion: syn::Result<impl ToTokens>) -> TokenStream {
+    expansion.map_or_else(syn::Error::into_compile_error, ToTokens::into_token_stream).into()
+}
