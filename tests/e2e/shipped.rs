@@ -2,6 +2,7 @@
 
 use flotilla_testkit::until;
 use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::flotilla;
 use flotilla_tests::{binaries, child};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
@@ -100,10 +101,11 @@ fn a_node_for_development_keeps_its_data_where_it_is_told_and_else_nowhere() {
 fn the_version_names_the_commit_and_the_profile() {
     let stdout = |command: &mut Command| String::from_utf8(command.output().unwrap().stdout).unwrap();
     let head = stdout(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(flotilla_tests::root()));
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), head.get(..10).unwrap_or("unknown"));
+    let overridden = std::env::var("FLOTILLA_BUILD_COMMIT").ok();
+    let commit = overridden.as_deref().or(head.get(..10)).unwrap_or("unknown");
+    let version = env!("CARGO_PKG_VERSION");
     let programs = binaries::plain();
-    let is_debug = programs.server.ancestors().nth(3).is_some_and(|profile| profile.ends_with("debug"));
-    let profile = if is_debug { "unoptimized" } else { "optimized" };
+    let profile = if is_unoptimized() { "unoptimized" } else { "optimized" };
     let levels = flotilla_types::LevelRange::SUPPORTED;
     for (program, expected) in [
         (&programs.cli, format!("flotilla {version} (commit {commit}, {profile})\n")),
@@ -116,4 +118,23 @@ fn the_version_names_the_commit_and_the_profile() {
             assert_eq!(stdout(binaries::command(program).arg(flag)), expected);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_unoptimized_build_warns_at_start_and_in_benchmarks() {
+    let mut cluster = Cluster::start(2, "").await;
+    let log = std::fs::read_to_string(cluster.node(1).log()).unwrap();
+    assert_eq!(log.contains("this build is not optimized"), is_unoptimized(), "{log}");
+    flotilla(&cluster, "topic create load -p 1 --replication-factor 1", "").succeeded();
+    let warning = "warning: the build is not optimized (this command, node 1, node 2); \
+                   for benchmarks, use cargo build --release";
+    for mode in ["queue", "produce", "consume", "e2e", "failover --kill true --kill-at 0"] {
+        let ended = flotilla(&cluster, &format!("bench {mode} load -n 1"), "").succeeded();
+        let found: Vec<&str> = ended.errors.lines().filter(|line| line.contains("not optimized")).collect();
+        assert_eq!(found, is_unoptimized().then_some(warning).as_slice(), "{mode}");
+    }
+}
+
+fn is_unoptimized() -> bool {
+    binaries::plain().server.ancestors().nth(3).is_some_and(|profile| profile.ends_with("debug"))
 }

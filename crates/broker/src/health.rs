@@ -515,6 +515,7 @@ mod tests {
             quarantine: None,
             in_flight_bytes: 0,
             is_exposed: false,
+            is_unoptimized: false,
             allows_anonymous: false,
             auth_error: None,
             security: None,

@@ -181,6 +181,26 @@ pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
     .await;
 }
 
+/// Before a benchmark: the programs whose build makes its figures meaningless.
+pub(crate) async fn of_unoptimized_builds(admin: &Admin) {
+    let mut programs = Vec::new();
+    if !flotilla_types::IS_OPTIMIZED {
+        programs.push("this command".to_owned());
+    }
+    briefly("unoptimized nodes", async {
+        let nodes = admin.list_nodes().await?.into_iter().filter(|node| node.unoptimized);
+        programs.extend(nodes.map(|described| format!("node {}", described.node.node)));
+        Ok(())
+    })
+    .await;
+    if !programs.is_empty() {
+        warn(&format!(
+            "the build is not optimized ({}); for benchmarks, use cargo build --release",
+            programs.join(", ")
+        ));
+    }
+}
+
 /// After access was revoked: the nodes that have not applied the change.
 pub(crate) fn of_unreachable(nodes: &[NodeId]) {
     for node in nodes {

@@ -38,6 +38,8 @@ pub struct NodeDescription {
     pub controller: Option<ControllerRole>,
     /// The version of its build. Empty if it did not respond or is too old to report it.
     pub version: String,
+    /// Whether it reported an unoptimized build.
+    pub is_unoptimized: bool,
 }
 
 impl MembershipManager {
@@ -75,6 +77,7 @@ impl MembershipManager {
                 disk: report.map(|report| (report.disk_free, report.disk_total)),
                 controller: layout.nodes.contains_key(&node).then(|| self.controller_role(layout, node)),
                 version: report.map(|report| report.version.clone()).unwrap_or_default(),
+                is_unoptimized: report.is_some_and(|report| report.is_unoptimized),
             }
         };
         Ok(states.into_iter().map(describe).collect())

@@ -20,9 +20,10 @@ use crate::exit::Failed;
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::stop;
-use crate::warnings::warn;
+use crate::warnings::{self, warn};
 use check::Checks;
 use clap::Subcommand;
+use flotilla_client::Client;
 use measure::Measure;
 use plan::{ConsumeArguments, FailoverArguments, Plan, ProduceArguments, QueueArguments};
 use producers::{Ends, Windows};
@@ -161,12 +162,18 @@ fn plain_only(mode: &str, arguments: &ProduceArguments) -> Result<(), Failed> {
     )))
 }
 
+async fn connect(session: &Session) -> Result<Client, Failed> {
+    let client = session.client().await?;
+    warnings::of_unoptimized_builds(&client.admin()).await;
+    Ok(client)
+}
+
 fn measure(session: &Session, warm_up: Duration) -> Measure {
     Measure::new(Arc::clone(&session.clock), warm_up, session.shows_progress())
 }
 
 async fn produce(session: &Session, arguments: &ProduceArguments) -> Result<(Report, Ended), Failed> {
-    let client = session.client().await?;
+    let client = connect(session).await?;
     let plan = Plan::new(arguments, &client).await?;
     let mut sources = producers::connect(session, &client, &plan).await?;
     let mut signals = Signals::new()?;
@@ -189,7 +196,7 @@ async fn both(
     arguments: &ProduceArguments,
     kills: Option<&FailoverArguments>,
 ) -> Result<(Report, Ended), Failed> {
-    let client = session.client().await?;
+    let client = connect(session).await?;
     let plan = Plan::new(arguments, &client).await?;
     let mut sources = producers::connect(session, &client, &plan).await?;
     let mut consumer = consumers::at_the_end(&client, &arguments.topic).await?;
@@ -225,7 +232,7 @@ async fn both(
 
 /// Sends to workers of a queue.
 async fn queue(session: &Session, arguments: &QueueArguments) -> Result<(Report, Ended), Failed> {
-    let client = session.client().await?;
+    let client = connect(session).await?;
     let plan = Plan::new(&arguments.load, &client).await?;
     let mut sources = producers::connect(session, &client, &plan).await?;
     let mut workers = Workers::start(session, arguments).await?;
@@ -273,7 +280,7 @@ async fn read_back(
 }
 
 async fn consume(session: &Session, arguments: &ConsumeArguments) -> Result<(Report, Ended), Failed> {
-    let client = session.client().await?;
+    let client = connect(session).await?;
     let measure = measure(session, Duration::ZERO);
     let mut signals = Signals::new()?;
     let checks = Checks::default();

@@ -39,6 +39,8 @@ pub struct NodeDescription {
     pub disk_free_bytes: Option<u64>,
     /// The size of its disk, or `None` if it did not respond.
     pub disk_total_bytes: Option<u64>,
+    /// Whether it reported an unoptimized build, which is unsuitable for benchmarks.
+    pub unoptimized: bool,
 }
 
 /// The result of [`Admin::check_stop`].
@@ -150,6 +152,7 @@ impl NodeDescription {
             size_bytes: unsigned(wire.size_bytes),
             disk_free_bytes: wire.disk_free_bytes.map(unsigned),
             disk_total_bytes: wire.disk_total_bytes.map(unsigned),
+            unoptimized: wire.unoptimized,
         })
     }
 }

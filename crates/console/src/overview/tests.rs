@@ -118,6 +118,7 @@ fn a_move_shows_its_progress_and_only_an_action_that_can_succeed() {
 fn the_size_of_a_node_is_unknown_while_partitions_have_no_leader() {
     let panel = |status| {
         let node = NodeDescription {
+            is_unoptimized: false,
             node: NodeId(1),
             client: "a:1".to_owned(),
             peer: "a:2".to_owned(),

@@ -3846,6 +3846,9 @@ pub struct NodeDescription {
     pub disk_free_bytes: ::core::option::Option<i64>,
     #[prost(int64, optional, tag = "9")]
     pub disk_total_bytes: ::core::option::Option<i64>,
+    /// Whether the node reported that it runs an unoptimized build, which is unsuitable for benchmarks.
+    #[prost(bool, tag = "10")]
+    pub unoptimized: bool,
 }
 /// Nested message and enum types in `NodeDescription`.
 pub mod node_description {

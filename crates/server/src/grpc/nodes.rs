@@ -74,5 +74,6 @@ fn description_to_wire(node: NodeDescription) -> v1::NodeDescription {
         size_bytes: node.bytes as i64,
         disk_free_bytes: node.disk.map(|(free, _)| free as i64),
         disk_total_bytes: node.disk.map(|(_, total)| total as i64),
+        unoptimized: node.is_unoptimized,
     }
 }

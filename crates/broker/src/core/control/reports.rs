@@ -83,6 +83,9 @@ pub(crate) struct NodeReport {
     /// The version of its build. Absent from older nodes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
+    /// Whether its build is unoptimized. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unoptimized: bool,
     /// Its replicas that lack a listed chunk. Only in a report on all shards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<ShardId>,
@@ -161,6 +164,7 @@ impl Core {
             unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
             node: self.info.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            is_unoptimized: !flotilla_types::IS_OPTIMIZED,
             led: led.iter().filter(|shard| wanted(shard.id())).filter_map(|s| self.led_state(s)).collect(),
             disk: self.disk.state(),
             disk_free: usage.free,

@@ -302,7 +302,7 @@ class ListNodesResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeDescription, _Mapping]]] = ...) -> None: ...
 
 class NodeDescription(_message.Message):
-    __slots__ = ("node", "state", "controller_role", "peer_endpoint", "replicas", "leaders", "size_bytes", "disk_free_bytes", "disk_total_bytes")
+    __slots__ = ("node", "state", "controller_role", "peer_endpoint", "replicas", "leaders", "size_bytes", "disk_free_bytes", "disk_total_bytes", "unoptimized")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[NodeDescription.State]
@@ -340,6 +340,7 @@ class NodeDescription(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     DISK_FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
     DISK_TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UNOPTIMIZED_FIELD_NUMBER: _ClassVar[int]
     node: Node
     state: NodeDescription.State
     controller_role: NodeDescription.ControllerRole
@@ -349,7 +350,8 @@ class NodeDescription(_message.Message):
     size_bytes: int
     disk_free_bytes: int
     disk_total_bytes: int
-    def __init__(self, node: _Optional[_Union[Node, _Mapping]] = ..., state: _Optional[_Union[NodeDescription.State, str]] = ..., controller_role: _Optional[_Union[NodeDescription.ControllerRole, str]] = ..., peer_endpoint: _Optional[str] = ..., replicas: _Optional[int] = ..., leaders: _Optional[int] = ..., size_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_total_bytes: _Optional[int] = ...) -> None: ...
+    unoptimized: bool
+    def __init__(self, node: _Optional[_Union[Node, _Mapping]] = ..., state: _Optional[_Union[NodeDescription.State, str]] = ..., controller_role: _Optional[_Union[NodeDescription.ControllerRole, str]] = ..., peer_endpoint: _Optional[str] = ..., replicas: _Optional[int] = ..., leaders: _Optional[int] = ..., size_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_total_bytes: _Optional[int] = ..., unoptimized: bool = ...) -> None: ...
 
 class CheckStopRequest(_message.Message):
     __slots__ = ("node_ids",)
