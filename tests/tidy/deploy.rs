@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
 const RULE_TESTS: &str = "deploy/prometheus/alerts.test.yml";
+const LONG_RULE_TESTS: &str = "deploy/prometheus/alerts.long.test.yml";
 const COMPOSE: &str = "deploy/compose/compose.yaml";
 const KUBERNETES: &str = "deploy/kubernetes/flotilla.yaml";
 const DOCKERFILE: &str = "deploy/docker/Dockerfile";
@@ -49,7 +50,8 @@ fn runbooks(repository: &Repository) -> Vec<String> {
 /// Every alert is seen to fire by the rules' own tests.
 fn untried(repository: &Repository) -> Vec<String> {
     let rules = repository.text(RULES).unwrap_or_default();
-    let tests = repository.text(RULE_TESTS).unwrap_or_default();
+    let tests =
+        [RULE_TESTS, LONG_RULE_TESTS].map(|path| repository.text(path).unwrap_or_default()).join("\n");
     let tried = |name: &str| tests.lines().any(|line| line.trim().strip_prefix("alertname: ") == Some(name));
     let names = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     names.filter(|name| !tried(name)).map(|name| format!("{RULE_TESTS} does not try alert {name}")).collect()
@@ -125,18 +127,23 @@ fn prometheus_takes_the_rules_and_refuses_broken_ones() {
 
 #[test]
 fn alerts_fire_when_they_are_to_and_only_then() {
-    accepted("promtool", &["test", "rules", RULE_TESTS]);
+    accepted("promtool", &["test", "rules", RULE_TESTS, LONG_RULE_TESTS]);
     let directory = tempfile::tempdir().expect("temporary directory");
     let root = repository::root();
     let read = |path| std::fs::read_to_string(root.join(path)).expect("it is there");
     let tests = directory.path().join("alerts.test.yml");
-    std::fs::write(&tests, read(RULE_TESTS)).expect("writable");
+    // The first scenario is enough to detect these changes.
+    let scenarios = read(RULE_TESTS);
+    let (second, _) = scenarios.match_indices("\n  - name: ").nth(1).expect("there are several scenarios");
+    std::fs::write(&tests, &scenarios[..second]).expect("writable");
     for (from, to) in [("seconds) > 300'", "seconds) > 3000000'"), ("for: 5m", "for: 1s")] {
         let rules = read(RULES);
         assert!(rules.contains(from), "{RULES} has no {from:?} any more");
         std::fs::write(directory.path().join("alerts.yml"), rules.replace(from, to)).expect("writable");
         let output = judged("promtool", &["test", "rules", tests.to_str().expect("text")]);
         assert!(!output.status.success(), "no test notices that {from:?} became {to:?}");
+        let report = [output.stdout, output.stderr].concat();
+        assert!(String::from_utf8_lossy(&report).contains("got:"), "an expectation must fail for {to:?}");
     }
 }
 
