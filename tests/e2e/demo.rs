@@ -1,14 +1,16 @@
 //! Runs `scripts/demo` as a user does, and checks its output.
 
-use flotilla_tests::binaries;
-use flotilla_tests::provided;
+use flotilla_testkit::eventually;
+use flotilla_tests::node::http_get;
+use flotilla_tests::{binaries, command, provided};
 use std::path::Path;
+use std::process::Command;
 
 #[test]
 #[ignore = "needs Jaeger: scripts/soak once jaeger"]
 fn the_demo_sends_its_traces_to_an_available_jaeger() {
     let jaeger = provided::jaeger();
-    let story = run_demo(Some(&jaeger));
+    let story = Demo::new().run(Some(&jaeger), false);
     let expected = if provided::is_released_jaeger(&jaeger) {
         "It serves its own UI"
     } else if provided::jaeger_ui_files().is_some() {
@@ -24,40 +26,103 @@ fn the_demo_sends_its_traces_to_an_available_jaeger() {
 #[test]
 #[ignore = "long: scripts/soak"]
 fn the_demo_runs_every_scene_without_jaeger() {
-    let story = run_demo(None);
+    let story = Demo::new().run(None, false);
     assert!(story.ends_with("23. Jaeger was skipped.\n"), "{story}");
 }
 
-/// Runs the demo with this Jaeger or with `--no-jaeger`, checks every scene, and returns the standard output.
-fn run_demo(jaeger: Option<&Path>) -> String {
-    let root = flotilla_tests::root();
-    let here = std::env::current_exe().expect("a running program has a path");
-    let target = here.ancestors().nth(3).expect("test programs are in target/PROFILE/deps");
-    let directory = tempfile::tempdir().expect("temporary directory");
-    let file = directory.path().join("lines");
-    // No final newline, an empty line, tabs and invalid UTF-8.
-    let mut lines: Vec<u8> =
-        (0..3000).flat_map(|n| format!("line {n}\tof the file\n").into_bytes()).collect();
-    lines.extend_from_slice(b"\n\xff\xfe not UTF-8\n  spaces before\nlast");
-    std::fs::write(&file, &lines).expect("temporary directory can be written");
-    let programs = binaries::plain().server.parent().expect("programs are in a directory");
-    let script = root.join("scripts/demo");
-    // Two demos that start at the same time would select the same ports.
-    let lock = std::fs::File::open(&script).expect("the script exists");
-    lock.lock().expect("the script can be locked");
-    let mut command = binaries::command(&script);
-    command.arg(&file).env("FLOTILLA_BIN", programs).env("CARGO_TARGET_DIR", target);
-    match jaeger {
-        Some(jaeger) => command.env("FLOTILLA_TEST_JAEGER", jaeger),
-        None => command.arg("--no-jaeger"),
-    };
-    let output = command.env("TMPDIR", directory.path()).output().expect("the script is executable");
-    let story = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{story}\n{errors}");
-    assert!(!errors.contains("nodes to be ready"), "start-up messages belong in the log: {errors}");
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once jaeger"]
+async fn a_kept_demo_has_a_trace_and_traffic_until_it_is_stopped() {
+    let demo = Demo::new();
+    let story = demo.run(Some(&provided::jaeger()), true);
+    let link = story.rsplit("http://").next().unwrap().trim();
+    let (jaeger, trace) = link.split_once("/trace/").expect("the story ends with the link");
+    let (status, spans) = http_get(jaeger, &format!("/api/traces/{trace}")).expect("Jaeger is running");
+    assert!(status == 200 && spans.contains("deliver parting"), "{status}: {spans}");
+    // Jaeger's port is 500 above the first node's.
+    let port: u16 = jaeger.rsplit(':').next().unwrap().parse().unwrap();
+    let consume = ["consume", "live", "-o", "end", "-n", "3", "--idle-timeout", "2m"];
+    let consumed = command::run_at(&format!("127.0.0.1:{}", port - 500), &consume, "").succeeded();
+    assert_eq!(consumed.out.matches("cents").count(), 3, "{consumed:?}");
+
+    assert!(demo.processes() >= 7, "three nodes, three clients and Jaeger");
+    let stopped = demo.stop();
+    let data = stopped.strip_prefix("Stopped the demo, and deleted its data in ").expect(&stopped);
+    assert!(!Path::new(data.trim_end_matches(".\n")).exists(), "{stopped}");
+    eventually("all processes of the demo have exited", || demo.processes() == 0).await;
+    assert_eq!(demo.stop(), "No demo is running.\n");
+}
+
+/// The files and the state of one demo.
+struct Demo {
+    directory: tempfile::TempDir,
+}
+
+impl Demo {
+    fn new() -> Self {
+        Self { directory: tempfile::tempdir().expect("temporary directory") }
+    }
+
+    fn command(&self) -> Command {
+        let here = std::env::current_exe().expect("a running program has a path");
+        let target = here.ancestors().nth(3).expect("test programs are in target/PROFILE/deps");
+        let programs = binaries::plain().server.parent().expect("programs are in a directory");
+        let mut command = binaries::command(&flotilla_tests::root().join("scripts/demo"));
+        command.env("FLOTILLA_BIN", programs).env("CARGO_TARGET_DIR", target);
+        command.env("TMPDIR", self.directory.path()).env("XDG_STATE_HOME", self.directory.path());
+        command
+    }
+
+    /// Runs the demo with this Jaeger or with `--no-jaeger`, checks every scene, and returns the standard output.
+    fn run(&self, jaeger: Option<&Path>, keep: bool) -> String {
+        let file = self.directory.path().join("lines");
+        // No final newline, an empty line, tabs and invalid UTF-8.
+        let mut lines: Vec<u8> =
+            (0..3000).flat_map(|n| format!("line {n}\tof the file\n").into_bytes()).collect();
+        lines.extend_from_slice(b"\n\xff\xfe not UTF-8\n  spaces before\nlast");
+        std::fs::write(&file, &lines).expect("temporary directory can be written");
+        let mut command = self.command();
+        // Two demos that start at the same time would select the same ports.
+        let lock = std::fs::File::open(command.get_program()).expect("the script exists");
+        lock.lock().expect("the script can be locked");
+        command.arg(&file).args(keep.then_some("--keep"));
+        match jaeger {
+            Some(jaeger) => command.env("FLOTILLA_TEST_JAEGER", jaeger),
+            None => command.arg("--no-jaeger"),
+        };
+        let output = command.output().expect("the script is executable");
+        let story = String::from_utf8_lossy(&output.stdout);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{story}\n{errors}");
+        assert!(!errors.contains("nodes to be ready"), "start-up messages belong in the log: {errors}");
+        assert_eq!(story.contains("/trace/"), keep, "without --keep there is nothing to link to: {story}");
+        assert_scenes(&story);
+        println!("{story}");
+        story.into_owned()
+    }
+
+    fn stop(&self) -> String {
+        let output = self.command().arg("--stop").output().expect("the script is executable");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// The number of processes that have inherited the demo's environment.
+    fn processes(&self) -> usize {
+        let marker = format!("XDG_STATE_HOME={}", self.directory.path().display());
+        let entries = std::fs::read_dir("/proc").expect("Linux has /proc").flatten();
+        let environments = entries.filter_map(|entry| std::fs::read(entry.path().join("environ")).ok());
+        environments.filter(|environment| String::from_utf8_lossy(environment).contains(&marker)).count()
+    }
+}
+
+impl Drop for Demo {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn assert_scenes(story: &str) {
     assert!(story.contains("Console: http://127.0.0.1:"), "{story}");
-    assert!(!story.contains("/trace/"), "without --keep there is nothing to link to: {story}");
     assert_eq!(
         story.matches("byte for byte").count(),
         4,
@@ -87,6 +152,4 @@ fn run_demo(jaeger: Option<&Path>) -> String {
     {
         assert!(story.contains(hop), "{hop}: {story}");
     }
-    println!("{story}");
-    story.into_owned()
 }

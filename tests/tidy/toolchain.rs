@@ -108,6 +108,37 @@ fn libclang_is_found_where_distributions_install_it() {
     }
 }
 
+#[test]
+fn an_optimized_build_is_current_until_an_input_changes() {
+    const CHECKOUT: &str = r#". scripts/prepare; root="$(realpath "$0")/a clone"; target=$root/target
+        mkdir -p "$root"/{.git,.cargo,crates/a,target/release} && cd "$root" || exit
+        touch -d @100 .git/HEAD .cargo/config.toml Cargo.{toml,lock} crates/a/{Cargo.toml,flotilla{,-server}.rs}
+        for name in flotilla flotilla-server; do
+            printf '%q: %q %q\n' "$target/release/$name" "$root"/{.git/HEAD,crates/a/$name.rs} >target/release/$name.d
+            touch -d @200 target/release/$name && chmod +x target/release/$name
+        done"#;
+    for (change, expected) in [
+        ("true", "current"),
+        ("touch .git/HEAD README.md", "current"),
+        ("touch crates/a/flotilla.rs", "stale"),
+        ("touch crates/a/flotilla-server.rs", "stale"),
+        ("rm crates/a/flotilla.rs", "stale"),
+        ("touch Cargo.lock", "stale"),
+        ("touch .cargo/config.toml", "stale"),
+        ("touch crates/a/Cargo.toml", "stale"),
+        ("touch crates/a/Cargo.toml target/release/flotilla", "current"),
+        ("rm target/release/flotilla-server", "stale"),
+        ("cp -a . ../other; root=$0/other", "stale"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let script =
+            format!("{CHECKOUT}; {change}; has_current_optimized_build && echo current || echo stale");
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &script]).arg(directory.path()).current_dir(root());
+        assert_eq!(stdout(&mut bash), expected, "{change}");
+    }
+}
+
 /// Each package that these packages need for their tests, with its features.
 fn resolved_features(selection: &[&str]) -> BTreeSet<String> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
