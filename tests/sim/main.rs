@@ -60,6 +60,7 @@ mod rounds;
 mod run;
 mod scenario;
 mod seeds;
+mod selection;
 mod settings;
 mod streams;
 mod trace;

@@ -4,57 +4,37 @@ use crate::params::{
     WITH_ARCHIVE, WITH_COMPACTION, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY,
     WITH_SETTINGS, WITH_WORKERS,
 };
-use crate::{archive, compaction, rounds, settings, trace};
+use crate::selection::Selection;
+use crate::trace;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A seed that takes longer than this of real time is hung.
 pub const HUNG: Duration = Duration::from_secs(300);
-/// Seeds of a run as a test: those that found something once, the first ones with workers, and the first hundred. New
-/// seeds may find an old bug, which is for a search (`--seeds`), not for a check of the latest change.
-const FOUND: [u64; 7] =
-    [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211, 100_000_000_026];
-const FIRST_WITH_WORKERS: u64 = 15;
-const FIRST: u64 = 100;
-/// The test also runs this many seeds with changes of the nodes. The last one has workers too.
-const FIRST_WITH_NODE_CHANGES: u64 = 12;
-/// The number of seeds with a forced recovery in the test.
-const FIRST_WITH_RECOVERY: u64 = 8;
-/// The number of seeds with processors in the test.
-const FIRST_WITH_PROCESSORS: u64 = 6;
-/// The number of seeds with Kafka clients in the test.
-const FIRST_WITH_KAFKA: u64 = 5;
-/// The number of seeds with a compacted topic in the test.
-const FIRST_WITH_COMPACTION: u64 = 5;
-/// The number of seeds with changing settings in the test.
-const FIRST_WITH_SETTINGS: u64 = 4;
-/// The number of seeds with a cut link in the test.
-const FIRST_WITH_LINKS: u64 = 4;
-/// The number of seeds with an archive in the test.
-const FIRST_WITH_ARCHIVE: u64 = 4;
-/// Of these, so many are run twice and must print the same.
-const TWICE: usize = 24;
 
 /// What one seed printed.
 struct Told {
     seed: u64,
     text: String,
     is_good: bool,
+    duration: Duration,
 }
 
-/// Runs what the arguments ask for: seeds by number, `--seeds N` fresh ones, `--twice`, `--trace`; or the test.
+/// Runs what the arguments ask for: seeds by number, `--seeds N` fresh ones, `--twice`, `--trace`. Without seeds,
+/// it runs a sample of the fixed ones, or all of them with `--all`.
 pub fn run(arguments: &[String]) -> ExitCode {
     let mut seeds: Vec<u64> = Vec::new();
-    let (mut fresh, mut is_twice, mut is_traced) = (0, false, false);
+    let (mut fresh, mut is_twice, mut is_traced, mut is_all) = (0, false, false, false);
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
         match word.as_str() {
             "--seeds" => fresh = words.next().and_then(|count| count.parse().ok()).unwrap_or(0),
             "--twice" => is_twice = true,
+            "--all" => is_all = true,
             "--trace" => is_traced = true,
             number => match number.parse() {
                 Ok(seed) => seeds.push(seed),
@@ -63,44 +43,25 @@ pub fn run(arguments: &[String]) -> ExitCode {
             },
         }
     }
-    let is_test = seeds.is_empty() && fresh == 0;
-    if is_test {
-        let with_workers = (1..=FIRST_WITH_WORKERS).map(|seed| WITH_WORKERS + seed);
-        seeds.extend(FOUND.into_iter().chain(with_workers).chain(1..=FIRST));
-        // The first one is among those that run twice.
-        seeds.insert(0, WITH_NODE_CHANGES + 1);
-        seeds.extend((2..FIRST_WITH_NODE_CHANGES).map(|seed| WITH_NODE_CHANGES + seed));
-        seeds.push(WITH_NODE_CHANGES + WITH_WORKERS + FIRST_WITH_NODE_CHANGES);
-        seeds.insert(0, WITH_RECOVERY + 1);
-        seeds.extend((2..=FIRST_WITH_RECOVERY).map(|seed| WITH_RECOVERY + seed));
-        seeds.insert(0, WITH_PROCESSORS + 1);
-        seeds.extend((2..=FIRST_WITH_PROCESSORS).map(|seed| WITH_PROCESSORS + seed));
-        seeds.insert(0, WITH_KAFKA + 1);
-        seeds.extend((2..=FIRST_WITH_KAFKA).map(|seed| WITH_KAFKA + seed));
-        seeds.insert(0, WITH_COMPACTION + 1);
-        seeds.extend((2..=FIRST_WITH_COMPACTION).map(|seed| WITH_COMPACTION + seed));
-        seeds.extend((1..=FIRST_WITH_SETTINGS).map(|seed| WITH_SETTINGS + seed));
-        seeds.extend((1..=FIRST_WITH_LINKS).map(|seed| WITH_LINKS + seed));
-        seeds.insert(0, WITH_ARCHIVE + 1);
-        seeds.extend((2..=FIRST_WITH_ARCHIVE).map(|seed| WITH_ARCHIVE + seed));
-    }
     seeds.extend(fresh_seeds(fresh));
-    let told = run_all(&seeds, is_traced);
-    let again: Vec<u64> = match (is_test, is_twice) {
-        (true, _) => seeds.iter().copied().take(TWICE).collect(),
-        (_, true) => seeds.clone(),
-        _ => Vec::new(),
+    let is_test = seeds.is_empty();
+    let Selection { seeds, repeated, probes } = match (is_test, is_all) {
+        (true, true) => Selection::all(),
+        (true, false) => Selection::sample(),
+        (false, _) => {
+            let repeated = if is_twice { seeds.clone() } else { Vec::new() };
+            Selection { seeds, repeated, probes: Vec::new() }
+        }
     };
-    let differ = differing(&told, &run_all(&again, is_traced));
-    if told.len() <= 3 {
+    let told = run_all(&seeds, is_traced);
+    let differ = differing(&told, &run_all(&repeated, is_traced));
+    if is_test {
+        // For the list of the slowest tests in scripts/summary.
+        told.iter().for_each(|told| println!("{:.2}s seed {}", told.duration.as_secs_f64(), told.seed));
+    } else if told.len() <= 3 {
         told.iter().for_each(|told| print!("{}", told.text));
     }
-    let required = if is_test {
-        [archive::PROBES, compaction::PROBES, rounds::PROBES, settings::PROBES].concat()
-    } else {
-        Vec::new()
-    };
-    sum_up(&told, again.len(), &differ, &required)
+    sum_up(&told, repeated.len(), &differ, &probes)
 }
 
 /// Of eleven seeds, one each has a forced recovery, processors, Kafka clients, compaction, changing settings, a cut link and an
@@ -151,6 +112,7 @@ fn run_all(seeds: &[u64], is_traced: bool) -> Vec<Told> {
     told.into_inner().expect("no worker panics").into_values().collect()
 }
 
+#[expect(clippy::disallowed_methods, reason = "the real time of a run is reported")]
 fn run_one(seed: u64, is_traced: bool) -> Told {
     let this = std::env::current_exe().expect("this program is somewhere");
     let mut command = Command::new(this);
@@ -158,18 +120,19 @@ fn run_one(seed: u64, is_traced: bool) -> Told {
     if is_traced {
         command.arg("--trace");
     }
+    let started = Instant::now();
     let ended = command.output().expect("this program can be started");
     let mut text = String::from_utf8_lossy(&ended.stdout).into_owned();
     let is_good = ended.status.success();
     if !is_good {
         text.push_str(&format!("ended with {}\n{}\n", ended.status, String::from_utf8_lossy(&ended.stderr)));
     }
-    Told { seed, text, is_good }
+    Told { seed, text, is_good, duration: started.elapsed() }
 }
 
 fn differing(first: &[Told], second: &[Told]) -> Vec<u64> {
-    let pairs = first.iter().zip(second);
-    pairs.filter(|(first, second)| first.text != second.text).map(|(first, _)| first.seed).collect()
+    let is_repeated = |again: &Told| first.iter().any(|run| run.seed == again.seed && run.text == again.text);
+    second.iter().filter(|again| !is_repeated(again)).map(|again| again.seed).collect()
 }
 
 fn sum_up(told: &[Told], twice: usize, differ: &[u64], required: &[&str]) -> ExitCode {
