@@ -21,6 +21,10 @@ jobs:
       image: rust:1.95-bookworm
       # Reaps the orphaned processes of tests.
       options: --init
+    env:
+      # A standard runner guarantees only 14 GB of disk space.
+      CARGO_INCREMENTAL: 0
+      PIP_NO_CACHE_DIR: 1
     steps:
       - uses: actions/checkout@v6
         with:
@@ -29,19 +33,31 @@ jobs:
         with:
           node-version: 20
           package-manager-cache: false
+      # It provides nextest, Helm, actionlint and cargo-deny.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+          post-cleanup: none
       - uses: actions/cache@v5
         with:
           path: |
             ~/.cache/flotilla
             /usr/local/cargo/registry
+          # No restore-keys: Cargo never deletes the builds of earlier dependencies, so the cache would keep growing.
           key: check-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/*', '.github/workflows/ci.yml') }}
-          restore-keys: check-${{ runner.arch }}-
       - name: Prepare the container
         # Git rejects a repository that belongs to another user.
         run: |
           chown -R "$(id -u)" .
           rustup component add clippy rustfmt
-      - run: .ci/run
+          apt-get update
+          apt-get install -y --no-install-recommends golang-go systemd
+      # A step that would be skipped fails the job, and therefore the release.
+      - run: .ci/run --no-skips ${{ startsWith(github.ref, 'refs/tags/v') && '--all' || '' }}
+      - name: Keep only the dependencies in the cache
+        run: cargo clean --workspace --target-dir ~/.cache/flotilla/target
 
   package:
     if: startsWith(github.ref, 'refs/tags/v')
