@@ -62,7 +62,8 @@ async fn join_and_leave(rounds: usize) {
     ];
     shared(&[&stays[0], &stays[1]]).await;
     let now = || history.events().last().map_or(0, |event| event.at);
-    let progress = async || running.acknowledges(500, LIMIT).await;
+    // The baseline for the gaps, which only a long run measures.
+    let progress = async || running.acknowledges((10 * rounds).min(500), LIMIT).await;
     progress().await;
     let quiet = now();
     progress().await;

@@ -1,6 +1,6 @@
 //! Real processes and real sockets: a file per feature word, and a file per thing that goes wrong.
 //!
-//! Two tests run at a time, except in `scripts/soak`, where they measure. Figures are printed with `figure:` before them.
+//! Three tests run at a time, except in `scripts/soak`, where they measure. Figures are printed with `figure:` before them.
 
 mod access;
 mod admin;

@@ -114,7 +114,9 @@ fn the_times_of_a_step_are_separate_from_its_output() {
     for mode in ["step", "start_step"] {
         let output = bash(&format!("{mode} nap sleep 1.1; await_step; echo \"${{times[0]}}\""));
         let stdout = String::from_utf8_lossy(&output.stdout);
-        let [clock, cpu, "nap"] = stdout.split_whitespace().collect::<Vec<_>>()[..] else { panic!("{stdout}") };
+        let [clock, cpu, "nap"] = stdout.split_whitespace().collect::<Vec<_>>()[..] else {
+            panic!("{stdout}")
+        };
         assert!(clock.parse::<u64>().unwrap() > cpu.parse().unwrap(), "{stdout}");
     }
 }

@@ -80,16 +80,13 @@ async fn a_failure_that_may_be_transient_is_retried() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_at_an_advertised_address_names_the_node_and_the_setting() {
-    let mock = Mock::start(2, 1);
-    mock.cluster.reports_node_id.store(true, Ordering::Relaxed);
-    let [first, second]: [String; 2] = mock.endpoints().try_into().unwrap();
-    let (_reserved, refused) = refusing();
-    for (advertised, expected) in [
-        (vec![refused], "connection refused; node 1 advertises this address"),
-        (vec![other_grpc_service().await], "by default; node 1 advertises this address"),
-        (vec![second.clone()], "nodes 1 and 2 both advertise"),
-        (vec![second, first.clone()], "but that address reaches node 2"),
-    ] {
+    let ((_reserved, refused), other) = (refusing(), other_grpc_service().await);
+    // Each case waits for several backoffs, so they run concurrently, each with its own cluster.
+    let check = async |advertise: &dyn Fn(String, String) -> Vec<String>, expected: &str| {
+        let mock = Mock::start(2, 1);
+        mock.cluster.reports_node_id.store(true, Ordering::Relaxed);
+        let [first, second]: [String; 2] = mock.endpoints().try_into().unwrap();
+        let advertised = advertise(first.clone(), second);
         mock.cluster.advertised.lock().clone_from(&advertised);
         let explains = |error: &flotilla_client::Error| {
             [expected, &advertised[0], "advertise.client"].iter().all(|part| error.message().contains(part))
@@ -109,5 +106,12 @@ async fn an_error_at_an_advertised_address_names_the_node_and_the_setting() {
         let producer = client.producer(ProducerOptions { delivery_timeout, ..ProducerOptions::default() });
         let send = async || producer.send(TOPIC, Record::new("v")).await.unwrap().await.unwrap_err();
         tokio::time::timeout(PROGRESS, async { while !explains(&send().await) {} }).await.expect(expected);
-    }
+    };
+    futures::future::join_all([
+        check(&|_, _| vec![refused.clone()], "connection refused; node 1 advertises this address"),
+        check(&|_, _| vec![other.clone()], "by default; node 1 advertises this address"),
+        check(&|_, second| vec![second], "nodes 1 and 2 both advertise"),
+        check(&|first, second| vec![second, first], "but that address reaches node 2"),
+    ])
+    .await;
 }

@@ -117,9 +117,7 @@ async fn a_loop_runs_in_a_task_until_it_is_stopped() {
 /// Random faults of every kind, and processes that die in the midst: each input is out exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_record_counts_once_whatever_fails() {
-    for seed in 1..=3 {
-        storm(seed).await;
-    }
+    futures::future::join_all((1..=3).map(storm)).await;
 }
 
 async fn storm(seed: u64) {

@@ -37,8 +37,14 @@ fn bend(seed: &[u8], number: usize) -> Vec<u8> {
     bytes
 }
 
+/// Runs the whole corpus, and a tenth of its mutations.
 fn over_corpus(name: &str) {
     let target = flotilla_fuzz::target(name).expect("the target exists");
+    run_corpus(target, bends(target) / 10);
+}
+
+fn run_corpus(target: &Target, mutations: usize) {
+    let name = target.name;
     let mut inputs = (target.seeds)();
     assert!(!inputs.is_empty(), "{name} has nothing to begin with");
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name);
@@ -48,10 +54,10 @@ fn over_corpus(name: &str) {
     let mut count = 0;
     for input in &inputs {
         (target.run)(input);
-        for number in 0..bends(target) {
+        for number in 0..mutations {
             (target.run)(&bend(input, number));
         }
-        count += 1 + bends(target);
+        count += 1 + mutations;
     }
     println!("figure: fuzz target {name}: {count} inputs from {} of the corpus", inputs.len());
 }
@@ -109,6 +115,13 @@ fn kafka_requests() {
 #[test]
 fn calls() {
     over_corpus("calls");
+}
+
+#[test]
+fn every_target_survives_all_mutations() {
+    for target in TARGETS {
+        run_corpus(target, bends(target));
+    }
 }
 
 #[test]

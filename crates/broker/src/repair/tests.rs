@@ -30,6 +30,8 @@ impl Fixture {
         let cluster = Cluster::start(3, |config| {
             config.rebuild_damaged = rebuild_damaged;
             config.balance_moves = 0;
+            // These tests simulate many minutes, during which each shard costs CPU time.
+            config.groups.coordinators = 1;
         })
         .await;
         let broker = cluster.broker(NodeId(1));

@@ -7,7 +7,10 @@ use flotilla_types::NodeId;
 use flotilla_types::text::abbreviate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use toml::{Table, Value};
+
+static DEFAULTS: LazyLock<Table> = LazyLock::new(|| table(&Config::default()));
 
 /// Settings of the command line, which win over all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -134,10 +137,9 @@ pub fn load(
 
 /// Rejects unknown keys and converts each value to the type of its setting.
 fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
-    let defaults = table(&Config::default());
     for setting in &mut settings {
-        let default = at(&defaults, &setting.key).filter(|default| !default.is_table());
-        let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &defaults))) };
+        let default = at(&DEFAULTS, &setting.key).filter(|default| !default.is_table());
+        let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &DEFAULTS))) };
         let value = setting.value.clone();
         setting.value = if matches!(setting.key.as_str(), "join" | "listen.web_hosts") {
             address_list(value)
@@ -319,7 +321,7 @@ pub fn keys() -> BTreeSet<String> {
 /// The default of every setting, by dotted key.
 fn default_values() -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
-    collect("", table(&Config::default()), &mut found);
+    collect("", DEFAULTS.clone(), &mut found);
     found
 }
 

@@ -30,6 +30,10 @@ struct Fixture {
 
 impl Fixture {
     async fn start(nodes: u32, replication_factor: u32) -> Self {
+        Self::with_record_bytes(nodes, replication_factor, 300 << 10).await
+    }
+
+    async fn with_record_bytes(nodes: u32, replication_factor: u32, record_bytes: usize) -> Self {
         let cluster = Cluster::start(nodes, |config| {
             config.groups.coordinators = 1;
             config.plan_interval = Duration::from_millis(500);
@@ -44,7 +48,7 @@ impl Fixture {
         fixture.cluster.until("the preferred leader", |_| fixture.leads(fixture.replicas[0])).await;
         let (broker, _) = fixture.leader().await;
         for letter in ["a", "b"] {
-            let request = batch(&fixture.topic, &[letter.repeat(300 << 10).as_str()], None);
+            let request = batch(&fixture.topic, &[letter.repeat(record_bytes).as_str()], None);
             let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
             broker.produce(&context(), request, permit).await.await.unwrap();
         }
@@ -167,7 +171,8 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn new_chunks_require_a_majority_and_can_be_discarded() {
-    let fixture = Fixture::start(3, 3).await;
+    // Each failed attempt transfers the records again.
+    let fixture = Fixture::with_record_bytes(3, 3, 100).await;
     let ((broker, shard), chunk) = (fixture.leader().await, fixture.write(1).await);
     for follower in &fixture.replicas[1..] {
         fixture.cluster.store(*follower).set_chunks_full(true);
