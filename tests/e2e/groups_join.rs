@@ -46,12 +46,12 @@ pub(crate) fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[(sorted.len() * percent).div_ceil(100).saturating_sub(1)]
 }
 
-async fn join_and_leave(rounds: usize) {
+async fn join_and_leave(rounds: usize, send_interval: Duration) {
     let mut cluster = Cluster::start(3, "").await;
     Wire::to(&cluster.nodes[0].client())
         .create_topic(TOPIC, PARTITIONS as i32, 3, flotilla_proto::v1::TopicConfig::default())
         .await;
-    let load = Load { readers: 0, pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
+    let load = Load { readers: 0, pause: send_interval, ..Load::to(TOPIC, PARTITIONS) };
     let running = Running::start(&cluster, load).await;
     let history = std::sync::Arc::clone(&running.history);
     let manner = Manner::of(cluster.endpoints(), "billing", TOPIC);
@@ -110,11 +110,12 @@ async fn join_and_leave(rounds: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_shared_after_each_join_and_leave_and_nothing_is_left_out() {
-    join_and_leave(3).await;
+    // A higher rate saturates unoptimized nodes.
+    join_and_leave(3, Duration::from_millis(10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: scripts/soak"]
 async fn two_hundred_joins_and_leaves() {
-    join_and_leave(200).await;
+    join_and_leave(200, Duration::from_millis(1)).await;
 }

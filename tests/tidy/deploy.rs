@@ -127,16 +127,20 @@ fn prometheus_takes_the_rules_and_refuses_broken_ones() {
 
 #[test]
 fn alerts_fire_when_they_are_to_and_only_then() {
+    const SCENARIO: &str = "\n  - name: ";
     accepted("promtool", &["test", "rules", RULE_TESTS, LONG_RULE_TESTS]);
     let directory = tempfile::tempdir().expect("temporary directory");
     let root = repository::root();
     let read = |path| std::fs::read_to_string(root.join(path)).expect("it is there");
     let tests = directory.path().join("alerts.test.yml");
-    // The first scenario is enough to detect these changes.
     let scenarios = read(RULE_TESTS);
-    let (second, _) = scenarios.match_indices("\n  - name: ").nth(1).expect("there are several scenarios");
-    std::fs::write(&tests, &scenarios[..second]).expect("writable");
-    for (from, to) in [("seconds) > 300'", "seconds) > 3000000'"), ("for: 5m", "for: 1s")] {
+    let scenarios: Vec<&str> = scenarios.split(SCENARIO).collect();
+    for (from, to, name) in [
+        ("seconds) > 300'", "seconds) > 3000000'", "one of everything"),
+        ("for: 5m", "for: 1s", "a sound cluster"),
+    ] {
+        let scenario = scenarios.iter().find(|scenario| scenario.starts_with(name)).expect(name);
+        std::fs::write(&tests, [scenarios[0], scenario].join(SCENARIO)).expect("writable");
         let rules = read(RULES);
         assert!(rules.contains(from), "{RULES} has no {from:?} any more");
         std::fs::write(directory.path().join("alerts.yml"), rules.replace(from, to)).expect("writable");

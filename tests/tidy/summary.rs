@@ -86,7 +86,7 @@ fn a_missing_tool_fails_a_check_without_skips() {
         ("a check step +absent true", false),
         ("a soak step absent true", true),
     ] {
-        let output = bash(&format!("{}; no_skips=yes; run_tier all", table(&[row])));
+        let output = bash(&format!("{}; no_skips=yes; run_tier all", table(&[row, "b test step - true"])));
         let names_tool = String::from_utf8_lossy(&output.stderr).contains("needs these tools: absent");
         assert_eq!((output.status.success(), names_tool), (passes, !passes), "{row}: {output:?}");
     }
