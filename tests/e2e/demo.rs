@@ -10,7 +10,7 @@ use std::process::Command;
 #[ignore = "needs Jaeger: scripts/soak once jaeger"]
 fn the_demo_sends_its_traces_to_an_available_jaeger() {
     let jaeger = provided::jaeger();
-    let story = Demo::new().run(Some(&jaeger), false);
+    let story = Demo::new(&sample()).run(Some(&jaeger), false);
     let expected = if provided::is_released_jaeger(&jaeger) {
         "It serves its own UI"
     } else if provided::jaeger_ui_files().is_some() {
@@ -26,14 +26,16 @@ fn the_demo_sends_its_traces_to_an_available_jaeger() {
 #[test]
 #[ignore = "long: scripts/soak"]
 fn the_demo_runs_every_scene_without_jaeger() {
-    let story = Demo::new().run(None, false);
-    assert!(story.ends_with("23. Jaeger was skipped.\n"), "{story}");
+    for content in [sample(), b"x".to_vec(), b"\xef\xbb\xbfa\r\nb\r\n".to_vec()] {
+        let story = Demo::new(&content).run(None, false);
+        assert!(story.ends_with("23. Jaeger was skipped.\n"), "{story}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Jaeger: scripts/soak once jaeger"]
 async fn a_kept_demo_has_a_trace_and_traffic_until_it_is_stopped() {
-    let demo = Demo::new();
+    let demo = Demo::new(&sample());
     let story = demo.run(Some(&provided::jaeger()), true);
     let link = story.rsplit("http://").next().unwrap().trim();
     let (jaeger, trace) = link.split_once("/trace/").expect("the story ends with the link");
@@ -45,12 +47,42 @@ async fn a_kept_demo_has_a_trace_and_traffic_until_it_is_stopped() {
     let consumed = command::run_at(&format!("127.0.0.1:{}", port - 500), &consume, "").succeeded();
     assert_eq!(consumed.out.matches("cents").count(), 3, "{consumed:?}");
 
-    assert!(demo.processes() >= 7, "three nodes, three clients and Jaeger");
+    assert!(demo.processes("") >= 7, "three nodes, three clients and Jaeger");
     let stopped = demo.stop();
     let data = stopped.strip_prefix("Stopped the demo, and deleted its data in ").expect(&stopped);
     assert!(!Path::new(data.trim_end_matches(".\n")).exists(), "{stopped}");
-    eventually("all processes of the demo have exited", || demo.processes() == 0).await;
+    eventually("all processes of the demo have exited", || demo.processes("") == 0).await;
     assert_eq!(demo.stop(), "No demo is running.\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Jaeger: scripts/soak once jaeger"]
+async fn a_demo_leaves_no_process_however_it_ends() {
+    // With job control, the demo has its own process group and does not ignore SIGINT, as in a terminal.
+    const PRELUDE: &str = r#"set -em
+        reach() { until grep -qs "^$1\. " "$2"; do kill -0 $!; sleep 0.1; done; sleep 0.5; }"#;
+    for script in [
+        r#""$0" lines --keep >a & reach 8 a; "$0" --stop"#,
+        r#""$0" lines --keep >a & "$0" lines --keep >b & reach 2 a; reach 2 b; "$0" --stop"#,
+        r#""$0" lines >a & reach 8 a; while kill -INT -- -$!; do sleep 0.5; done"#,
+        r#""$0" lines --keep; mv flotilla-demo.* deleted; "$0" --stop"#,
+    ] {
+        let demo = Demo::new(&sample());
+        let mut bash = demo.command_for(Path::new("bash"));
+        bash.args(["-c", &format!("{PRELUDE}; {script}")]).arg(demo.command().get_program());
+        assert!(bash.env("FLOTILLA_TEST_JAEGER", provided::jaeger()).status().unwrap().success(), "{script}");
+        // A client would also exit by itself, at its delivery timeout.
+        assert_eq!(demo.processes("produce\0shared"), 0, "{script}");
+        eventually(script, || demo.processes("") == 0).await;
+    }
+}
+
+/// Lines with tabs, CRLF, NUL and invalid UTF-8, an empty line, and no final newline.
+fn sample() -> Vec<u8> {
+    let mut lines: Vec<u8> =
+        (0..3000).flat_map(|n| format!("line {n}\tof the file\n").into_bytes()).collect();
+    lines.extend_from_slice(b"\n\xff\xfe not UTF-8\nWindows\r\na\0b\n  spaces before\nlast");
+    lines
 }
 
 /// The files and the state of one demo.
@@ -59,33 +91,34 @@ struct Demo {
 }
 
 impl Demo {
-    fn new() -> Self {
-        Self { directory: tempfile::tempdir().expect("temporary directory") }
+    fn new(content: &[u8]) -> Self {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        std::fs::write(directory.path().join("lines"), content).expect("temporary directory can be written");
+        Self { directory }
     }
 
     fn command(&self) -> Command {
+        self.command_for(&flotilla_tests::root().join("scripts/demo"))
+    }
+
+    fn command_for(&self, program: &Path) -> Command {
         let here = std::env::current_exe().expect("a running program has a path");
         let target = here.ancestors().nth(3).expect("test programs are in target/PROFILE/deps");
         let programs = binaries::plain().server.parent().expect("programs are in a directory");
-        let mut command = binaries::command(&flotilla_tests::root().join("scripts/demo"));
+        let mut command = binaries::command(program);
         command.env("FLOTILLA_BIN", programs).env("CARGO_TARGET_DIR", target);
+        command.current_dir(self.directory.path());
         command.env("TMPDIR", self.directory.path()).env("XDG_STATE_HOME", self.directory.path());
         command
     }
 
     /// Runs the demo with this Jaeger or with `--no-jaeger`, checks every scene, and returns the standard output.
     fn run(&self, jaeger: Option<&Path>, keep: bool) -> String {
-        let file = self.directory.path().join("lines");
-        // No final newline, an empty line, tabs and invalid UTF-8.
-        let mut lines: Vec<u8> =
-            (0..3000).flat_map(|n| format!("line {n}\tof the file\n").into_bytes()).collect();
-        lines.extend_from_slice(b"\n\xff\xfe not UTF-8\n  spaces before\nlast");
-        std::fs::write(&file, &lines).expect("temporary directory can be written");
         let mut command = self.command();
-        // Two demos that start at the same time would select the same ports.
+        // Two demos with different state directories could select the same ports.
         let lock = std::fs::File::open(command.get_program()).expect("the script exists");
         lock.lock().expect("the script can be locked");
-        command.arg(&file).args(keep.then_some("--keep"));
+        command.arg("lines").args(keep.then_some("--keep"));
         match jaeger {
             Some(jaeger) => command.env("FLOTILLA_TEST_JAEGER", jaeger),
             None => command.arg("--no-jaeger"),
@@ -106,12 +139,15 @@ impl Demo {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// The number of processes that have inherited the demo's environment.
-    fn processes(&self) -> usize {
+    /// The number of processes that have inherited the demo's environment, and whose command line has this text.
+    fn processes(&self, text: &str) -> usize {
         let marker = format!("XDG_STATE_HOME={}", self.directory.path().display());
         let entries = std::fs::read_dir("/proc").expect("Linux has /proc").flatten();
-        let environments = entries.filter_map(|entry| std::fs::read(entry.path().join("environ")).ok());
-        environments.filter(|environment| String::from_utf8_lossy(environment).contains(&marker)).count()
+        let has = |file, text: &str| {
+            std::fs::read(file).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+        };
+        let paths = entries.map(|entry| entry.path());
+        paths.filter(|path| has(path.join("environ"), &marker) && has(path.join("cmdline"), text)).count()
     }
 }
 
