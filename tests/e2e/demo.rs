@@ -38,14 +38,14 @@ async fn a_kept_demo_has_a_trace_and_traffic_until_it_is_stopped() {
     let demo = Demo::new(&sample());
     let story = demo.run(Some(&provided::jaeger()), true);
     let link = story.rsplit("http://").next().unwrap().trim();
-    let (jaeger, trace) = link.split_once("/trace/").expect("the story ends with the link");
+    let (jaeger, trace) = link.split_once("/trace/").expect("the output ends with the link");
     let (status, spans) = http_get(jaeger, &format!("/api/traces/{trace}")).expect("Jaeger is running");
     assert!(status == 200 && spans.contains("deliver parting"), "{status}: {spans}");
     // Jaeger's port is 500 above the first node's.
     let port: u16 = jaeger.rsplit(':').next().unwrap().parse().unwrap();
     let consume = ["consume", "live", "-o", "end", "-n", "3", "--idle-timeout", "2m"];
     let consumed = command::run_at(&format!("127.0.0.1:{}", port - 500), &consume, "").succeeded();
-    assert_eq!(consumed.out.matches("cents").count(), 3, "{consumed:?}");
+    assert_eq!(consumed.out.matches("order").count(), 3, "{consumed:?}");
 
     assert!(demo.processes("") >= 7, "three nodes, three clients and Jaeger");
     let stopped = demo.stop();
