@@ -180,7 +180,8 @@ impl From<io::Error> for Failure {
             ErrorKind::NotFound => Cause::NotFound,
             ErrorKind::AlreadyExists => Cause::AlreadyExists,
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Cause::Full,
-            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Cause::Denied(describe(&error)),
+            ErrorKind::PermissionDenied => Cause::Denied(describe(&error)),
+            ErrorKind::ReadOnlyFilesystem => Cause::ReadOnly,
             _ => Cause::Unavailable(describe(&error)),
         })
     }

@@ -14,7 +14,7 @@ use flotilla_store::bucket::{Cause, Response};
 use flotilla_store::{Bucket, BucketError, PutMode};
 use flotilla_tls::{ClientFiles, ClientTls};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{
     BackoffConfig, CopyOptions, GetOptions, ObjectStore as _, PutOptions, PutPayload, RetryConfig,
@@ -76,6 +76,8 @@ impl S3 {
             .with_endpoint(endpoint.as_str())
             .with_allow_http(true)
             .with_retry(RETRY)
+            // Object Lock requires a checksum. The signature already needs this one.
+            .with_checksum_algorithm(Checksum::SHA256)
             .with_crypto_provider(Arc::new(crypto::Ring))
             .with_http_connector(transport::Connector { tls });
         if !kms_key.is_empty() {

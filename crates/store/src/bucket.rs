@@ -66,6 +66,10 @@ pub enum Cause {
     NoBucket,
     #[error("access is denied ({0}); check the archive's credentials and their permissions")]
     Denied(String),
+    #[error(
+        "the file system is read-only; mount it read-write, and under systemd add the directory to ReadWritePaths"
+    )]
+    ReadOnly,
     #[error("the bucket is full; raise its quota, or lower archive.retention")]
     Full,
     /// A retry may succeed.

@@ -191,3 +191,14 @@ fn an_environment_without_keys_is_refused() {
     assert_eq!(apply(None).unwrap(), "the environment does not set AWS_SECRET_ACCESS_KEY");
     assert!(!apply(Some("hunter2 x")).unwrap().contains(SECRET));
 }
+
+#[tokio::test]
+async fn an_upload_has_the_checksum_that_object_lock_requires() {
+    let mock = Mock::start(vec![ok()]).await;
+    mock.bucket.put("a/b", vec![Bytes::from("po"), Bytes::from("int")], PutMode::Overwrite).await.unwrap();
+    let (head, expected) = (
+        mock.requests.lock().remove(0),
+        "x-amz-checksum-sha256: JR/s1ZLlbmxKlRIXUvSnO7gC3/wcxLzmEAIG7it8tlA=",
+    );
+    assert!(head.contains(&expected.to_lowercase()), "{head}");
+}
