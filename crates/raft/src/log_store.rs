@@ -27,6 +27,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
 
+/// The attempts of one read for a follower.
+const REPLICATION_READ_ATTEMPTS: usize = 10;
+
 /// A shard's log. Clones are readers of the same log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
@@ -308,7 +311,7 @@ impl RaftLogReader<Types> for LogStore {
     {
         use futures::{StreamExt, TryStreamExt};
         let (from, to) = bounds(&range);
-        // In pieces: after a restart, all of a long log may have to be applied.
+        // openraft collects the whole range before it applies any of it, so a restore stores its entries as applied.
         futures::stream::try_unfold((self.clone(), from), move |(log, from)| async move {
             let entries = log.check_start(from, log.read_with_retry(from, to).await?)?;
             let next = entries.last().map(|last| last.log_id.index + 1);
@@ -331,16 +334,15 @@ impl RaftLogReader<Types> for LogStore {
         // read until then. One entry is enough to try.
         let is_repeated = self.replicated_from.replace(from) == Some(from);
         let max_bytes = if is_repeated { 0 } else { self.inner.read_max_bytes };
-        // Only one follower waits, so the retry has no limit. openraft does not wait for a stream that it closes before it
-        // changes the log: a retry that has become obsolete returns no entries, which openraft accepts.
-        let mut last_vote = None;
+        // Only one follower waits, so a failing read does not stop the shard. However, openraft neither purges nor truncates
+        // the log during this call. The retries therefore end with no entries, after which openraft calls again.
+        let (vote, mut attempts) = (self.vote(), 0);
         let read = || {
-            let vote = self.vote();
-            let is_purged = || self.purged().is_some_and(|purged| purged.index >= from);
-            match last_vote.replace(vote) {
-                Some(before) if before != vote || is_purged() => Ok(Vec::new()),
-                _ => self.read(from, to, max_bytes),
+            attempts += 1;
+            if attempts > REPLICATION_READ_ATTEMPTS || (attempts > 1 && self.vote() != vote) {
+                return Ok(Vec::new());
             }
+            self.read(from, to, max_bytes)
         };
         let entries = self.inner.health.retry(Duration::MAX, read).await.map_err(io::Error::other)?;
         self.check_start(from, entries)
