@@ -531,6 +531,8 @@ tests:
       - { series: 'flotilla_archive_interval_seconds{node="3"}', values: '0x36' }
       - { series: 'flotilla_archive_errors_total{node="1"}', values: '0+3x20 60x15' }
       - { series: 'flotilla_archive_errors_total{node="2"}', values: '0x2 1x33' }
+      - { series: 'flotilla_archive_findings{node="1"}', values: '1x20 0x15' }
+      - { series: 'flotilla_archive_findings{node="2"}', values: '1x8 0x27' }
     alert_rule_test:
       - eval_time: 18m
         alertname: FlotillaArchiveLate
@@ -546,6 +548,13 @@ tests:
             exp_annotations:
               summary: "A node's uploads, remote reads or deletions in the archive keep failing."
               runbook: docs/operating/alerts.md#flotillaarchiveerrors
+      - eval_time: 18m
+        alertname: FlotillaArchiveDamaged
+        exp_alerts:
+          - exp_labels: { severity: critical, node: '1' }
+            exp_annotations:
+              summary: "The archive has missing or corrupt objects that the cluster has not repaired."
+              runbook: docs/operating/alerts.md#flotillaarchivedamaged
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: [] }

@@ -363,3 +363,11 @@ groups:
         annotations:
           summary: "A node's uploads, remote reads or deletions in the archive keep failing."
           runbook: docs/operating/alerts.md#flotillaarchiveerrors
+      - alert: FlotillaArchiveDamaged
+        expr: 'flotilla_archive_findings > 0'
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive has missing or corrupt objects that the cluster has not repaired."
+          runbook: docs/operating/alerts.md#flotillaarchivedamaged

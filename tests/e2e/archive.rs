@@ -100,9 +100,13 @@ fn places(deliveries: &[HandOut]) -> BTreeSet<Place> {
 }
 
 /// Deletes all data directories, restores node 1, and follows the steps that the command prints.
-async fn lose_disks_and_restore(cluster: &mut Cluster, options: &[&str]) {
-    let refused = restore(cluster, options);
-    assert!(refused.code == Some(1) && refused.errors.contains("is not empty"), "{refused:?}");
+async fn lose_disks_and_restore(cluster: &mut Cluster, url: &str, [earlier, time]: [&str; 2]) {
+    let options = &["--from", url, "--at", time][..];
+    let assert_refused = |cluster: &Cluster| {
+        let refused = restore(cluster, options);
+        assert!(refused.code == Some(1) && refused.errors.contains("is not empty"), "{refused:?}");
+    };
+    assert_refused(cluster);
     for node in &mut cluster.nodes {
         node.kill();
         std::fs::remove_dir_all(&node.data).expect("the node had a store");
@@ -111,7 +115,10 @@ async fn lose_disks_and_restore(cluster: &mut Cluster, options: &[&str]) {
     }
     restore(cluster, &[options, &["--dry-run"]].concat()).succeeded();
     assert!(!cluster.nodes[0].data.exists(), "a dry run writes nothing");
+    // The directory is a standby until a node starts on it, so the second restore updates it.
+    restore(cluster, &["--from", url, "--at", earlier]).succeeded();
     let steps = restore(cluster, options).succeeded().out;
+    assert!(steps.contains("Continuing from the earlier restore"), "{steps}");
     println!("{steps}");
 
     let first = cluster.node(1);
@@ -131,6 +138,7 @@ async fn lose_disks_and_restore(cluster: &mut Cluster, options: &[&str]) {
     }
     cluster.node(1).start();
     cluster.node(1).wait_ready(PROGRESS).await;
+    assert_refused(cluster);
     cluster.start_all().await;
 }
 
@@ -165,6 +173,7 @@ async fn check_restore(url: &str, settings: &str) {
         remote > 0.0 && transfers.load(Ordering::Relaxed) > 5
     })
     .await;
+    let earlier = flotilla(&cluster, "archive flush -o json", "").json();
     let part = Part { lease: Duration::from_secs(5), ..Part::of(&cluster, "workers", "jobs") };
     let slow = Part { records: 5, work: Duration::from_millis(100), ..part.clone() };
     let workers = Workers::start(&slow, 2, |_| Verdict::Ack).await;
@@ -179,8 +188,8 @@ async fn check_restore(url: &str, settings: &str) {
     let history = running.stop().await;
     member.kill();
     std::mem::forget(open);
-    let time = point["time"].as_str().expect("a point has a time");
-    lose_disks_and_restore(&mut cluster, &["--from", url, "--at", time]).await;
+    let times = [&earlier, &point].map(|point| point["time"].as_str().expect("a point has a time"));
+    lose_disks_and_restore(&mut cluster, url, times).await;
     flotilla(&cluster, "archive finish", "").succeeded();
 
     scan(&cluster, "orders", PARTITIONS, &history).await;
@@ -211,6 +220,9 @@ async fn check_restore(url: &str, settings: &str) {
     assert_eq!(settled.find(|job| later.contains(&job.place)), None, "a settled job was delivered again");
     assert_eq!(&places(&deliveries) | &later, jobs);
 
+    let partitions = flotilla(&cluster, "topic describe orders --partitions -o json", "").out;
+    assert!(partitions.contains("remote_end_offset"), "{partitions}");
+
     // The restored cluster is writable, and has an archive of its own.
     flotilla(&cluster, "produce orders", "later\n").succeeded();
     for command in
@@ -218,6 +230,7 @@ async fn check_restore(url: &str, settings: &str) {
     {
         flotilla(&cluster, command, "").succeeded();
     }
+    assert!(flotilla(&cluster, "archive status -o json", "").json()["verified_age"].is_string());
     cluster.assert_healthy();
 }
 
@@ -226,6 +239,29 @@ async fn a_cluster_is_restored_from_a_directory() {
     let directory = tempfile::tempdir().expect("temporary directory");
     let url = format!("file://{}", directory.path().display());
     check_restore(&url, &format!("[archive]\nurl = \"{url}\"\n{SMALL}")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flush_fails_in_an_emptied_directory_until_an_operator_adopts_it() {
+    let home = tempfile::tempdir().expect("temporary directory");
+    let directory = home.path().join("archive");
+    std::fs::create_dir(&directory).expect("temporary directory");
+    let cluster =
+        Cluster::start(1, &format!("[archive]\nurl = \"file://{}\"\n{SMALL}", directory.display())).await;
+    flotilla(&cluster, "archive flush", "").succeeded();
+    std::fs::rename(&directory, home.path().join("lost")).expect("temporary directory");
+    std::fs::create_dir(&directory).expect("temporary directory");
+    for (command, code, text) in
+        [("archive flush", 10, "flotilla archive adopt"), ("archive adopt", 2, "--yes")]
+    {
+        let failed = flotilla(&cluster, command, "");
+        assert!(failed.code == Some(code) && failed.errors.contains(text), "{failed:?}");
+    }
+    for command in
+        ["archive adopt --yes", "archive verify --full", "cluster health --exit-when-healthy --timeout 2m"]
+    {
+        flotilla(&cluster, command, "").succeeded();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -136,8 +136,12 @@ async fn use_level_15_state(cluster: &Cluster) {
     let oldest = points.as_array().and_then(|points| points.last()).expect("a restore point");
     let time = oldest["time"].as_str().expect("the point is readable");
     output(cluster, &format!("archive verify --full --point {}", oldest["number"]));
+    // Waits until the cluster has adopted the new URL.
+    output(cluster, "archive flush");
     output(cluster, &format!("topic restore tiered --as restored --at {time}"));
     assert_tiered_records(cluster, "restored");
+    output(cluster, "archive flush");
+    output(cluster, "archive verify --full");
     output(cluster, "schedule run nightly");
     assert_eq!(output(cluster, "queue receive jobs -g render --ack -n 3"), "urgent\nscheduled\nroutine\n");
 }

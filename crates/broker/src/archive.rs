@@ -3,21 +3,31 @@
 //! | module | runs on | task |
 //! | --- | --- | --- |
 //! | `point`, `piece`, `state` | | the formats in the bucket and in the controller's settings |
-//! | `sealing` | a partition's leader | uploads records as remote chunks |
+//! | `identity` | every node | checks that its bucket is the cluster's archive |
+//! | `adoption` | the controller's leader | makes a bucket the cluster's archive |
+//! | `sealing`, `merging` | a partition's leader | upload records as remote chunks, and combine small ones |
 //! | `tiering` | a partition's leader | schedules that, and applies the local retention |
 //! | `cut` | every node | records all positions at one instant |
 //! | `upload` | every node | uploads the entries up to those positions |
 //! | `rounds` | the controller's leader | writes a restore point per interval |
-//! | `sweep` | the controller's leader | deletes expired objects |
+//! | `flush` | any node | requests a restore point now |
+//! | `retention`, `sweep` | the controller's leader | decide which points expire, and delete their objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
+//! | `findings` | the controller's leader | stores the damage that was found, and verifies points regularly |
 
+pub(crate) mod adoption;
 pub(crate) mod cut;
 mod error;
+pub(crate) mod findings;
+pub(crate) mod flush;
+pub(crate) mod identity;
+mod merging;
 mod piece;
 mod point;
 mod replay;
 pub mod restore;
-pub(crate) mod rounds;
+pub(crate) mod retention;
+mod rounds;
 mod sealing;
 pub(crate) mod state;
 pub(crate) mod status;
@@ -33,23 +43,32 @@ pub use verify::VerifyPage;
 
 use crate::core::Core;
 use crate::core::control::{self, ControlComponent};
-use crate::core::objects::Objects;
+use crate::core::objects::{Budget, Objects};
 use crate::fetch::Reader;
 use crate::forward::{Handler, RequestError};
 use crate::membership::MembershipManager;
-use flotilla_types::{ChunkId, FeatureLevel, ShardId};
+use flotilla_types::{ChunkId, FeatureLevel, Monotonic, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// The downloaded bytes that the verifications and restores of a running node have in memory.
+pub const VERIFY_BYTES: u64 = 16 << 20;
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Archiver>] = &[
     Handler::of::<cut::HoldApplies>(),
     Handler::of::<cut::ReleaseApplies>(),
     Handler::of::<upload::UploadShards>(),
-    Handler::of::<rounds::RequestPoint>(),
+    Handler::of::<flush::RequestPoint>(),
+    Handler::of::<identity::FindObjects>(),
+    Handler::of::<adoption::AdoptArchive>(),
+    Handler::of::<adoption::FindAbsentChunk>(),
+    Handler::of::<findings::RecordFindings>(),
+    Handler::of::<retention::ReleasePoint>(),
     Handler::of::<sweep::CompareChunks>(),
     Handler::of::<restore::topic::CreateRestoredTopic>(),
     Handler::of::<restore::topic::RestoreOffsets>(),
@@ -66,6 +85,8 @@ pub(crate) struct Archiver {
     point_requested: Notify,
     /// The number of the point that this node writes now, or 0.
     writing: AtomicU64,
+    /// The number of the point that this node verifies now, or 0. It does not expire meanwhile.
+    verifying: AtomicU64,
     /// The highest number that a request waits for. Rounds follow each other at once until it is written.
     awaited: AtomicU64,
     /// The controller's term in which this node last wrote a point, or 0.
@@ -74,8 +95,15 @@ pub(crate) struct Archiver {
     uploaded: Mutex<BTreeMap<ShardId, BTreeSet<ChunkId>>>,
     /// Held while points expire, and while a restore selects one.
     expiry: tokio::sync::Mutex<()>,
-    /// Held while the recorded progress is changed.
-    progress_turn: tokio::sync::Mutex<()>,
+    /// Held while a setting is read and changed.
+    settings_turn: tokio::sync::Mutex<()>,
+    /// When this node last found no restore point of another cluster.
+    history_checked_at: Mutex<Option<Monotonic>>,
+    /// How long the nodes took to confirm the last hold. Zero if one did not respond.
+    hold_latency: Mutex<Duration>,
+    /// The findings that the controller's leader has not stored yet, because it is unavailable or of release 0.2.0.
+    unstored: Mutex<Vec<findings::Finding>>,
+    budget: Budget,
 }
 
 impl ControlComponent for Archiver {
@@ -93,11 +121,16 @@ impl Archiver {
             round: Mutex::default(),
             point_requested: Notify::new(),
             writing: AtomicU64::new(0),
+            verifying: AtomicU64::new(0),
             awaited: AtomicU64::new(0),
             written_in: AtomicU64::new(0),
             uploaded: Mutex::default(),
             expiry: tokio::sync::Mutex::new(()),
-            progress_turn: tokio::sync::Mutex::new(()),
+            settings_turn: tokio::sync::Mutex::new(()),
+            history_checked_at: Mutex::default(),
+            hold_latency: Mutex::default(),
+            unstored: Mutex::default(),
+            budget: Budget::new(VERIFY_BYTES),
         }
     }
 
@@ -112,6 +145,9 @@ impl Archiver {
             Box::pin(self.run_tiering()),
             Box::pin(self.run_rounds()),
             Box::pin(self.run_sweeps()),
+            Box::pin(self.run_verification()),
+            Box::pin(self.run_reports()),
+            Box::pin(self.run_identity_checks()),
             Box::pin(self.run_seeding()),
             Box::pin(self.run_replication()),
             Box::pin(self.run_gauges()),
@@ -123,7 +159,8 @@ impl Archiver {
         self.core.objects.as_ref().ok_or(Error::NotConfigured(self.core.info.id))
     }
 
-    /// This node's bucket, if it is the one that the controller has recorded.
+    /// This node's bucket, if its URL is the one that the controller has recorded. A change of the bucket also requires
+    /// [`Self::confirmed_objects`].
     fn cluster_objects(&self) -> Result<&Objects, Error> {
         let objects = self.objects()?;
         self.core.require_level(FeatureLevel::V0_2).map_err(control::Error::remote)?;
@@ -135,7 +172,11 @@ impl Archiver {
         }
     }
 
-    /// Publishes or clears a shard's problem, and logs a change.
+    fn archive<'a>(&'a self, objects: &'a Objects) -> replay::Archive<'a> {
+        replay::Archive { objects, pool: &self.core.pool, budget: &self.budget }
+    }
+
+    /// Publishes or clears a shard's problem, and logs a change. The controller's shard stands for the whole node.
     fn set_problem(&self, shard: ShardId, problem: Option<String>) {
         let mut problems = self.core.notices.archive_problems.lock();
         match problem {

@@ -188,6 +188,10 @@ impl Broker {
         tracing::info!(node = %self.core.info.id, "draining");
         self.core.draining.send_replace(true);
         self.drain().await;
+        // In a larger cluster, the other nodes write the next point.
+        if self.core.routes().nodes.len() == 1 {
+            self.archiver.flush_before("the shutdown", self.core.config.drain_timeout).await;
+        }
         self.tasks.lock().abort_all();
         if let Ok(serving) = self.core.serving() {
             serving.host.shutdown().await;

@@ -82,6 +82,8 @@ struct Reading {
     sources: (bool, bool),
     /// Whether the read ended in a long range without visible records.
     is_skipping: bool,
+    /// Whether the last read ended at a range that is being downloaded from the archive.
+    is_downloading: bool,
     /// The format that the client reads.
     format: BatchFormat,
 }
@@ -110,7 +112,7 @@ pub(crate) struct Reader {
     pub deliveries: Arc<Deliveries>,
     pub ahead: Arc<Ahead>,
     source: Arc<dyn BatchSource>,
-    remote: remote::Cache,
+    remote: Arc<remote::Downloads>,
 }
 
 impl Deref for Reader {
@@ -124,12 +126,12 @@ impl Deref for Reader {
 impl Reader {
     pub fn new(core: Arc<Core>, tail: Arc<Tail>, deliveries: Arc<Deliveries>) -> Self {
         Self {
+            remote: remote::Downloads::new(core.config.archive.cache_bytes.0),
             core,
             tail,
             deliveries,
             ahead: Arc::default(),
             source: Arc::new(raft_log::RaftLog),
-            remote: remote::Cache::default(),
         }
     }
 
@@ -167,7 +169,7 @@ impl Reader {
         let mut waited = false;
         let mut waited_for = Duration::ZERO;
         loop {
-            let draining = self.is_draining();
+            let (draining, downloads) = (self.is_draining(), self.remote.completions());
             for index in (first..count).chain(0..first) {
                 let (asked, answer, slot) =
                     (&request.partitions[index], &mut answers[index], &mut readings[index]);
@@ -189,6 +191,9 @@ impl Reader {
             // Without a partition there is nothing to wait for.
             let failed = answers.is_empty()
                 || answers.iter().any(|answer| answer.error.is_some() || answer.diverging_offset.is_some());
+            let is_downloading = readings.iter().flatten().any(|reading| reading.is_downloading);
+            let wait =
+                if is_downloading { wait.max(context.remaining(begun, remote::DOWNLOAD_WAIT)) } else { wait };
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             let is_enough = bytes >= request.min_bytes.max(1) || (bytes > 0 && is_full(&answers, &readings));
             if failed
@@ -204,14 +209,19 @@ impl Reader {
                 waited = true;
             }
             let before = self.clock.monotonic();
-            self.wait_for_news(&mut readings, left).await;
+            tokio::select! {
+                biased;
+                () = self.wait_for_news(&mut readings, left) => {}
+                () = self.remote.wait(downloads), if is_downloading => {}
+            }
             waited_for += self.clock.monotonic().since(before);
         }
         for ((asked, answer), reading) in request.partitions.iter().zip(&mut answers).zip(&readings) {
-            if let Some(reading) = reading
-                && let Err(error) = self.limit_skip(reading, asked, answer).await
-            {
+            let Some(reading) = reading else { continue };
+            if let Err(error) = self.limit_skip(reading, asked, answer).await {
                 answer.error = Some(error.describe());
+            } else if reading.is_downloading && bytes == 0 && answer.next_offset == asked.offset {
+                answer.error = Some(Error::Downloading { at: asked.offset }.describe());
             }
         }
         let took = self.clock.monotonic().since(begun);
@@ -343,6 +353,7 @@ impl Reader {
             bytes: 0,
             sources: (false, false),
             is_skipping: false,
+            is_downloading: false,
             format,
         }))
     }
@@ -378,7 +389,7 @@ impl Reader {
         let now = *reading.progress.borrow_and_update();
         answer.see(&now);
         let bound = bound(request.isolation, &now);
-        reading.bound = bound;
+        (reading.bound, reading.is_downloading) = (bound, false);
         if answer.next_offset < now.log_start {
             if !answer.batches.is_empty() {
                 return Ok(0); // what was read before the trim is handed out first
@@ -402,7 +413,13 @@ impl Reader {
                 Some(_) if round > 0 => ReadRequest { room: filter::PAGE_BYTES, one_fits: true, ..range },
                 _ => range,
             };
-            let mut page = self.read_visible(reading, to_read, request.isolation).await?;
+            let mut page = match self.read_visible(reading, to_read, request.isolation).await {
+                Err(Error::Downloading { .. }) => {
+                    reading.is_downloading = true;
+                    return Ok(read);
+                }
+                page => page?,
+            };
             let unfiltered_end = page.end;
             if page.sealed_end > range.from && chunks::compacted_end(&reading.shard) > range.from {
                 // A pass may have started since `now`, and used later records.

@@ -526,6 +526,8 @@ mod tests {
             past_retention: Vec::new(),
             unconfirmed_retention: None,
             archive_url: None,
+            archive_retention_ms: None,
+            remote_topics: BTreeSet::new(),
             archive_problems: BTreeMap::new(),
             version: String::new(),
             incomplete: BTreeSet::new(),

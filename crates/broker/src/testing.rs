@@ -12,7 +12,7 @@ mod start;
 mod unchecked;
 
 pub use crate::access::quotas::Used;
-pub use archive::{copy_bucket, restore_store};
+pub use archive::{copy_bucket, restore_into, restore_store};
 pub use cluster::{Cluster, Script};
 pub use start::Setup;
 pub use unchecked::append_unchecked;

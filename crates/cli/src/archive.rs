@@ -3,6 +3,7 @@
 pub(crate) mod restore;
 
 use crate::args::OutputArgument;
+use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Printer, Shape, timestamp};
 use crate::progress::EVERY;
@@ -16,6 +17,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// `flush` fails after this many failed attempts of the cluster, which take about 30 seconds.
+const ATTEMPTS_MAX: u32 = 5;
 
 /// `flotilla archive`.
 #[derive(Debug, Subcommand)]
@@ -44,7 +47,7 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
-    /// Check that a restore point can be restored
+    /// Check that a restore point can be restored, and start the repair of any damage
     Verify {
         /// Number of the restore point [default: the newest]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -57,6 +60,25 @@ pub enum Command {
     },
     /// Make a restored cluster or topic writable, and resume its retention
     Finish(restore::FinishArguments),
+    /// Continue with a bucket that has lost the cluster's last objects, or that a copy of the cluster has used
+    Adopt {
+        /// Do not prompt for confirmation
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
+    /// Let a restore point from before a forced recovery expire
+    Release {
+        /// Number of the held restore point
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        point: u64,
+        /// Do not prompt for confirmation
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
 }
 
 pub(crate) const STATUS: Shape = Shape {
@@ -71,6 +93,13 @@ pub(crate) const STATUS: Shape = Shape {
         Column::wide("last_point.time", "time of that point"),
         Column::wide("problems", "what prevents archiving, deleting or restoring"),
         Column::wide("restores", "unfinished restores, with the fields of `archive finish`"),
+        Column::new(
+            "last_verified.number",
+            "number of the newest complete point in which no damage was found",
+        ),
+        Column::new("verified_age", "age of that point"),
+        Column::wide("held_points", "points from before a forced recovery, which do not expire"),
+        Column::wide("warnings", "differences from the configuration that do not degrade health"),
     ],
 };
 
@@ -83,6 +112,8 @@ pub(crate) const POINT: Shape = Shape {
         Column::new("partition_count", "number of their partitions"),
         Column::new("partial_shards", "number of shards that are absent or outdated; 0 in a complete point"),
         Column::wide("problems", "the first of those shards, each with the reason"),
+        Column::new("topic_id", "with --topic, its id; a recreated topic has another one"),
+        Column::new("topic_offset_count", "with --topic, the number of its offsets"),
     ],
 };
 
@@ -103,7 +134,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Status { output } => {
             let printer = output.printer(&STATUS)?;
-            print_status(printer, &session.client().await?.admin().archive_status().await?)
+            print_status(session, printer, &session.client().await?.admin().archive_status().await?)
         }
         Command::List { topic, at, num, output } => {
             let (printer, at) = (output.printer(&POINT)?, parse_at(session, at.as_deref())?);
@@ -116,10 +147,34 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             verify(session, output.printer(&VERIFIED)?, point, full).await
         }
         Command::Finish(arguments) => restore::finish(session, arguments).await,
+        Command::Adopt { yes, output } => {
+            let (printer, admin) = (output.printer(&POINT)?, session.client().await?.admin());
+            if admin.archive_status().await?.url.is_some() {
+                confirm(
+                    "accept the loss of what the bucket lacks, and let the objects of any copy of this cluster expire",
+                    yes,
+                )?;
+            }
+            admin.adopt_archive().await?;
+            flush(session, printer).await
+        }
+        Command::Release { point, yes, output } => {
+            let (printer, admin) = (output.printer(&STATUS)?, session.client().await?.admin());
+            if admin.archive_status().await?.held_points.contains(&point) {
+                confirm(
+                    &format!("let restore point {point} expire, with the records that the recovery has lost"),
+                    yes,
+                )?;
+            }
+            admin.release_restore_point(point).await?;
+            print_status(session, printer, &admin.archive_status().await?)
+        }
     }
 }
 
-fn print_status(printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> {
+fn print_status(session: &Session, printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> {
+    let age =
+        |time: TimestampMs| Duration::from_millis(session.clock.wall().saturating_sub(time).max(0) as u64);
     printer.one(json!({
         "url": status.url,
         "interval": status.url.as_ref().map(|_| duration::format(status.interval)),
@@ -128,12 +183,16 @@ fn print_status(printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> 
         "last_point": status.last_point.as_ref().map(point_row),
         "problems": status.problems,
         "restores": status.restores.iter().map(restore::status_row).collect::<Vec<_>>(),
+        "last_verified": status.last_verified.as_ref().map(point_row),
+        "verified_age": status.last_verified.as_ref().and_then(|point| point.time).map(age).map(duration::format_age),
+        "held_points": status.held_points,
+        "warnings": status.warnings,
     }))?;
     if printer.format == Output::Table {
         if status.url.is_none() {
             eprintln!("the cluster has no archive; set archive.url on every node");
         }
-        status.problems.iter().for_each(|problem| warn(problem));
+        status.problems.iter().chain(&status.warnings).for_each(|problem| warn(problem));
         for unfinished in &status.restores {
             eprintln!(
                 "{}; {}",
@@ -148,10 +207,21 @@ fn print_status(printer: Printer, status: &ArchiveStatus) -> Result<(), Failed> 
 async fn flush(session: &Session, printer: Printer) -> Result<(), Failed> {
     let admin = session.client().await?.admin();
     let (number, mut reporter) = (admin.flush_archive().await?, Reporter::new(session));
+    let mut failed_before = u32::MAX;
     loop {
         let status = admin.archive_status().await?;
         if let Some(point) = status.last_complete.filter(|point| point.number >= number) {
+            reporter.warn(&status.problems);
             return printer.one(point_row(&point));
+        }
+        failed_before = failed_before.min(status.failed_attempts);
+        if status.failed_attempts - failed_before >= ATTEMPTS_MAX {
+            reporter.warn(&status.problems);
+            let failed = Failed::Unhealthy(format!(
+                "{ATTEMPTS_MAX} attempts to write a complete restore point have failed"
+            ));
+            return Err(failed
+                .hinted("the cluster keeps trying; `flotilla archive status` shows the cause".to_owned()));
         }
         reporter.report(
             &format!("waiting for a complete restore point from number {number} on"),
@@ -185,7 +255,7 @@ async fn verify(session: &Session, printer: Printer, point: Option<u64>, full: b
         (0, partial) => format!("is partial: it lacks the state of {}", counted(partial, "shard")),
         (damaged, _) => format!("has {}", counted(damaged, "missing or corrupt object")),
     };
-    let hint = "`flotilla archive list` shows the other points, and --point selects one";
+    let hint = "`flotilla archive status` shows what is not repaired yet, and `flotilla archive list` the other points";
     Err(Failed::Unhealthy(format!("restore point {} {why}", report.point.number)).hinted(hint.to_owned()))
 }
 
@@ -197,6 +267,8 @@ fn point_row(point: &RestorePoint) -> Value {
         "partition_count": point.partition_count,
         "partial_shards": point.partial_shards,
         "problems": point.problems,
+        "topic_id": point.topic_id,
+        "topic_offset_count": point.topic_offset_count,
     })
 }
 
@@ -226,7 +298,12 @@ impl<'a> Reporter<'a> {
         if self.session.shows_progress() {
             eprintln!("{progress}");
         }
+        self.shown_at = now;
+        self.warn(problems);
+    }
+
+    fn warn(&mut self, problems: &[String]) {
         problems.iter().filter(|&problem| !self.problems.contains(problem)).for_each(|problem| warn(problem));
-        (self.shown_at, self.problems) = (now, problems.to_vec());
+        self.problems = problems.to_vec();
     }
 }

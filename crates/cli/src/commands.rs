@@ -127,6 +127,7 @@ impl Command {
                 | Self::Node(node::Command::Drain { .. } | node::Command::Remove { .. })
                 | Self::Archive(
                     archive::Command::Flush { .. }
+                        | archive::Command::Adopt { .. }
                         | archive::Command::Verify { .. }
                         | archive::Command::Finish(_)
                 )

@@ -1,8 +1,11 @@
 //! The output row of a partition, which `flotilla topic` and `flotilla cluster` share.
 
 use crate::output::{Column, Shape};
-use flotilla_client::admin::PartitionState;
+use flotilla_client::admin::{PartitionState, TopicDescription};
 use serde_json::{Value, json};
+
+/// The most partitions that a note names.
+const NAMED_MAX: usize = 8;
 
 pub(crate) const PARTITION: Shape = Shape {
     what: "a partition",
@@ -20,6 +23,30 @@ pub(crate) const PARTITION: Shape = Shape {
         Column::wide("size_bytes", "size of the retained records"),
     ],
 };
+
+/// A partition with records that are only in the archive also has `remote_end_offset`.
+pub(crate) fn described_rows(described: &TopicDescription) -> Vec<Value> {
+    let row = |state: &PartitionState| {
+        let mut row = partition_row(state);
+        if let Some(end) = described.remote_ends.get(&state.partition) {
+            row["remote_end_offset"] = json!(end);
+        }
+        row
+    };
+    described.topic.partitions.iter().map(row).collect()
+}
+
+pub(crate) fn remote_note(described: &TopicDescription) -> Option<String> {
+    let ends = &described.remote_ends;
+    let named: Vec<String> = ends
+        .iter()
+        .take(NAMED_MAX)
+        .map(|(partition, end)| format!("{end} in partition {partition}"))
+        .collect();
+    let more = if ends.len() > NAMED_MAX { "; -o json shows all partitions" } else { "" };
+    (!named.is_empty())
+        .then(|| format!("only the archive has the records before offset {}{more}", named.join(", ")))
+}
 
 pub(crate) fn partition_row(partition: &PartitionState) -> Value {
     let replicas: Vec<Value> = partition

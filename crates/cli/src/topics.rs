@@ -8,8 +8,8 @@ use crate::args::{OutputArgument, pair, partition_count, replication_factor};
 use crate::confirm::{confirm, confirm_unchanged, outdated};
 use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
-use crate::output::{Column, Printer, Shape};
-use crate::partitions::{PARTITION, partition_row};
+use crate::output::{Column, Output, Printer, Shape};
+use crate::partitions::{PARTITION, described_rows, remote_note};
 use crate::schema::default_message;
 use crate::session::Session;
 use crate::warnings;
@@ -236,12 +236,17 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Describe { topic, partitions, output, .. } => {
             let printer = output.printer(if partitions { &PARTITION } else { &TOPIC })?;
             let described = session.client().await?.admin().describe_topic(&topic).await?;
-            let topic = &described.topic;
+            let rows = described_rows(&described);
+            if printer.format == Output::Table
+                && let Some(note) = remote_note(&described)
+            {
+                eprintln!("{note}");
+            }
             if partitions {
-                return printer.list(topic.partitions.iter().map(partition_row).collect());
+                return printer.list(rows);
             }
             let mut row = topic_row(&described);
-            row["partitions"] = topic.partitions.iter().map(partition_row).collect();
+            row["partitions"] = rows.into();
             printer.one(row)
         }
         Command::Compact(arguments) => compaction::run(session, arguments).await,

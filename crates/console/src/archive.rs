@@ -31,6 +31,9 @@ async fn show(request: &Request) -> Result<Response, Error> {
         @if !status.problems.is_empty() {
             (ui::notice(Tone::Warning, "Problems", html! { @for problem in &status.problems { p { (ui::text(problem)) } } }))
         }
+        @if !status.warnings.is_empty() {
+            (ui::notice(Tone::Warning, "Warnings", html! { @for warning in &status.warnings { p { (ui::text(warning)) } } }))
+        }
         (ui::panel("Status", summary(&status, request.clock.wall())).footer(ui::command("flotilla archive status")))
         @if !status.restores.is_empty() {
             (ui::panel("Unfinished restores", restores(&status.restores)).note("Restored data is read-only"))
@@ -47,14 +50,15 @@ fn summary(status: &ArchiveStatus, now: TimestampMs) -> Markup {
         let remedy = html! { "Set " code { "archive.url" } " on every node to back up the cluster." };
         return ui::empty("No archive is configured", remedy);
     };
-    let last = status.last_complete.as_ref().map_or_else(ui::missing, |point| {
+    let with_age = |point: &PointSummary| {
         let age = Duration::from_millis(now.saturating_sub(point.time).max(0) as u64);
         let label = format!("{} ago", duration::format_age(age));
         html! { (point.number) ", " (ui::time(&rfc3339(point.time), &label)) }
-    });
+    };
     ui::properties(html! {
         (ui::property("Location", ui::text(url)))
-        (ui::property("Last complete restore point", last))
+        (ui::property("Last complete restore point", status.last_complete.as_ref().map_or_else(ui::missing, with_age)))
+        (ui::property("Last verified restore point", status.last_verified.as_ref().map_or_else(ui::missing, with_age)))
         (ui::property("Interval", duration::format(status.interval)))
         (ui::property("Retention", duration::format(status.retention)))
     })

@@ -26,6 +26,8 @@ pub(crate) struct Changes<'a> {
     context: Context,
     deadline: Monotonic,
     is_applied: bool,
+    /// Whether a restore point was requested for the deletions.
+    is_backed_up: bool,
     /// The topics that have new partitions.
     grown: Vec<TopicName>,
 }
@@ -41,6 +43,7 @@ impl<'a> Changes<'a> {
             context,
             deadline: now.plus(timeout),
             is_applied: false,
+            is_backed_up: false,
             grown: Vec::new(),
         }
     }
@@ -52,6 +55,13 @@ impl<'a> Changes<'a> {
             return Err(failure(Failure::new(Reason::RequestTimedOut, message), Code::InvalidRequest));
         }
         Ok(&self.context)
+    }
+
+    /// Waits for one restore point for all deletions of the request.
+    pub async fn back_up(&mut self, topic: &TopicName) {
+        let context = Context { deadline: Some(self.deadline), ..self.context.clone() };
+        self.is_backed_up =
+            self.is_backed_up || self.service.broker.back_up_before_deletion(&context, topic).await;
     }
 
     /// Records a change of the metadata, and the topic to which it added partitions.

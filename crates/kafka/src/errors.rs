@@ -95,6 +95,10 @@ impl Scope {
                 | R::CoordinatorLoading
                 | R::NotCoordinator,
             ) => Code::NotEnoughReplicas,
+            // Producers retry until the restore is finished.
+            (_, R::InvalidArgument) if failure.metadata.iter().any(|(key, _)| *key == "read_only") => {
+                Code::NotEnoughReplicas
+            }
             (_, R::BatchTooLarge) => Code::MessageTooLarge,
             (_, R::InvalidArgument | R::InvalidRecord | R::AlreadyExists) => Code::InvalidRecord,
             (_, R::UnsupportedVersion) => Code::UnsupportedForMessageFormat,

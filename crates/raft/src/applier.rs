@@ -209,7 +209,7 @@ impl Applier {
 
 /// Keeps only the last write of each row, in key order. Every entry rewrites its shard's position and head, and the store
 /// writes a change set atomically.
-fn remove_superseded(writes: &mut Vec<StateWrite>) {
+pub(crate) fn remove_superseded(writes: &mut Vec<StateWrite>) {
     // The sort is stable, so the newest write of each key comes first.
     writes.reverse();
     writes.sort_by(|a, b| a.key.cmp(&b.key));

@@ -8,7 +8,7 @@ use crate::log_store::row_of;
 use crate::shard::Shard;
 use bytes::Bytes;
 use flotilla_store::{LogRow, ReadError};
-use flotilla_types::{Chunk, LogId, LogIndex, ReplicaId, ShardId, Term};
+use flotilla_types::{Chunk, LogId, LogIndex, Offset, ReplicaId, ShardId, Term};
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::sync::atomic::Ordering::SeqCst;
@@ -78,6 +78,8 @@ pub struct Position {
     /// See [`flotilla_machine::Shard::base_checkpoint`].
     pub base: Option<LogIndex>,
     pub local_chunks: Vec<Chunk>,
+    /// The log start and the next offset of a partition.
+    pub offsets: Option<(Offset, Offset)>,
 }
 
 impl Host {
@@ -126,6 +128,7 @@ impl Shard {
                 chain: state.chain(),
                 base: state.base_checkpoint(),
                 local_chunks: chunks.copied().collect(),
+                offsets: state.partition().map(|partition| (partition.log_start(), partition.next_offset())),
             })
         })
     }

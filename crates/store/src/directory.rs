@@ -46,7 +46,8 @@ pub(crate) const STORE_FILES: [&str; 14] = [
     "identity",
 ];
 /// The files that stay when the store is replaced. A new file system has a `lost+found`.
-const DISK_FILES: [&str; 6] = ["lock", "healing", "heal-cooldown", "restoring", "ballast", "lost+found"];
+const DISK_FILES: [&str; 7] =
+    ["lock", "healing", "heal-cooldown", "restoring", "restored", "ballast", "lost+found"];
 
 /// The directory, locked.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ pub use build::Builder;
 pub use frame::Batches;
 pub use index::{Block, Index};
 
-use crate::offset::{Offset, Term};
+use crate::offset::{LogIndex, Offset, Term};
 use crate::stored::{BatchError, StoredBatch};
 use crate::time::TimestampMs;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,16 @@ pub struct ChunkId {
     pub term: Term,
     /// Increases within a term.
     pub number: u64,
+}
+
+impl ChunkId {
+    const NUMBERS_PER_PASS: u64 = 1_000_000;
+
+    /// The first id of the pass that starts with the checkpoint at `index`. All chunks of earlier entries have lower ids, so
+    /// none is reused after a restart.
+    pub const fn first_of_pass(term: Term, index: LogIndex) -> Self {
+        Self { term, number: index.get().saturating_mul(Self::NUMBERS_PER_PASS) }
+    }
 }
 
 impl std::fmt::Display for ChunkId {

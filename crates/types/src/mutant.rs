@@ -82,6 +82,8 @@ mutants! {
     RecoveryIgnoresMarkers = "recovery_ignores_markers": "a forced recovery aborts a transaction that a survivor has committed",
     RecoveryKeepsOffsets = "recovery_keeps_offsets": "a group's offset stays beyond the end of a recovered partition",
     CutWithoutHold = "cut_without_hold": "the nodes record their positions for a restore point at different times",
+    ReleaseUnverified = "release_unverified": "records leave the log although their remote chunk was not read back",
+    FindingsIgnored = "findings_ignored": "the damage that a verification of the archive finds is not stored",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

@@ -42,6 +42,8 @@ pub struct PartitionState {
     pub size_bytes: u64,
     /// The compacted range, if there is one.
     pub compaction: Option<Compacted>,
+    /// The offset after the last record that is only in the archive.
+    pub remote_end: Option<Offset>,
     /// Whether the leader (or a replica) answered; if not, offsets and lags are 0.
     pub known: bool,
 }
@@ -338,6 +340,7 @@ fn unknown_state(topic: &TopicName, partition: PartitionId, placed: &PartitionRo
         high_watermark: Offset(0),
         size_bytes: 0,
         compaction: None,
+        remote_end: None,
         known: false,
     }
 }
@@ -385,6 +388,7 @@ impl StateDto {
             high_watermark: self.high_watermark,
             size_bytes: self.size_bytes,
             compaction: self.compaction,
+            remote_end: self.remote_end,
             known: true,
         }
     }

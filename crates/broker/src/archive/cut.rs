@@ -2,12 +2,13 @@
 //!
 //! All nodes stop applying entries. Only when all have confirmed that, each notes its positions and continues.
 
-use super::point::PointTopic;
+use super::point::{PointTopic, ShardBackup};
+use super::state::TopicRestore;
 use super::{Archiver, Error};
 use crate::core::control;
 use crate::forward::{RequestError, Wire, declare_request};
 use flotilla_raft::cut::{Position, PurgePin};
-use flotilla_types::{LogId, Monotonic, Mutant, NodeId, ReplicaId, ShardId, Term, planted};
+use flotilla_types::{LogId, Monotonic, Mutant, NodeId, ReplicaId, ShardId, Term, TopicId, planted};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -16,6 +17,8 @@ use std::time::Duration;
 /// A node ends a hold itself after this time. It doubles with each attempt.
 const HOLD_LIMIT_MIN: Duration = Duration::from_millis(100);
 const HOLD_LIMIT_MAX: Duration = Duration::from_secs(2);
+/// The first limit of a cut is this multiple of the time that the last hold took to confirm.
+const LATENCIES_PER_LIMIT: u32 = 4;
 /// How long a node keeps its part of a cut if no upload follows.
 const UPLOAD_START_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -72,7 +75,8 @@ pub(super) struct Cut {
 
 impl Archiver {
     pub(super) async fn cut(&self) -> Result<Cut, Error> {
-        let mut limit = HOLD_LIMIT_MIN;
+        let mut limit =
+            (*self.hold_latency.lock() * LATENCIES_PER_LIMIT).clamp(HOLD_LIMIT_MIN, HOLD_LIMIT_MAX);
         loop {
             if let Some(cut) = self.attempt_cut(limit).await? {
                 return Ok(cut);
@@ -86,11 +90,16 @@ impl Archiver {
         }
     }
 
-    /// Returns `None` if a later attempt may succeed. With the longest limit, slow nodes count as offline.
+    /// Returns `None` if a later attempt may succeed. Slow nodes count as offline if no shard needs them, or with the longest
+    /// limit.
     async fn attempt_cut(&self, limit: Duration) -> Result<Option<Cut>, Error> {
         let (core, token) = (&self.core, NonZeroU64::MIN.saturating_add(self.core.random.bits()));
         let hold = HoldApplies { token, limit_ms: limit.as_millis() as u64 };
+        let started = core.clock.monotonic();
         let (held, slow) = core.gather_all(self, limit / 2, hold.clone()).await.partial();
+        let latency = core.clock.monotonic().since(started);
+        *self.hold_latency.lock() =
+            if slow.is_empty() || latency < limit / 2 { latency } else { Duration::ZERO };
         let inventory = core.shard(ShardId::CONTROLLER).and_then(|shard| shard.read(inventory));
         let mut releases = Vec::new();
         for node in held.keys() {
@@ -102,9 +111,13 @@ impl Archiver {
         let (released, _) = core.gather(self, HOLD_LIMIT_MAX, releases).await.partial();
         let positions: BTreeMap<NodeId, Vec<Reported>> =
             released.into_iter().filter_map(|(node, positions)| Some((node, positions?))).collect();
-        let is_slow = positions.len() < held.len() || slow.keys().any(|node| self.is_responsive(*node));
-        let cut = inventory.and_then(|known| Cut::new(token, known, &positions));
-        Ok(cut.filter(|cut| limit >= HOLD_LIMIT_MAX || !(is_slow || self.lacks_new_partition(cut))))
+        let Some(mut cut) = inventory.and_then(|known| Cut::new(token, known, &positions)) else {
+            return Ok(None);
+        };
+        // The request to upload ends a slow node's part of the round.
+        cut.nodes.extend(held.keys().chain(slow.keys().filter(|node| self.is_responsive(**node))));
+        let needs_slow_node = cut.nodes.len() > positions.len() && cut.sources.values().any(Result::is_err);
+        Ok((limit >= HOLD_LIMIT_MAX || !(needs_slow_node || self.lacks_new_partition(&cut))).then_some(cut))
     }
 
     /// Whether a partition has no position because its replicas are still starting.
@@ -114,7 +127,8 @@ impl Archiver {
         cut.topics.iter().filter(|topic| topic.partitions.iter().any(lacks_position)).any(|topic| {
             // The routes follow the controller's state with a short delay.
             routes.topics.get(&topic.name).filter(|route| route.id == topic.id).is_none_or(|route| {
-                Duration::from_millis(now.abs_diff(route.created_at)) < self.core.config.create_wait
+                !route.is_restoring
+                    && Duration::from_millis(now.abs_diff(route.created_at)) < self.core.config.create_wait
             })
         })
     }
@@ -141,7 +155,7 @@ impl Archiver {
     }
 
     /// A frozen or quarantined node would otherwise cause the longest hold in every round.
-    fn is_responsive(&self, node: NodeId) -> bool {
+    pub(super) fn is_responsive(&self, node: NodeId) -> bool {
         let contact = self.core.serving().ok().and_then(|serving| serving.host.last_contact(node));
         self.core.is_online(node) && contact.is_some_and(|silence| silence < HOLD_LIMIT_MAX)
     }
@@ -190,6 +204,24 @@ fn inventory(state: &flotilla_machine::Shard) -> Option<Inventory> {
 }
 
 impl Cut {
+    /// Omits the restored topics that are still loading. Their records are in the point from which they load.
+    pub fn exclude_loading(
+        &mut self,
+        restores: &BTreeMap<TopicId, TopicRestore>,
+        earlier: &BTreeMap<ShardId, ShardBackup>,
+    ) {
+        for topic in self.topics.iter_mut().filter(|topic| restores.contains_key(&topic.id)) {
+            let is_loading =
+                |shard| self.sources.get(shard).is_some_and(Result::is_err) && !earlier.contains_key(shard);
+            if topic.partitions.iter().any(is_loading) {
+                topic.is_archived = false;
+                for shard in &topic.partitions {
+                    self.sources.remove(shard);
+                }
+            }
+        }
+    }
+
     /// `None` unless the inventory is that of the controller's position.
     fn new(
         token: NonZeroU64,

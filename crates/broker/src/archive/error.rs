@@ -1,5 +1,6 @@
 //! Why an operation on the archive failed.
 
+use super::{piece, point};
 use crate::core::control;
 use crate::core::objects::TransferError;
 use crate::fetch;
@@ -29,6 +30,24 @@ pub enum Error {
         /// The controller's.
         recorded: Option<String>,
     },
+    /// The node's bucket has the cluster's URL, but not its objects.
+    #[error(
+        "{url} lacks the objects that the cluster wrote last, so nothing is uploaded, released or deleted there; mount the shared \
+         volume or correct archive.endpoint, or run `flotilla archive adopt` if the objects are lost"
+    )]
+    OtherBucket {
+        /// The node's URL.
+        url: String,
+    },
+    /// A copy of the cluster writes to the same directory.
+    #[error(
+        "another cluster with the same id, such as one started from a disk snapshot, has used {url}; stop it, and run \
+         `flotilla archive adopt` on the cluster that keeps the archive"
+    )]
+    OtherCluster {
+        /// The node's URL.
+        url: String,
+    },
     /// A request to the bucket failed, or an object is corrupt.
     #[error(transparent)]
     Bucket(#[from] BucketError),
@@ -40,6 +59,9 @@ pub enum Error {
         /// Names the object.
         error: BucketError,
     },
+    /// The entries of an earlier restore are not those of the point, as after a forced recovery of the source.
+    #[error("the stored entries have another history than the restore point")]
+    Diverged,
     /// A later build wrote the restore point.
     #[error(
         "restore point {point} requires feature level {level}, but this build supports {}; use a newer build",
@@ -106,6 +128,14 @@ impl Error {
     pub const fn is_loss(&self) -> bool {
         matches!(self, Self::Bucket(error) | Self::Part { error, .. } if error.is_loss())
     }
+
+    /// If a point or a pack is lost, the number of the point for which it was written.
+    pub(super) fn damaged_point(&self) -> Option<u64> {
+        let (Self::Bucket(error) | Self::Part { error, .. }) = self else { return None };
+        let directory = error.url.rsplit('/').nth(1)?;
+        point::number_in(&error.url)
+            .filter(|_| error.is_loss() && [point::DIRECTORY, piece::DIRECTORY].contains(&directory))
+    }
 }
 
 impl Describe for Error {
@@ -113,9 +143,11 @@ impl Describe for Error {
         let message = self.to_string();
         match self {
             Self::Control(error) => error.describe(),
-            Self::NotConfigured(_) | Self::OtherUrl { .. } | Self::Refused(_) => {
-                Failure::new(Reason::InvalidArgument, message)
-            }
+            Self::NotConfigured(_)
+            | Self::OtherUrl { .. }
+            | Self::OtherBucket { .. }
+            | Self::OtherCluster { .. }
+            | Self::Refused(_) => Failure::new(Reason::InvalidArgument, message),
             Self::NoPoint(_) => Failure::new(Reason::NotFound, message).with("resource", "restore_point"),
             Self::LevelTooHigh { .. } => Failure::new(Reason::UnsupportedVersion, message),
             Self::Bucket(error) | Self::Part { error, .. } => {
@@ -125,7 +157,7 @@ impl Describe for Error {
                     _ => failure.action(Action::Fail),
                 }
             }
-            Self::Failed(_) => {
+            Self::Failed(_) | Self::Diverged => {
                 Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
             }
         }

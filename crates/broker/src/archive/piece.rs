@@ -20,9 +20,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) const DIRECTORY: &str = "packs";
 const VERSION: u8 = 1;
+/// The bytes of a piece with a predecessor, up to the index of its first entry.
+const LINK_BYTES: u64 = 2 + 5 * 8 + 2 * 8;
 
 /// The name of a pack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct PackId {
     /// The point for which it was written.
     pub point: u64,
@@ -43,6 +45,14 @@ pub(crate) struct Location {
     pub bytes: u64,
     /// XXH3-64 of the piece.
     pub hash: u64,
+}
+
+impl Location {
+    fn decode(bytes: &mut Bytes) -> Option<Self> {
+        let mut field = || bytes.try_get_u64_le().ok();
+        let pack = PackId { point: field()?, id: field()? };
+        Some(Self { pack, position: field()?, bytes: field()?, hash: field()? })
+    }
 }
 
 /// What precedes the entries of a piece.
@@ -101,6 +111,26 @@ impl Piece {
         })
     }
 
+    /// The location of the predecessor, and the index of the first entry after it.
+    pub fn link(&self) -> Option<(Location, LogIndex)> {
+        let Start::After(previous) = self.start else { return None };
+        Some((previous, self.entries.first().map_or(LogIndex(u64::MAX), |first| first.id.index)))
+    }
+
+    /// Downloads only the [link](Self::link), which is therefore not verified.
+    pub async fn load_link(
+        objects: &Objects,
+        at: Location,
+    ) -> Result<Option<(Location, LogIndex)>, BucketError> {
+        let range = at.position..at.position.saturating_add(at.bytes.min(LINK_BYTES));
+        let mut bytes = objects.get(&at.pack.key(), Some(range)).await?;
+        if bytes.len() < LINK_BYTES as usize || bytes.split_to(2)[..] != [VERSION, 2] {
+            return Ok(None);
+        }
+        let (previous, _term) = (Location::decode(&mut bytes), bytes.get_u64_le());
+        Ok(previous.zip(Some(LogIndex(bytes.get_u64_le()))))
+    }
+
     fn decode(mut bytes: Bytes) -> Option<Self> {
         let take =
             |bytes: &mut Bytes, len: u32| (len as usize <= bytes.len()).then(|| bytes.split_to(len as usize));
@@ -110,11 +140,7 @@ impl Piece {
                 let len = bytes.try_get_u32_le().ok()?;
                 Start::Checkpoint(take(&mut bytes, len)?)
             }
-            (VERSION, 2) => {
-                let mut field = || bytes.try_get_u64_le().ok();
-                let pack = PackId { point: field()?, id: field()? };
-                Start::After(Location { pack, position: field()?, bytes: field()?, hash: field()? })
-            }
+            (VERSION, 2) => Start::After(Location::decode(&mut bytes)?),
             _ => return None,
         };
         let mut entries = Vec::new();

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use flotilla_store::bucket::Cause;
 use flotilla_store::{BucketError, PutMode};
 use flotilla_types::{
-    Compression, FeatureLevel, LogId, LogIndex, PartitionId, ShardId, TimestampMs, TopicId, TopicName,
-    compression,
+    ClusterId, Compression, FeatureLevel, LogId, LogIndex, Offset, PartitionId, ShardId, TimestampMs,
+    TopicId, TopicName, compression,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-const DIRECTORY: &str = "points";
+pub(super) const DIRECTORY: &str = "points";
 /// Twice the size of a point with the most partitions that a cluster can have.
 const DECODED_MAX_BYTES: usize = 256 << 20;
 /// A create-only PUT is not retried by the bucket, because a retry could conflict with the first attempt.
@@ -37,6 +37,15 @@ pub(super) struct Point {
     pub last_complete: Option<u64>,
     /// The last point of each topic that was deleted or excluded within the retention.
     pub removed: Vec<RemovedTopic>,
+    /// Random. The controller records it before the point is written. Absent in the points of release 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<u64>,
+    /// The cluster from which the writer was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<ClusterId>,
+    /// The backups with a lost piece, which a restore has removed from `shards`.
+    #[serde(skip)]
+    pub damaged: BTreeMap<ShardId, ShardBackup>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,10 +78,30 @@ pub(crate) struct ShardBackup {
     pub chain: u128,
     /// The newest piece.
     pub head: Location,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<Tail>,
+    /// The log start and the next offset of a partition. Absent in the points of release 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offsets: Option<(Offset, Offset)>,
+}
+
+/// The small pieces at the end of a chain, which a later upload replaces with one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tail {
+    /// The piece before them, and its last entry. `None` if they are the whole chain.
+    pub after: Option<(Location, LogIndex)>,
+    pub pieces: u32,
+}
+
+impl ShardBackup {
+    /// Whether the chain can have a piece that was written for this point.
+    pub fn spans(&self, point: u64) -> bool {
+        (self.first_point..=self.head.pack.point).contains(&point)
+    }
 }
 
 /// What an operator needs to select a restore point.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PointSummary {
     /// Increases with each point of a cluster.
     pub number: u64,
@@ -86,10 +115,21 @@ pub struct PointSummary {
     pub partial_shards: u32,
     /// The first of them, each with the reason.
     pub problems: Vec<String>,
+    /// The id of the topic for which the point was selected.
+    #[serde(skip)]
+    pub topic_id: Option<TopicId>,
+    /// The number of that topic's offsets, if the point records them.
+    #[serde(skip)]
+    pub topic_offsets: Option<u64>,
 }
 
 pub(super) fn key(number: u64) -> String {
     format!("{DIRECTORY}/{number:020}")
+}
+
+/// The number of the point for which a point, a pack or a list of garbage was written.
+pub(super) fn number_in(key: &str) -> Option<u64> {
+    key.rsplit('/').next()?.split('-').next()?.parse().ok()
 }
 
 /// The numbers of the stored points above `after`, in ascending order.
@@ -149,6 +189,17 @@ impl Point {
             return Err(corrupt(&format!("it has the number {}", point.number)));
         }
         Ok(point)
+    }
+
+    /// The first of `numbers` that is neither missing nor corrupt.
+    pub async fn load_first(objects: &Objects, numbers: Vec<u64>) -> Result<Option<Self>, Error> {
+        for number in numbers {
+            match Self::load(objects, number).await {
+                Err(error) if error.is_loss() => {}
+                result => return result.map(Some),
+            }
+        }
+        Ok(None)
     }
 
     /// Stores the point unless its number has other content, which fences an outdated leader.
@@ -212,7 +263,15 @@ impl Point {
             partitions: self.archived_topics().map(|topic| topic.partitions.len() as u32).sum(),
             partial_shards: self.partial.len() as u32,
             problems: self.partial.keys().take(NAMED_MAX).filter_map(|shard| self.problem(*shard)).collect(),
+            ..PointSummary::default()
         }
+    }
+
+    pub fn summary_for(&self, topic: &PointTopic) -> PointSummary {
+        let backups = topic.partitions.iter().filter_map(|shard| self.shards.get(shard));
+        let counts =
+            backups.map(|backup| backup.offsets.map(|(start, end)| end.get().saturating_sub(start.get())));
+        PointSummary { topic_id: Some(topic.id), topic_offsets: counts.sum(), ..self.summary() }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Uploads the committed records of a partition as remote chunks, and lists those in its state.
 
+use super::identity::{FindObjects, Witness};
+use super::verify::Depth;
 use super::{Archiver, Error};
 use crate::core::objects::{Objects, chunk_key};
 use crate::core::pool::WhenFull;
@@ -8,15 +10,13 @@ use bytes::Bytes;
 use flotilla_machine::partitions::{Partition, Seal};
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::Shard;
-use flotilla_store::PutMode;
+use flotilla_store::{BucketError, PutMode};
 use flotilla_types::chunk::Builder;
 use flotilla_types::limits::CHUNK_MAX_BYTES;
 use flotilla_types::{Chunk, ChunkId, Offset, StoredBatch, Term};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// As in compaction, a pass numbers its chunks from the log index of its checkpoint times this.
-const NUMBERS_PER_PASS: u64 = 1_000_000;
 /// A pass ends after this many chunks, so that other partitions get their turn.
 const CHUNKS_PER_PASS: usize = 4;
 const STEP_BYTES: usize = 1 << 20;
@@ -76,22 +76,41 @@ impl Sealer<'_> {
             let is_last = self.read(|partition| bytes_between(partition, from, end)) <= chunk_bytes * 3 / 2;
             let max_bytes = if is_last { 2 * chunk_bytes } else { chunk_bytes };
             let chunk = self.upload(id, from..end, max_bytes).await?;
+            self.check_shared(&[chunk], Witness::IfAnyResponds).await?;
             self.commit(Vec::new(), vec![chunk], None).await?;
             id.number += 1;
         }
         Ok(())
     }
 
-    /// Replaces a lost chunk whose records are still in the log.
-    pub async fn seal_again(&self, lost: Chunk) -> Result<(), Error> {
-        let (mut id, _) = self.checkpoint().await?;
-        let (mut from, mut chunks) = (lost.start.max(self.read(Partition::log_start)), Vec::new());
-        while from < lost.end {
-            let chunk = self.upload(id, from..lost.end, CHUNK_MAX_BYTES).await?;
+    /// Replaces adjacent chunks: a lost one whose records are still in the log, or small ones.
+    pub async fn replace(&self, old: &[Chunk]) -> Result<(), Error> {
+        let ((mut id, _), end) = (self.checkpoint().await?, old[old.len() - 1].end);
+        let (mut from, mut chunks) = (old[0].start.max(self.read(Partition::log_start)), Vec::new());
+        while from < end {
+            let chunk = self.upload(id, from..end, CHUNK_MAX_BYTES).await?;
             (from, id.number) = (chunk.end, id.number + 1);
             chunks.push(chunk);
         }
-        self.commit(vec![lost.id], chunks, None).await
+        if let Some((_, error)) = self.damaged(&chunks).await?.pop() {
+            return Err(error.into());
+        }
+        let is_only_copy = self.read(|partition| partition.is_released(&old[0]));
+        self.check_shared(&chunks, if is_only_copy { Witness::Required } else { Witness::IfAnyResponds })
+            .await?;
+        let result = self.commit(old.iter().map(|chunk| chunk.id).collect(), chunks, None).await;
+        // Retention may have removed the first chunks in the meantime.
+        if self.read(Partition::log_start) >= old[0].end { Ok(()) } else { result }
+    }
+
+    /// Reads every byte of the chunks, and returns those that are missing or corrupt.
+    pub async fn damaged(&self, chunks: &[Chunk]) -> Result<Vec<(Chunk, BucketError)>, BucketError> {
+        self.archiver.archive(self.objects).damaged_chunks(self.shard.id(), chunks, Depth::Full).await
+    }
+
+    pub async fn check_shared(&self, chunks: &[Chunk], witness: Witness) -> Result<(), Error> {
+        let chunks = chunks.iter().map(|chunk| (self.shard.id(), chunk.id)).collect();
+        self.archiver.check_shared(FindObjects { pack: None, chunks }, witness).await
     }
 
     /// Changes the list of chunks. With `entries_start`, the log below it may be purged.
@@ -101,6 +120,8 @@ impl Sealer<'_> {
         add: Vec<Chunk>,
         entries_start: Option<Offset>,
     ) -> Result<(), Error> {
+        // The volume may have been unmounted during the pass.
+        self.archiver.confirmed_objects().await?;
         let (sealed_to, current) = self.read(|partition| (partition.sealed_to(), partition.entries_start()));
         let seal = Seal {
             sealed_to: add.last().map_or(sealed_to, |chunk| chunk.end.max(sealed_to)),
@@ -122,10 +143,7 @@ impl Sealer<'_> {
         core.outcome(&self.shard, Command::Checkpoint { now: core.clock.wall() }).await?;
         let checkpoint = self.read(|partition| partition.checkpoints().next_back().copied());
         let checkpoint = checkpoint.ok_or_else(|| Error::Failed("the replica was replaced".to_owned()))?;
-        Ok((
-            ChunkId { term: self.term, number: checkpoint.index.get() * NUMBERS_PER_PASS },
-            checkpoint.next_offset,
-        ))
+        Ok((ChunkId::first_of_pass(self.term, checkpoint.index), checkpoint.next_offset))
     }
 
     /// Uploads a chunk with the start of `range`.
@@ -168,7 +186,9 @@ impl Sealer<'_> {
             match self.archiver.reader.read_committed_stored(&self.shard, from, end, STEP_BYTES).await {
                 Ok((batches, next)) if next > from => return Ok((batches, next)),
                 Ok(_) => {}
-                Err(overloaded @ fetch::Error::Overloaded(_)) => error = overloaded,
+                Err(retriable @ (fetch::Error::Overloaded(_) | fetch::Error::Downloading { .. })) => {
+                    error = retriable;
+                }
                 Err(other) => return Err(other.into()),
             }
             tokio::time::sleep(READ_BACKOFF).await;

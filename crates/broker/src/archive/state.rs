@@ -1,5 +1,7 @@
 //! The archive's state in the controller's settings, which every node can read.
 
+use super::Archiver;
+use super::piece::PackId;
 use super::point::PointSummary;
 use crate::core::Core;
 use crate::core::control::Error;
@@ -8,6 +10,7 @@ use flotilla_types::{ClusterId, Term, TimestampMs, TopicId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The prefix of all these settings.
 pub(super) const PREFIX: &str = "archive.";
@@ -15,6 +18,8 @@ pub(super) const PREFIX: &str = "archive.";
 pub(super) const URL: &str = "archive.url";
 pub(super) const PROGRESS: &str = "archive.progress";
 pub(super) const CLUSTER_RESTORE: &str = "archive.restore";
+/// The cluster from which this one was restored.
+pub(super) const ORIGIN: &str = "archive.origin";
 
 /// The result of the last rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +32,28 @@ pub(crate) struct Progress {
     pub error: Option<String>,
     /// Why the last sweep failed.
     pub sweep_error: Option<String>,
+    /// The last pack that the controller's leader has seen in the archive. No other bucket has its random name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor: Option<PackId>,
+    /// The points up to this number precede the adoption of the bucket, so no chain continues from them.
+    #[serde(default)]
+    pub adopted_after: u64,
+    /// The consecutive rounds in which an upload has failed.
+    #[serde(default)]
+    pub failed_rounds: u32,
+}
+
+impl Progress {
+    /// The age of a point, or without one that of the archive.
+    pub fn age(&self, point: Option<&PointSummary>, now: TimestampMs) -> Duration {
+        let since = point.map_or(self.since, |point| point.time);
+        Duration::from_millis(if since == 0 { 0 } else { now.saturating_sub(since).max(0) as u64 })
+    }
+
+    /// The highest number that the controller has recorded, or 0.
+    pub fn number(&self) -> u64 {
+        self.last.as_ref().map_or(0, |point| point.number).max(self.adopted_after)
+    }
 }
 
 /// A restored cluster that is not finished.
@@ -49,10 +76,18 @@ pub(crate) struct TopicRestore {
     pub replication_factor: u32,
     /// See [`flotilla_raft::seed::Seed::term`].
     pub term: Term,
+    /// Whether lost objects are skipped.
+    #[serde(default)]
+    pub accepts_loss: bool,
 }
 
 pub(crate) fn url(controller: &Controller) -> Option<String> {
     controller.settings().get(URL).cloned()
+}
+
+/// Whether the cluster has ever had an archive, or was restored from one.
+pub(super) fn has_history(controller: &Controller) -> bool {
+    controller.settings().keys().any(|name| name.starts_with(PREFIX))
 }
 
 pub(crate) fn progress(controller: &Controller) -> Progress {
@@ -96,6 +131,35 @@ pub(super) async fn set(core: &Core, name: &str, value: Option<String>) -> Resul
     core.command(Command::SetSetting { name: name.to_owned(), value }).await.map(drop)
 }
 
-fn read<T: DeserializeOwned>(controller: &Controller, name: &str) -> Option<T> {
+pub(super) fn read<T: DeserializeOwned>(controller: &Controller, name: &str) -> Option<T> {
     serde_json::from_str(controller.settings().get(name)?).ok()
+}
+
+impl Archiver {
+    /// This node's copy of a setting.
+    pub(super) fn setting<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Error> {
+        self.core.read_controller(|controller| read(controller, name).unwrap_or_default())
+    }
+
+    /// Changes a setting on the controller's leader. The default value is not stored.
+    pub(super) async fn update<T>(&self, name: &str, update: impl FnOnce(&mut T)) -> Result<(), Error>
+    where
+        T: Serialize + DeserializeOwned + Clone + Default + PartialEq,
+    {
+        let _turn = self.settings_turn.lock().await;
+        let before: T = self.setting(name)?;
+        let mut value = before.clone();
+        update(&mut value);
+        if value == before {
+            return Ok(());
+        }
+        set(&self.core, name, (value != T::default()).then(|| encode(&value))).await
+    }
+
+    /// A lost update is repeated by the next round or sweep.
+    pub(super) async fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
+        if let Err(error) = self.update(PROGRESS, update).await {
+            tracing::debug!(%error, "cannot record the archive's progress");
+        }
+    }
 }

@@ -1,14 +1,14 @@
 //! Reports the archive's state and its restore points.
 
+use super::findings::Verification;
 use super::point::{self, Point};
-use super::rounds::RequestPoint;
-use super::state::{self, Progress};
-use super::{Archiver, Error, PointSummary};
+use super::restore::finish::short_topics;
+use super::tiering::has_local_retention;
+use super::{Archiver, Error, PointSummary, retention, state};
 use crate::core::control::reports::{GetReport, NodeReport};
-use crate::forward::Component;
-use crate::routes::Routes;
+use crate::routes::{Routes, TopicRoute};
 use flotilla_machine::controller::Controller;
-use flotilla_types::{ClusterId, NodeId, TimestampMs, TopicName};
+use flotilla_types::{ClusterId, NodeId, ShardId, TimestampMs, TopicName, duration};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,6 +17,8 @@ const PAGE_DEFAULT: usize = 20;
 const PAGE_MAX: usize = 200;
 /// The points that are read at a time.
 const POINTS_AT_ONCE: usize = 16;
+/// The most topics that one message names.
+const NAMED_MAX: usize = 10;
 const GAUGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Cached remote ranges are freed after this time without a reader.
 const CACHE_IDLE: Duration = Duration::from_secs(60);
@@ -28,7 +30,7 @@ pub struct ArchiveStatus {
     pub url: Option<String>,
     /// The responding node's `archive.interval`.
     pub interval: Duration,
-    /// The responding node's `archive.retention`.
+    /// The longest `archive.retention` of all nodes.
     pub retention: Duration,
     /// The newest restore point.
     pub last_point: Option<PointSummary>,
@@ -38,6 +40,14 @@ pub struct ArchiveStatus {
     pub problems: Vec<String>,
     /// The restores that are not finished.
     pub restores: Vec<RestoreStatus>,
+    /// The newest complete point in which a verification has found no damage.
+    pub last_verified: Option<PointSummary>,
+    /// The points from before a forced recovery, which do not expire.
+    pub held_points: Vec<u64>,
+    /// Differences from the configuration that do not degrade health.
+    pub warnings: Vec<String>,
+    /// The consecutive rounds in which an upload has failed.
+    pub failed_rounds: u32,
 }
 
 /// A restore that is not finished.
@@ -68,19 +78,24 @@ pub struct PointPage {
     pub next_before: Option<u64>,
 }
 
-/// The problems in the controller's state and in the reports of the nodes.
+/// The problems in the controller's state and in the reports of the nodes. `with_partial` includes those of a partial point.
 pub(crate) fn problems(
-    url: Option<&str>,
-    progress: &Progress,
+    controller: &Controller,
     routes: &Routes,
     reports: &BTreeMap<NodeId, NodeReport>,
+    with_partial: bool,
 ) -> Vec<String> {
-    let mut problems = Vec::new();
-    let url = url.or_else(|| reports.values().find_map(|report| report.archive_url.as_deref()));
-    // An archive that all nodes have disabled has no problems.
+    let (url, progress, verification) =
+        (state::url(controller), state::progress(controller), Verification::of(controller));
+    let url = url.as_deref().or_else(|| reports.values().find_map(|report| report.archive_url.as_deref()));
     if reports.values().all(|report| report.archive_url.is_none()) {
-        return problems;
+        let url = url.unwrap_or("its former value");
+        let unreadable =
+            |topics| format!("records of {topics} are only in the archive; set archive.url to {url} again");
+        return Vec::from_iter(remote_topics(routes, reports, |_| true).map(unreadable));
     }
+    let mut problems =
+        Vec::from_iter(progress.error.map(|why| format!("cannot write a restore point: {why}")));
     for NodeReport { node, archive_url, archive_problems, .. } in reports.values() {
         if archive_url.as_deref() != url {
             let (own, url) = (archive_url.as_deref().unwrap_or("unset"), url.unwrap_or_default());
@@ -88,18 +103,79 @@ pub(crate) fn problems(
                 "node {node} does not archive, because its archive.url is {own} instead of {url}"
             ));
         }
-        let of_shards = archive_problems.iter();
-        problems
-            .extend(of_shards.map(|(shard, why)| format!("node {node}, {}: {why}", routes.log_name(*shard))));
+        problems.extend(archive_problems.iter().map(|(shard, why)| match *shard {
+            ShardId::CONTROLLER => format!("node {node}: {why}"),
+            shard => format!("node {node}, {}: {why}", routes.log_name(shard)),
+        }));
     }
-    problems.extend(progress.error.iter().map(|why| format!("cannot write a restore point: {why}")));
-    if let Some(point) = &progress.last {
+    problems.extend(verification.findings.iter().map(|found| format!("not repaired yet: {}", found.why)));
+    if verification.is_incomplete {
+        problems.push("more objects may be damaged; all chunks are read after the repairs".to_owned());
+    }
+    problems.extend(verification.error.map(|why| format!("cannot verify a restore point: {why}")));
+    if let Some(point) = progress.last.filter(|_| with_partial) {
         problems.extend(
             point.problems.iter().map(|why| format!("restore point {} is partial: {why}", point.number)),
         );
     }
     problems.extend(progress.sweep_error.iter().map(|why| format!("cannot delete expired objects: {why}")));
     problems
+}
+
+/// See [`ArchiveStatus::warnings`].
+pub(crate) fn warnings(
+    controller: &Controller,
+    routes: &Routes,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<String> {
+    let (longest, mut warnings) = (retention::of_cluster(controller, reports), Vec::new());
+    // Nodes of release 0.2.0 report none.
+    let is_known = reports.values().all(|report| report.archive_retention_ms.is_some());
+    for (node, report) in reports.iter().filter(|_| is_known) {
+        if let Some(own) =
+            report.archive_retention_ms.map(Duration::from_millis).filter(|own| *own != longest)
+        {
+            let (own, longest) = (duration::format(own), duration::format(longest));
+            warnings.push(format!(
+                "node {node} has archive.retention {own}, but {longest} applies until all nodes agree"
+            ));
+        }
+    }
+    warnings.extend(retention::held_points(controller).into_iter().map(|point| {
+        format!("restore point {point} precedes a forced recovery, and is kept until `flotilla archive release {point}`")
+    }));
+    warnings.extend(remote_topics(routes, reports, |topic| !has_local_retention(&topic.resolved)).map(
+        |topics| {
+            format!("older records of {topics} are only in the archive, although no local retention is set")
+        },
+    ));
+    let short = short_topics(controller);
+    warnings.extend(name_topics(routes, |topic| short.contains_key(&topic.id.get())).map(|topics| {
+        format!("the replication factor of {topics} is lower than before the restore; it rises when nodes are added")
+    }));
+    warnings
+}
+
+/// Names the selected topics that have records only in the archive.
+fn remote_topics(
+    routes: &Routes,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    is_selected: fn(&TopicRoute) -> bool,
+) -> Option<String> {
+    name_topics(routes, |topic| {
+        is_selected(topic) && reports.values().any(|report| report.remote_topics.contains(&topic.id))
+    })
+}
+
+fn name_topics(routes: &Routes, is_selected: impl Fn(&TopicRoute) -> bool) -> Option<String> {
+    let names: Vec<&str> =
+        routes.topics.values().filter(|topic| is_selected(topic)).map(|topic| topic.name.as_str()).collect();
+    match names.len() {
+        0 => None,
+        1 => Some(format!("topic {}", names[0])),
+        2..=NAMED_MAX => Some(format!("topics {}", names.join(", "))),
+        count => Some(format!("topics {} and {} more", names[..NAMED_MAX].join(", "), count - NAMED_MAX)),
+    }
 }
 
 /// The unfinished restores, the cluster's first.
@@ -146,32 +222,28 @@ impl Archiver {
         let request = GetReport { shards: Some(BTreeSet::new()) };
         let (reports, missing) = core.gather_all(&**core, core.peers.timeout, request).await.partial();
         let routes = core.routes();
-        let (url, progress, restores) = core
-            .read_controller(|state| (state::url(state), state::progress(state), restores(state, &routes)))?;
-        let mut problems = problems(url.as_deref(), &progress, &routes, &reports);
-        problems.extend(missing.keys().map(|node| format!("node {node} did not respond")));
         let is_enabled = reports.values().any(|report| report.archive_url.is_some());
+        let mut status = core.read_controller(|controller| {
+            let (url, progress) = (state::url(controller), state::progress(controller));
+            ArchiveStatus {
+                url: url.or_else(|| Some(core.objects.as_ref()?.url().to_owned())).filter(|_| is_enabled),
+                interval: core.config.archive.interval,
+                retention: retention::of_cluster(controller, &reports),
+                last_point: progress.last,
+                last_complete: progress.last_complete,
+                problems: problems(controller, &routes, &reports, true),
+                restores: restores(controller, &routes),
+                last_verified: Verification::of(controller).last,
+                held_points: retention::held_points(controller).into_iter().collect(),
+                warnings: warnings(controller, &routes, &reports),
+                failed_rounds: progress.failed_rounds,
+            }
+        })?;
+        status.problems.extend(missing.keys().map(|node| format!("node {node} did not respond")));
         if is_enabled && let Err(failure) = core.require_level(flotilla_types::FeatureLevel::V0_2) {
-            problems.push(format!("the archive waits for the upgrade: {}", failure.message));
+            status.problems.push(format!("the archive waits for the upgrade: {}", failure.message));
         }
-        Ok(ArchiveStatus {
-            url: url.or_else(|| Some(core.objects.as_ref()?.url().to_owned())).filter(|_| is_enabled),
-            interval: core.config.archive.interval,
-            retention: core.config.archive.retention,
-            last_point: progress.last,
-            last_complete: progress.last_complete,
-            problems,
-            restores,
-        })
-    }
-
-    /// Starts a round, and returns the lowest number of a point that has everything that was acknowledged before.
-    pub async fn flush(&self) -> Result<u64, Error> {
-        self.objects()?;
-        self.core
-            .require_level(flotilla_types::FeatureLevel::V0_2)
-            .map_err(<crate::core::control::Error as crate::forward::RequestError>::remote)?;
-        Ok(self.call(RequestPoint).await?)
+        Ok(status)
     }
 
     /// The points below `before` and at or before `at`. With `topic`, only those that have it.
@@ -188,7 +260,8 @@ impl Archiver {
         if let Some(at) = at {
             numbers.truncate(point::count_until(objects, &numbers, at).await?);
         }
-        let mut points = Vec::new();
+        let (mut points, held) =
+            (Vec::new(), self.core.read_controller(retention::held_points).unwrap_or_default());
         while points.len() < size && !numbers.is_empty() {
             let newest =
                 numbers.split_off(numbers.len().saturating_sub(POINTS_AT_ONCE.min(size - points.len())));
@@ -198,11 +271,14 @@ impl Archiver {
             }
             for (number, loaded) in newest.iter().rev().zip(join_all(loads).await) {
                 match (loaded, topic) {
-                    (Ok(point), Some(name)) if point.topic(name).is_none() => {
-                        let last = point.last_point_with(name);
-                        numbers.retain(|number| Some(*number) <= last);
-                    }
-                    (Ok(point), _) => points.push(point.summary()),
+                    (Ok(point), Some(name)) => match point.topic(name) {
+                        Some(topic) => points.push(point.summary_for(topic)),
+                        None => {
+                            let last = point.last_point_with(name);
+                            numbers.retain(|number| Some(*number) <= last || held.contains(number));
+                        }
+                    },
+                    (Ok(point), None) => points.push(point.summary()),
                     (Err(error), _) if error.is_loss() => points.push(unreadable(*number, &error)),
                     (Err(error), _) => return Err(error),
                 }
@@ -216,25 +292,37 @@ impl Archiver {
         loop {
             tokio::time::sleep(GAUGE_INTERVAL).await;
             self.drop_abandoned_round();
+            self.find_remote_topics();
             if core.objects.is_some() {
                 self.reader.evict_idle_remote(CACHE_IDLE);
                 let progress = core.read_controller(state::progress).unwrap_or_default();
-                let since = progress.last_complete.map_or(progress.since, |point| point.time);
-                let age_ms = if since == 0 { 0 } else { core.clock.wall().saturating_sub(since).max(0) };
-                metrics.archive_point_age_seconds.set(age_ms / 1000);
+                let verification = core.read_controller(Verification::of).unwrap_or_default();
+                let age = |point: &Option<PointSummary>| {
+                    progress.age(point.as_ref(), core.clock.wall()).as_secs() as i64
+                };
+                metrics.archive_point_age_seconds.set(age(&progress.last_complete));
+                metrics.archive_verified_age_seconds.set(age(&verification.last));
+                metrics.archive_findings.set(verification.findings.len() as i64);
                 metrics.archive_interval_seconds.set(core.config.archive.interval.as_secs() as i64);
             }
         }
     }
+
+    fn find_remote_topics(&self) {
+        let (core, routes) = (&self.core, self.core.routes());
+        if core.objects.is_none() && core.read_controller(|of| !state::has_history(of)).unwrap_or(true) {
+            return;
+        }
+        let is_remote =
+            |shard| core.led(shard).and_then(|shard| shard.read(|state| state.partition()?.remote_end()));
+        let topics = routes
+            .topics
+            .values()
+            .filter(|topic| topic.partitions.iter().any(|placed| is_remote(placed.shard).is_some()));
+        *core.notices.remote_topics.lock() = topics.map(|topic| topic.id).collect();
+    }
 }
 
 fn unreadable(number: u64, error: &Error) -> PointSummary {
-    PointSummary {
-        number,
-        time: 0,
-        topics: 0,
-        partitions: 0,
-        partial_shards: 1,
-        problems: vec![error.to_string()],
-    }
+    PointSummary { number, partial_shards: 1, problems: vec![error.to_string()], ..PointSummary::default() }
 }

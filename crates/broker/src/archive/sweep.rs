@@ -3,8 +3,10 @@
 //! A chunk that a sweep finds obsolete is first listed in `garbage/`, under the number of the last point that can still
 //! have it. Every rule is a fact that stays true, so two leaders may sweep at once.
 
-use super::point::{self, Point};
-use super::{Archiver, Error, piece, state};
+use super::findings::{Damaged, Finding, RecordFindings, Verification};
+use super::identity::CONFLICT;
+use super::point::{self, Point, number_in};
+use super::{Archiver, Error, piece, retention, state};
 use crate::core::control::{self, ShardLeader};
 use crate::core::objects::{Objects, chunk_key, parse_chunk_key};
 use crate::forward::{Component, Retry, Wire, declare_request};
@@ -12,6 +14,8 @@ use flotilla_machine::controller::ShardFate;
 use flotilla_store::PutMode;
 use flotilla_types::{Chunk, ChunkId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const GARBAGE: &str = "garbage";
@@ -19,8 +23,6 @@ const GARBAGE: &str = "garbage";
 const SWEEPS_PER_RETENTION: u32 = 8;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// The most listed chunks of a partition that one sweep reports as absent.
-const ABSENT_MAX: usize = 16;
 
 declare_request! {
     /// Returns those of `stored` that the partition can never list again. If `is_whole`, `stored` has all its objects, and
@@ -32,9 +34,30 @@ declare_request! {
     handle: |request, archiver: &Archiver| -> Vec<ChunkId> { archiver.compare_chunks(request) }
 }
 
-/// The number at the start of a key's last part.
-fn number_in(key: &str) -> Option<u64> {
-    key.rsplit('/').next()?.split('-').next()?.parse().ok()
+/// The points that remain after a sweep.
+struct Kept {
+    /// All later points remain too.
+    oldest: Point,
+    /// The earlier points that are held, or that a restore or a verification reads.
+    pinned: Vec<Point>,
+}
+
+impl Kept {
+    /// The numbers of the points whose packs are needed.
+    fn packs(&self) -> Vec<RangeInclusive<u64>> {
+        let pinned = self.pinned.iter().map(|point| first_pack(point)..=point.number);
+        pinned.chain([first_pack(&self.oldest)..=u64::MAX]).collect()
+    }
+
+    /// Whether the chunk was written before a pinned point.
+    fn pins_chunk(&self, shard: ShardId, id: ChunkId) -> bool {
+        let mut backups = self.pinned.iter().filter_map(|point| point.shards.get(&shard));
+        backups.any(|backup| id < ChunkId::first_of_pass(backup.last.term, backup.last.index.next()))
+    }
+}
+
+fn first_pack(point: &Point) -> u64 {
+    point.shards.values().map(|backup| backup.first_point).fold(point.number, u64::min)
 }
 
 fn by_shard<'a>(keys: impl Iterator<Item = &'a str>) -> BTreeMap<ShardId, BTreeSet<ChunkId>> {
@@ -50,38 +73,58 @@ impl Archiver {
         let interval =
             (self.core.config.archive.retention / SWEEPS_PER_RETENTION).clamp(INTERVAL_MIN, INTERVAL_MAX);
         // Earlier the first time, so that a node that restarts often still sweeps.
-        tokio::time::sleep(interval.min(self.core.config.archive.interval)).await;
+        let mut due = self.core.clock.monotonic();
         loop {
-            if self.core.led(ShardId::CONTROLLER).is_some()
-                && let Ok(objects) = self.cluster_objects()
-            {
-                let error = Box::pin(self.sweep(objects)).await.err().map(|error| error.to_string());
+            tokio::time::sleep(interval.min(self.core.config.archive.interval)).await;
+            if self.core.led(ShardId::CONTROLLER).is_none() || self.cluster_objects().is_err() {
+                continue;
+            }
+            // Health is degraded until a sweep succeeds.
+            let has_failed =
+                self.core.read_controller(state::progress).is_ok_and(|of| of.sweep_error.is_some());
+            if has_failed || self.core.clock.monotonic() >= due {
+                let error = Box::pin(self.sweep()).await.err().map(|error| error.to_string());
                 if let Some(error) = &error {
                     self.core.metrics.archive_errors.inc();
                     tracing::warn!(error, "cannot delete the archive's expired objects");
                 }
                 self.update_progress(|progress| progress.sweep_error = error).await;
+                due = self.core.clock.monotonic().plus(interval);
             }
-            tokio::time::sleep(interval).await;
         }
     }
 
-    async fn sweep(&self, objects: &Objects) -> Result<(), Error> {
-        let Some(oldest) = self.expire_points(objects).await? else { return Ok(()) };
-        let first_pack =
-            oldest.shards.values().map(|backup| backup.first_point).fold(oldest.number, u64::min);
+    async fn sweep(&self) -> Result<(), Error> {
+        *self.history_checked_at.lock() = None;
+        let objects = self.confirmed_objects().await?;
+        if objects.exists(CONFLICT).await? {
+            return Err(Error::OtherCluster { url: objects.url().to_owned() });
+        }
+        let last_complete =
+            self.core.read_controller(state::progress)?.last_complete.map(|point| point.number);
         let mut packs = objects.list(piece::DIRECTORY, None).await?;
-        packs.retain(|key| number_in(key).is_some_and(|point| point < first_pack));
+        if let Some(point) = Point::load_first(objects, Vec::from_iter(last_complete)).await? {
+            self.report_absent_packs(objects, &point, &packs).await?;
+        }
+        let Some(kept) = self.expire_points(objects, last_complete).await? else { return Ok(()) };
+        let needed = kept.packs();
+        packs.retain(|key| {
+            number_in(key).is_some_and(|number| !needed.iter().any(|range| range.contains(&number)))
+        });
         self.delete(objects, &packs).await?;
         // A partial point has earlier states.
-        let first_state = oldest.shards.values().map(|backup| backup.point).fold(oldest.number, u64::min);
+        let first_state =
+            kept.oldest.shards.values().map(|backup| backup.point).fold(kept.oldest.number, u64::min);
         let mut waiting = BTreeSet::new();
         for list in objects.list(GARBAGE, None).await? {
             let content = objects.get(&list, None).await?;
             let text = String::from_utf8_lossy(&content);
             if number_in(&list).is_some_and(|point| point < first_state) {
                 // A forced recovery can make a chunk live again. One that is skipped now is listed again.
-                let obsolete = self.find_obsolete(by_shard(text.lines()), false).await?;
+                let mut obsolete = self.find_obsolete(by_shard(text.lines()), false).await?;
+                obsolete.retain(|key| {
+                    parse_chunk_key(key).is_some_and(|(shard, id)| !kept.pins_chunk(shard, id))
+                });
                 self.delete(objects, &obsolete).await?;
                 objects.delete(&[list]).await?;
             } else {
@@ -91,24 +134,62 @@ impl Archiver {
         self.list_garbage(objects, &waiting).await
     }
 
-    /// Deletes the expired points, and returns the oldest that remains.
-    async fn expire_points(&self, objects: &Objects) -> Result<Option<Point>, Error> {
-        let numbers = point::numbers(objects, None).await?;
-        let Some(&newest) = numbers.last() else { return Ok(None) };
-        let last_complete = Point::load(objects, newest).await?.last_complete;
-        let retention = self.core.config.archive.retention.as_millis() as i64;
+    /// Reports the packs that the point names, and that are not in the sorted listing.
+    async fn report_absent_packs(
+        &self,
+        objects: &Objects,
+        point: &Point,
+        listed: &[String],
+    ) -> Result<(), Error> {
+        let mut named: BTreeSet<_> = point.shards.values().map(|backup| backup.head.pack).collect();
+        named.retain(|pack| listed.binary_search(&pack.key()).is_err());
+        let mut findings = Vec::new();
+        for pack in named {
+            match objects.get(&pack.key(), Some(0..1)).await {
+                Err(error) if error.is_loss() => {
+                    findings.push(Finding::new(Damaged::Log(pack.point), &error.into()));
+                }
+                result => drop(result?),
+            }
+        }
+        self.report(RecordFindings { findings, is_full: false, verified: None }).await
+    }
+
+    /// Deletes the expired points. Deletes none while the newest may be unusable.
+    async fn expire_points(
+        &self,
+        objects: &Objects,
+        last_complete: Option<u64>,
+    ) -> Result<Option<Kept>, Error> {
+        let retention = self.agree_on_retention().await?.as_millis() as i64;
+        let Some(last_complete) = last_complete else { return Ok(None) };
+        let mut numbers = point::numbers(objects, None).await?;
+        if !numbers.contains(&last_complete)
+            || self.core.read_controller(Verification::of)?.findings.iter().any(Finding::is_log)
+        {
+            return Ok(None);
+        }
         let horizon = self.core.cluster_clock.deletion_time().map_or(0, |now| now.saturating_sub(retention));
         // The last point before the horizon has the state of that time.
         let first_needed = numbers[point::count_until(objects, &numbers, horizon).await?.saturating_sub(1)];
+        let kept =
+            numbers.split_off(numbers.partition_point(|number| *number < first_needed.min(last_complete)));
+        let Some(oldest) = Point::load_first(objects, kept).await? else { return Ok(None) };
         let _turn = self.expiry.lock().await;
         self.core.confirmed_controller().await?;
-        let restoring =
-            self.core.read_controller(state::topic_restores)?.into_values().map(|restore| restore.point);
-        let kept_from = restoring.chain(last_complete).fold(first_needed, u64::min);
-        let (expired, kept) = numbers.split_at(numbers.partition_point(|number| *number < kept_from));
-        // Oldest first, so that an interrupted sweep leaves consecutive points.
-        self.delete(objects, &expired.iter().copied().map(point::key).collect::<Vec<_>>()).await?;
-        Ok(Some(Point::load(objects, kept[0]).await?))
+        let mut pins = self.core.read_controller(retention::held_points)?;
+        pins.extend(self.core.read_controller(state::topic_restores)?.values().map(|restore| restore.point));
+        pins.insert(self.verifying.load(Ordering::SeqCst));
+        let (mut pinned, mut expired) = (Vec::new(), Vec::new());
+        for number in numbers {
+            if pins.contains(&number) {
+                pinned.push(Point::load(objects, number).await?);
+            } else {
+                expired.push(point::key(number));
+            }
+        }
+        self.delete(objects, &expired).await?;
+        Ok(Some(Kept { oldest, pinned }))
     }
 
     async fn list_garbage(&self, objects: &Objects, waiting: &BTreeSet<String>) -> Result<(), Error> {
@@ -159,19 +240,19 @@ impl Archiver {
         let compared = shard.read(|state| {
             let (chunks, term) = (state.partition()?.chunks(), state.applied()?.term);
             let absent = chunks.remote().filter(|chunk| is_whole && !stored.contains(&chunk.id));
-            let absent: Vec<Chunk> = absent.take(ABSENT_MAX).copied().collect();
+            let absent: Vec<Chunk> = absent.copied().collect();
             Some((stored.iter().copied().filter(|id| chunks.is_obsolete(*id, term)).collect(), absent))
         });
         let (obsolete, absent) = compared.ok_or_else(moved)?;
-        if is_whole && let Some(uploaded) = self.uploaded.lock().get_mut(&id) {
-            uploaded.retain(|chunk| stored.contains(chunk));
-        }
         // They may have been sealed after the listing, so the tiering task checks them.
         self.core.notices.lost_chunks.lock().extend(absent.iter().map(|chunk| (id, chunk.id)));
         Ok(obsolete)
     }
 
     async fn delete(&self, objects: &Objects, keys: &[String]) -> Result<(), Error> {
+        if !keys.is_empty() {
+            self.confirmed_objects().await?;
+        }
         objects.delete(keys).await?;
         self.core.metrics.archive_deleted_objects.inc_by(keys.len() as u64);
         Ok(())

@@ -1,6 +1,11 @@
 //! The archive on whole clusters, with a bucket in memory. `tests/sim` checks that a point is consistent under faults.
 
+mod ageing;
+mod identity;
+mod losses;
 mod points;
+mod repairs;
 mod restores;
 mod site;
+mod standby;
 mod tiering;

@@ -2,14 +2,18 @@
 //!
 //! This task is separate from compaction and retention, so a slow bucket delays neither.
 
+use super::findings::{Damaged, Finding, RecordFindings, VERIFICATION, Verification};
+use super::identity::Witness;
+use super::merging::Limits;
+use super::replay::chunk_error;
 use super::sealing::{Sealer, bytes_between};
 use super::{Archiver, Error};
-use crate::core::objects::Objects;
 use crate::routes::TopicRoute;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
+use flotilla_store::BucketError;
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{Chunk, Monotonic, Offset, ShardId, TimestampMs};
+use flotilla_types::{Chunk, ChunkId, Monotonic, Mutant, Offset, ShardId, TimestampMs, planted};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -23,8 +27,8 @@ const UPLOADS_MAX: usize = 2;
 /// After a failure, the backoff doubles from the minimum to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// The chunks whose objects are checked for one step of the local retention.
-const RELEASED_MAX: usize = 32;
+/// The suspect chunks that one pass reads, and those that it reads for the local retention.
+const CHECKED_MAX: usize = 32;
 
 /// The result of a partition's pass.
 type Finished = (ShardId, Result<(), Error>);
@@ -37,6 +41,8 @@ struct Memory {
     /// When its last pass ended.
     served_at: Monotonic,
     backoff: Duration,
+    /// The last chunk, the start of the log and the limits with which there was nothing to merge.
+    merged_at: Option<(Option<ChunkId>, Offset, Limits)>,
 }
 
 /// What a partition needs.
@@ -47,6 +53,12 @@ struct Work {
     /// Remote chunks whose records may leave the log, in offset order.
     released: Vec<Chunk>,
     seals: bool,
+    /// Small remote chunks to replace with one.
+    merged: Vec<Chunk>,
+}
+
+pub(super) fn has_local_retention(settings: &ResolvedSettings) -> bool {
+    settings.local_retention.is_some() || settings.local_retention_bytes.is_some()
 }
 
 fn is_tiered(topic: &TopicRoute) -> bool {
@@ -60,7 +72,7 @@ fn stable_unsealed_bytes(partition: &Partition) -> u64 {
 /// The remote chunks that the local retention lets leave the log. Like the total retention, it waits for queue groups
 /// unless the size requires otherwise.
 fn released(partition: &Partition, settings: &ResolvedSettings, now: Option<TimestampMs>) -> Vec<Chunk> {
-    if settings.local_retention.is_none() && settings.local_retention_bytes.is_none() {
+    if !has_local_retention(settings) {
         return Vec::new();
     }
     let unsettled =
@@ -78,9 +90,17 @@ fn released(partition: &Partition, settings: &ResolvedSettings, now: Option<Time
         .chunks()
         .iter_from(partition.entries_start())
         .take_while(is_due)
-        .take(RELEASED_MAX)
+        .take(CHECKED_MAX)
         .copied()
         .collect()
+}
+
+/// Chunks that wait for the local retention are not merged, because that would delay it.
+fn mergeable(partition: &Partition, settings: &ResolvedSettings, limits: Limits) -> Vec<Chunk> {
+    let (released, logged): (Vec<Chunk>, Vec<Chunk>) =
+        partition.chunks().remote().partition(|chunk| partition.is_released(chunk));
+    let logged = if has_local_retention(settings) { &[] } else { &logged[..] };
+    limits.select(&released).or_else(|| limits.select(logged)).unwrap_or_default().to_vec()
 }
 
 impl Archiver {
@@ -89,6 +109,7 @@ impl Archiver {
         let mut running: FuturesUnordered<BoxFuture<'_, Finished>> = FuturesUnordered::new();
         let mut busy: BTreeSet<ShardId> = BTreeSet::new();
         let mut due: Vec<(Arc<Shard>, Work)> = Vec::new();
+        let mut imported = BTreeSet::new();
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -99,6 +120,7 @@ impl Archiver {
                 _ = checks.tick() => {}
             }
             if finished.is_empty() {
+                self.import_findings(&mut imported);
                 // The search waits for the pool, whose permits a pass may have been granted, so the passes continue.
                 let mut search = Box::pin(self.find_work(&mut memories, &busy));
                 due = loop {
@@ -114,11 +136,11 @@ impl Archiver {
                 self.finish_pass(id, result, memories.entry(id).or_default());
             }
             while running.len() < UPLOADS_MAX
-                && let Ok(objects) = self.cluster_objects()
+                && self.cluster_objects().is_ok()
                 && let Some((shard, work)) = due.pop()
             {
                 busy.insert(shard.id());
-                running.push(Box::pin(async move { (shard.id(), self.pass(objects, shard, work).await) }));
+                running.push(Box::pin(async move { (shard.id(), self.pass(shard, work).await) }));
             }
         }
     }
@@ -132,6 +154,14 @@ impl Archiver {
         } else {
             0
         }
+    }
+
+    /// Marks the chunk of each stored finding as a suspect, once while this node leads its partition.
+    fn import_findings(&self, imported: &mut BTreeSet<(ShardId, ChunkId)>) {
+        let mut stored = self.setting::<Verification>(VERIFICATION).unwrap_or_default().chunks();
+        stored.retain(|(shard, _)| self.core.led(*shard).is_some());
+        self.core.notices.lost_chunks.lock().extend(stored.difference(imported));
+        *imported = stored;
     }
 
     /// The partitions with work. The one that has waited longest is last.
@@ -156,7 +186,11 @@ impl Archiver {
                 && core.clock.monotonic() >= memory.served_at.plus(memory.backoff)
             {
                 let work = self.work_of(&shard, topic, unsealed, &mut memory).await;
-                if work.seals || !work.suspects.is_empty() || !work.released.is_empty() {
+                if work.seals
+                    || !work.suspects.is_empty()
+                    || !work.released.is_empty()
+                    || !work.merged.is_empty()
+                {
                     due.push((memory.served_at, shard, work));
                 } else if !std::mem::take(&mut memory.backoff).is_zero() {
                     self.set_problem(placed.shard, None);
@@ -184,22 +218,40 @@ impl Archiver {
         let (core, id) = (&self.core, shard.id());
         let now = core.cluster_clock.deletion_time();
         let found = shard.read(|state| {
-            let (partition, mut suspects) = (state.partition()?, Vec::new());
-            self.core.notices.lost_chunks.lock().retain(|(of, chunk)| {
-                let listed = partition.chunks().get(*chunk).filter(|_| *of == id);
-                suspects.extend(listed.copied());
-                *of != id || listed.is_some()
-            });
-            let released =
-                if is_tiered(topic) { released(partition, &topic.resolved, now) } else { Vec::new() };
-            Some((suspects, released, partition.sealed_to(), partition.last_stable_offset()))
+            let partition = state.partition()?;
+            let mut work = Work { suspects: self.suspects(id, partition), ..Work::default() };
+            if is_tiered(topic) {
+                work.released = released(partition, &topic.resolved, now);
+                let limits = Limits::new(&topic.resolved, core.config.archive.chunk_bytes.0);
+                let position = Some((partition.chunks().last_id(), partition.entries_start(), limits));
+                if memory.merged_at != position && work.suspects.is_empty() && !topic.is_restoring {
+                    work.merged = mergeable(partition, &topic.resolved, limits);
+                    memory.merged_at = position.filter(|_| work.merged.is_empty());
+                }
+            }
+            Some((work, partition.sealed_to(), partition.last_stable_offset()))
         });
-        let Some((suspects, released, sealed_to, stable)) = found else { return Work::default() };
+        let Some((work, sealed_to, stable)) = found else { return Work::default() };
         let seals = is_tiered(topic)
             && sealed_to < stable
             && (unsealed_bytes >= core.config.archive.chunk_bytes.0
                 || self.is_old(id, sealed_to..stable, memory).await);
-        Work { suspects, released, seals }
+        Work { seals, ..work }
+    }
+
+    /// The next remote chunks to check: the newest first, because only those can be repaired. Forgets unlisted ones.
+    fn suspects(&self, shard: ShardId, partition: &Partition) -> Vec<Chunk> {
+        let (chunks, mut suspects) = (partition.chunks(), Vec::<Chunk>::new());
+        let own = (shard, ChunkId::default())..(ShardId(shard.get() + 1), ChunkId::default());
+        let is_unlisted = |(_, id): &(ShardId, ChunkId)| {
+            let listed = chunks.get(*id).filter(|chunk| chunks.is_remote(chunk));
+            suspects.extend(listed);
+            listed.is_none()
+        };
+        self.core.notices.lost_chunks.lock().extract_if(own, is_unlisted).for_each(drop);
+        suspects.sort_by_key(|chunk| std::cmp::Reverse(chunk.end));
+        suspects.truncate(CHECKED_MAX);
+        suspects
     }
 
     /// Whether the first record of `unsealed` has reached `seal_after`. A time in the future counts from the first check.
@@ -213,58 +265,82 @@ impl Archiver {
         memory.oldest_unsealed.is_some_and(|(_, time)| now.saturating_sub(time) >= seal_after)
     }
 
-    async fn pass(&self, objects: &Objects, shard: Arc<Shard>, work: Work) -> Result<(), Error> {
-        let sealer = Sealer { archiver: self, objects, term: shard.leadership().term, shard };
-        let mut lost = Ok(());
-        for chunk in work.suspects {
-            match self.check_chunk(&sealer, chunk).await {
-                // Records that are lost for good must not stop the archiving of later ones.
-                Err(error) if error.is_loss() => lost = lost.and(Err(error)),
-                result => drop(result?),
-            }
-        }
-        let mut end = None;
-        for chunk in work.released {
-            if !self.check_chunk(&sealer, chunk).await? {
-                break;
-            }
-            end = Some(chunk.end);
-        }
-        if end.is_some() {
-            sealer.commit(Vec::new(), Vec::new(), end).await?;
-        }
+    async fn pass(&self, shard: Arc<Shard>, work: Work) -> Result<(), Error> {
+        let (term, objects) = (shard.leadership().term, self.confirmed_objects().await?);
+        let sealer = Sealer { archiver: self, objects, term, shard };
+        // Records that are lost for good must not stop the archiving of later ones.
+        let mut result = self.check_and_repair(&sealer, &work.suspects).await.map(drop);
+        result = result.and(self.release_chunks(&sealer, work.released).await);
         if work.seals {
             sealer.seal().await?;
         }
-        lost
+        if !work.merged.is_empty() {
+            sealer.replace(&work.merged).await?;
+        }
+        result
     }
 
-    /// Returns whether a chunk's object is intact, as far as its index shows. Replaces a lost one if the log has its records.
-    async fn check_chunk(&self, sealer: &Sealer<'_>, chunk: Chunk) -> Result<bool, Error> {
-        let (id, key) = (sealer.shard.id(), (sealer.shard.id(), chunk.id));
-        let is_suspect = self.core.notices.lost_chunks.lock().contains(&key);
-        let checked = if is_suspect {
-            sealer.objects.verify_chunk(id, &chunk).await
-        } else {
-            sealer.objects.chunk_index(id, &chunk).await.map(drop)
-        };
-        let error = match checked {
-            Ok(()) => {
-                self.core.notices.lost_chunks.lock().remove(&key);
-                return Ok(true);
-            }
-            Err(error) if error.is_loss() => error,
-            Err(error) => return Err(error.into()),
-        };
-        self.core.notices.lost_chunks.lock().insert(key);
-        if sealer.read(|partition| chunk.start.max(partition.log_start()) < partition.entries_start()) {
-            return Err(Error::Part {
-                what: format!("offsets {} to {} are lost", chunk.start, chunk.end),
-                error,
-            });
+    /// Lets the records of the chunks leave the log, up to the first chunk that is not intact.
+    async fn release_chunks(&self, sealer: &Sealer<'_>, mut chunks: Vec<Chunk>) -> Result<(), Error> {
+        let listed =
+            sealer.read(|of| chunks.iter().take_while(|chunk| of.chunks().get(chunk.id).is_some()).count());
+        chunks.truncate(listed);
+        if !planted(Mutant::ReleaseUnverified) {
+            chunks.truncate(self.check_and_repair(sealer, &chunks).await?);
         }
-        tracing::warn!(shard = %id, %error, "a remote chunk is lost; uploading its records again");
-        sealer.seal_again(chunk).await.map(|()| false)
+        let Some(last) = chunks.last() else { return Ok(()) };
+        sealer.check_shared(&chunks, Witness::Required).await?;
+        sealer.commit(Vec::new(), Vec::new(), Some(last.end)).await
+    }
+
+    /// Returns the number of chunks before the first damaged one. Fails if the log lacks the records of a damaged one.
+    async fn check_and_repair(&self, sealer: &Sealer<'_>, chunks: &[Chunk]) -> Result<usize, Error> {
+        let (id, damaged) = (sealer.shard.id(), sealer.damaged(chunks).await?);
+        let is_intact = |chunk: &&Chunk| damaged.iter().all(|(other, _)| other != *chunk);
+        let intact = chunks.iter().take_while(is_intact).count();
+        for chunk in chunks.iter().filter(is_intact) {
+            self.core.notices.lost_chunks.lock().remove(&(id, chunk.id));
+        }
+        if !damaged.is_empty() {
+            self.confirmed_objects().await?;
+            self.report_chunks(id, &damaged).await;
+        }
+        let (mut result, mut is_repaired) = (Ok(intact), false);
+        for (chunk, error) in damaged {
+            if sealer.read(|partition| partition.is_released(&chunk)) {
+                result = Err(Error::Part {
+                    what: format!("offsets {} to {} are lost", chunk.start, chunk.end),
+                    error,
+                });
+            } else {
+                tracing::warn!(shard = %id, %error, "a remote chunk is lost; uploading its records again");
+                sealer.replace(&[chunk]).await?;
+                is_repaired = true;
+            }
+        }
+        if is_repaired {
+            // The newest point still lists the damaged chunks.
+            self.flush().await.ok();
+        }
+        result
+    }
+
+    /// The repair does not depend on the controller, so a failure is only logged.
+    async fn report_chunks(&self, shard: ShardId, damaged: &[(Chunk, BucketError)]) {
+        let routes = self.core.routes();
+        if !routes.of_shard(shard).is_some_and(|(topic, _, _)| topic.resolved.archive) {
+            return;
+        }
+        let finding = |(chunk, error): &(Chunk, BucketError)| {
+            Finding::new(
+                Damaged::Chunk(shard, chunk.id),
+                &chunk_error(&routes.log_name(shard), chunk, error.clone()),
+            )
+        };
+        let findings = damaged.iter().map(finding).collect();
+        if let Err(error) = self.report(RecordFindings { findings, is_full: false, verified: None }).await {
+            tracing::debug!(%shard, %error, "cannot store the findings about remote chunks");
+        }
     }
 
     fn finish_pass(&self, shard: ShardId, result: Result<(), Error>, memory: &mut Memory) {
@@ -275,6 +351,11 @@ impl Archiver {
             (2 * memory.backoff).clamp(BACKOFF_MIN, BACKOFF_MAX)
         };
         let is_led = self.core.led(shard).is_some();
-        self.set_problem(shard, result.err().filter(|_| is_led).map(|error| error.to_string()));
+        // The node reports a wrong bucket once.
+        let is_own = |error: &Error| !matches!(error, Error::OtherBucket { .. } | Error::OtherCluster { .. });
+        self.set_problem(
+            shard,
+            result.err().filter(|error| is_led && is_own(error)).map(|error| error.to_string()),
+        );
     }
 }

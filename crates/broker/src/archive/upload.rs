@@ -1,9 +1,11 @@
 //! Uploads a node's shards up to their positions in a cut: new entries in shared packs, and compacted chunks.
 
+use super::findings::{VERIFICATION, Verification};
+use super::identity::exist;
 use super::piece::{Location, PackId, Piece, Start};
-use super::point::ShardBackup;
+use super::point::{ShardBackup, Tail};
 use super::{Archiver, Error};
-use crate::core::objects::{Objects, parse_chunk_key};
+use crate::core::objects::Objects;
 use crate::core::pool::WhenFull;
 use crate::forward::{Wire, declare_request};
 use bytes::Bytes;
@@ -18,6 +20,11 @@ use std::time::Duration;
 
 /// Bounds how long a slow bucket delays the purges of a node.
 pub(super) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+/// No further shard is started after this time, so that a round with a large backlog keeps what it has uploaded.
+const START_TIMEOUT: Duration = Duration::from_secs(240);
+/// This many consecutive small pieces are uploaded again as one, so the length of a chain depends on its size, not its age.
+const SMALL_PIECES_MAX: u32 = 6;
+const SMALL_PIECE_BYTES: u64 = 256 << 10;
 /// The entries of one piece, and the size at which a pack is uploaded.
 const PIECE_BYTES: usize = 4 << 20;
 const PACK_BYTES: u64 = 32 << 20;
@@ -57,6 +64,8 @@ struct Packer<'a> {
     id: PackId,
     pieces: Vec<Bytes>,
     bytes: u64,
+    /// The keys of the uploaded packs.
+    keys: Vec<String>,
 }
 
 impl Packer<'_> {
@@ -75,6 +84,7 @@ impl Packer<'_> {
         if !self.pieces.is_empty() {
             self.objects.put(&self.id.key(), std::mem::take(&mut self.pieces), PutMode::Overwrite).await?;
             core.metrics.archive_uploaded_bytes.inc_by(std::mem::take(&mut self.bytes));
+            self.keys.push(self.id.key());
             self.id.id = core.random.bits();
         }
         Ok(())
@@ -86,13 +96,26 @@ impl Archiver {
         let UploadShards { token, point, time, mut shards } = request;
         let round = self.round.lock().take_if(|round| round.token == token);
         let round = round.ok_or_else(|| Error::Failed("a later round has started".to_owned()))?;
-        self.uploaded.lock().retain(|shard, _| shards.contains_key(shard));
-        let objects = self.cluster_objects()?;
+        // The chunks of a shard without a previous backup may have gone to another bucket.
+        self.uploaded.lock().retain(|shard, _| shards.get(shard).is_some_and(Option::is_some));
+        let (objects, started) = (self.confirmed_objects().await?, self.core.clock.monotonic());
         let id = PackId { point, id: self.core.random.bits() };
-        let mut packer = Packer { archiver: self, objects, id, pieces: Vec::new(), bytes: 0 };
-        let mut uploaded = Uploaded::new();
-        for position in &round.positions {
+        let mut packer =
+            Packer { archiver: self, objects, id, pieces: Vec::new(), bytes: 0, keys: Vec::new() };
+        let (mut uploaded, mut positions) = (Uploaded::new(), round.positions);
+        // The oldest backups first, so that each round makes progress.
+        positions.sort_by_key(|Position { shard, .. }| {
+            (shard.is_partition(), shards.get(shard).and_then(|backup| Some(backup.as_ref()?.point)))
+        });
+        for position in &positions {
             let Some(previous) = shards.remove(&position.shard) else { continue };
+            if self.core.clock.monotonic().since(started) >= START_TIMEOUT {
+                uploaded.insert(
+                    position.shard,
+                    Err(format!("other shards took more than {START_TIMEOUT:?} to upload")),
+                );
+                continue;
+            }
             match self.upload_shard(&mut packer, position, previous, time).await {
                 // The pack may have had pieces of other shards.
                 Err(error @ Error::Bucket(_)) => return Err(error),
@@ -103,6 +126,11 @@ impl Archiver {
         // The next round may start before the reconciler's next turn.
         self.core.intent_changed.notify_one();
         packer.flush().await?;
+        // The point's writer checks the last pack.
+        packer.keys.pop();
+        if exist(objects, &packer.keys).await?.contains(&false) {
+            return Err(Error::OtherBucket { url: objects.url().to_owned() });
+        }
         Ok(uploaded)
     }
 
@@ -113,16 +141,16 @@ impl Archiver {
         previous: Option<ShardBackup>,
         time: TimestampMs,
     ) -> Result<ShardBackup, Error> {
-        let Position { applied: last, chain, base, .. } = *position;
+        let Position { applied: last, chain, base, offsets, .. } = *position;
         let stopped = || Error::Failed("its replica has stopped".to_owned());
         let shard = self.core.shard(position.shard).filter(|shard| shard.replica_id() == position.replica);
         let (shard, point) = (shard.ok_or_else(stopped)?, packer.id.point);
         self.upload_local_chunks(packer.objects, position).await?;
-        let max_age = CHAIN_MAX_AGE.min(self.core.config.archive.retention / CHAINS_PER_RETENTION);
+        let max_age = CHAIN_MAX_AGE.min(self.retention() / CHAINS_PER_RETENTION);
         let is_recent = |backup: &ShardBackup| time - backup.started_at < max_age.as_millis() as i64;
         let previous = match previous.filter(|backup| backup.base == base && is_recent(backup)) {
             Some(backup) if (backup.last, backup.chain) == (last, chain) => {
-                return Ok(ShardBackup { point, ..backup });
+                return Ok(ShardBackup { point, offsets, ..backup });
             }
             Some(backup) if self.continues(&shard, backup.last, last).await? => Some(backup),
             _ => None,
@@ -131,24 +159,28 @@ impl Archiver {
         if unsealed > UNSEALED_CHUNKS_MAX * self.core.config.archive.chunk_bytes.0.max(PACK_BYTES) {
             return Err(Error::Failed(format!("{} MiB of its records are not sealed yet", unsealed >> 20)));
         }
-        let (mut start, mut next) = match (&previous, base) {
-            (Some(backup), _) => (Start::After(backup.head), backup.last.index.next()),
+        let (after, tail) = previous.as_ref().map(continuation).unwrap_or_default();
+        let (mut start, mut next) = match (after, base) {
+            (Some((piece, index)), _) => (Start::After(piece), index.next()),
             (None, Some(index)) => (Start::Checkpoint(self.checkpoint(&shard, index).await?), index.next()),
             (None, None) => (Start::Empty, LogIndex(0)),
         };
+        let mut bytes = 0;
         let head = loop {
             let shard = Arc::clone(&shard);
             let work = move || read_piece(&shard, start, next, last.index);
             let (encoded, end) = self.core.pool.run_or(WhenFull::Wait, work).await??;
             let location = packer.add(encoded).await?;
+            bytes += location.bytes;
             if end > last.index {
                 break location;
             }
             (start, next) = (Start::After(location), end);
         };
         let (first_point, started_at) =
-            previous.map_or((point, time), |backup| (backup.first_point, backup.started_at));
-        Ok(ShardBackup { point, first_point, started_at, base, last, chain, head })
+            after.and(previous).map_or((point, time), |backup| (backup.first_point, backup.started_at));
+        let tail = (bytes < SMALL_PIECE_BYTES).then_some(Tail { pieces: tail.pieces + 1, ..tail });
+        Ok(ShardBackup { point, first_point, started_at, base, last, chain, head, tail, offsets })
     }
 
     /// Whether the log has the entry `previous` before `last`. A forced recovery can replace committed entries.
@@ -180,13 +212,12 @@ impl Archiver {
             return Ok(());
         }
         let known = self.uploaded.lock().remove(&shard);
-        let stored: BTreeSet<ChunkId> = match known {
+        let mut stored: BTreeSet<ChunkId> = match known {
             Some(known) => known,
-            None => {
-                let keys = objects.list(&format!("chunks/{shard}"), None).await?;
-                keys.iter().filter_map(|key| Some(parse_chunk_key(key)?.1)).collect()
-            }
+            None => objects.list_chunks(shard).await?,
         };
+        let damaged = self.setting::<Verification>(VERIFICATION)?.chunks();
+        stored.retain(|id| !damaged.contains(&(shard, *id)));
         let files = core.serving().map_err(Error::Failed)?.store.chunks();
         for chunk in position.local_chunks.iter().filter(|chunk| !stored.contains(&chunk.id)) {
             objects.upload_chunk((&core.pool, &files), shard, *chunk).await?;
@@ -194,6 +225,16 @@ impl Archiver {
         }
         self.uploaded.lock().insert(shard, position.local_chunks.iter().map(|chunk| chunk.id).collect());
         Ok(())
+    }
+}
+
+/// The piece and the entry that the next upload follows, and the small pieces that remain before it.
+fn continuation(backup: &ShardBackup) -> (Option<(Location, LogIndex)>, Tail) {
+    let head = Some((backup.head, backup.last.index));
+    match backup.tail {
+        Some(tail) if tail.pieces >= SMALL_PIECES_MAX => (tail.after, Tail { pieces: 0, ..tail }),
+        Some(tail) => (head, tail),
+        None => (head, Tail { after: head, pieces: 0 }),
     }
 }
 

@@ -1,17 +1,21 @@
-//! Checks that a restore point can be restored, by replaying it and reading its chunks.
+//! The verifier: replays a restore point and reads its chunks. Operators, the regular verification, tiering and restores use it.
 
+use super::findings::{Damaged, Finding, RecordFindings};
 use super::point::Point;
-use super::replay::Source;
+use super::replay::{Archive, Source, chunk_error};
 use super::{Archiver, Error, PointSummary};
-use flotilla_types::{Chunk, Offset, ShardId};
+use crate::core::objects::SMALL_CHUNK_BYTES;
+use flotilla_store::BucketError;
+use flotilla_types::{Chunk, ChunkId, Offset, ShardId};
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A page ends after the step that exceeds this time.
 const PAGE_TIME: Duration = Duration::from_secs(2);
 /// The shards, and the chunks of one shard, that are read at a time.
-const SHARDS_AT_ONCE: usize = 8;
-const CHUNKS_AT_ONCE: usize = 4;
+pub(super) const SHARDS_AT_ONCE: usize = 8;
+const CHUNKS_AT_ONCE: usize = 8;
 const PROBLEMS_MAX: usize = 100;
 
 /// The result of checking some shards of a restore point.
@@ -33,14 +37,39 @@ pub struct VerifyPage {
     pub next_page_token: String,
 }
 
-/// The result for one shard.
+/// How much of a shard's chunks is read. Its log is always replayed.
+#[derive(Clone, Copy)]
+pub(super) enum Depth<'a> {
+    /// Lists the chunks, and reads the suspects and the one that `choice` selects.
+    Sample {
+        choice: u64,
+        suspects: &'a BTreeSet<(ShardId, ChunkId)>,
+    },
+    /// Reads the small chunks, and the indexes of the others.
+    Indexes,
+    Full,
+}
+
+/// The result for some shards.
 #[derive(Default)]
-struct Checked {
-    chunks: u64,
-    bytes: u64,
-    problems: Vec<String>,
-    /// Where the check of its chunks continues.
+pub(super) struct Checked {
+    pub chunks: u64,
+    pub bytes: u64,
+    /// The pieces, listings and chunks that were read.
+    pub reads: u64,
+    pub findings: Vec<Finding>,
+    /// Where the check of the last shard's chunks continues.
     rest: Option<Offset>,
+}
+
+impl Checked {
+    pub fn add(&mut self, other: Self) {
+        self.chunks += other.chunks;
+        self.bytes += other.bytes;
+        self.reads += other.reads;
+        self.findings.extend(other.findings);
+        self.rest = other.rest;
+    }
 }
 
 impl Archiver {
@@ -60,8 +89,15 @@ impl Archiver {
                 crate::core::control::Error::invalid("page_token", token, "expected a token from this call")
             })?,
         };
-        let point = self.load_point(objects, number).await?;
-        let source = Source { objects, point: &point, pool: &self.core.pool };
+        let point = match self.load_point(objects, number).await {
+            Ok(point) => point,
+            Err(error) => {
+                self.report_unreadable(number, &error).await;
+                return Err(error);
+            }
+        };
+        let (source, depth) =
+            (self.archive(objects).at(&point), if is_full { Depth::Full } else { Depth::Indexes });
         let shards: Vec<ShardId> = point.shards.keys().copied().collect();
         let (mut total, deadline) = (Checked::default(), self.core.clock.monotonic().plus(PAGE_TIME));
         let is_late = || self.core.clock.monotonic() >= deadline;
@@ -70,22 +106,27 @@ impl Archiver {
             let count = if is_full { 1 } else { SHARDS_AT_ONCE.min(shards.len() - done) };
             let mut checks = Vec::new();
             for shard in &shards[done..done + count] {
-                checks.push(check_shard(source, *shard, (std::mem::take(&mut from), is_full), &is_late));
+                checks.push(source.check_shard(*shard, (std::mem::take(&mut from), depth), &is_late));
             }
             for checked in join_all(checks).await {
-                let Checked { chunks, bytes, problems, rest } = checked?;
-                (total.chunks, total.bytes, total.rest) = (total.chunks + chunks, total.bytes + bytes, rest);
-                total.problems.extend(problems);
-                if rest.is_some() {
+                total.add(checked?);
+                if total.rest.is_some() {
                     break;
                 }
                 done += 1;
             }
-            if is_late() || total.problems.len() >= PROBLEMS_MAX {
+            if is_late() || total.findings.len() >= PROBLEMS_MAX {
                 break;
             }
         }
-        total.problems.truncate(PROBLEMS_MAX);
+        let mut problems: Vec<String> =
+            total.findings.iter().take(PROBLEMS_MAX).map(|found| found.why.clone()).collect();
+        let verified = (done >= shards.len() && point.partial.is_empty()).then(|| point.summary());
+        if let Err(error) = self.report(RecordFindings { findings: total.findings, is_full, verified }).await
+            && let Some(first) = problems.first_mut()
+        {
+            *first += &format!(" (the repair has not started: {error})");
+        }
         let next =
             (done < shards.len()).then(|| format!("{number}-{done}-{}", total.rest.unwrap_or_default()));
         Ok(VerifyPage {
@@ -94,7 +135,7 @@ impl Archiver {
             shards: shards.len() as u32,
             chunks: total.chunks,
             bytes: total.bytes,
-            problems: total.problems,
+            problems,
             next_page_token: next.unwrap_or_default(),
         })
     }
@@ -125,47 +166,91 @@ fn parse_token(token: &str) -> Option<(u64, usize, Offset)> {
     Some((point.parse().ok()?, done.parse().ok()?, Offset(from.parse().ok()?)))
 }
 
-async fn check_shard(
-    source: Source<'_>,
-    shard: ShardId,
-    (from, is_full): (Offset, bool),
-    is_late: &(impl Fn() -> bool + Sync),
-) -> Result<Checked, Error> {
-    let mut checked = Checked::default();
-    let replayed = match source.replay(shard, None).await {
-        Ok(replayed) => replayed,
-        Err(error) if error.is_loss() => return Ok(Checked { problems: vec![error.to_string()], ..checked }),
-        Err(error) => return Err(error),
-    };
-    let Some(replayed) = replayed else { return Ok(checked) };
-    checked.bytes = if from == Offset(0) { replayed.bytes } else { 0 };
-    let chunks: Vec<Chunk> =
-        replayed.state.partition().into_iter().flat_map(|of| of.chunks().iter_from(from)).copied().collect();
-    for (step, chunks) in chunks.chunks(CHUNKS_AT_ONCE).enumerate() {
-        if step > 0 && is_late() {
-            checked.rest = Some(chunks[0].start);
-            break;
-        }
+impl Source<'_> {
+    /// Checks whole shards concurrently.
+    pub async fn check_shards(self, shards: &[ShardId], depth: Depth<'_>) -> Result<Vec<Checked>, Error> {
         let mut checks = Vec::new();
+        for shard in shards {
+            checks.push(self.check_shard(*shard, (Offset(0), depth), &|| false));
+        }
+        join_all(checks).await.into_iter().collect()
+    }
+
+    async fn check_shard(
+        self,
+        shard: ShardId,
+        (from, depth): (Offset, Depth<'_>),
+        is_late: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Checked, Error> {
+        let mut checked = Checked::default();
+        let replayed = match self.replay(shard).await {
+            Ok(replayed) => replayed,
+            Err(error) => {
+                let Some(point) = error.damaged_point() else { return Err(error) };
+                return Ok(Checked { findings: vec![Finding::new(Damaged::Log(point), &error)], ..checked });
+            }
+        };
+        let Some(replayed) = replayed else { return Ok(checked) };
+        (checked.reads, checked.bytes) =
+            (replayed.pieces, if from == Offset(0) { replayed.bytes } else { 0 });
+        let mut chunks: Vec<Chunk> = replayed
+            .state
+            .partition()
+            .into_iter()
+            .flat_map(|of| of.chunks().iter_from(from))
+            .copied()
+            .collect();
+        drop(replayed);
+        if let Depth::Sample { choice, suspects } = depth
+            && chunks.len() > 1
+        {
+            let chosen = chunks[(choice % chunks.len() as u64) as usize].id;
+            let stored = self.archive.objects.list_chunks(shard).await?;
+            chunks.retain(|&Chunk { id, .. }| {
+                id == chosen || !stored.contains(&id) || suspects.contains(&(shard, id))
+            });
+            checked.reads += 1;
+        }
+        for (step, chunks) in chunks.chunks(CHUNKS_AT_ONCE).enumerate() {
+            if step > 0 && is_late() {
+                checked.rest = Some(chunks[0].start);
+                break;
+            }
+            checked.chunks += chunks.len() as u64;
+            checked.reads += chunks.len() as u64;
+            checked.bytes += chunks.iter().map(|chunk| chunk.bytes).sum::<u64>();
+            for (chunk, error) in self.archive.damaged_chunks(shard, chunks, depth).await? {
+                let error = chunk_error(&self.point.shard_name(shard), &chunk, error);
+                checked.findings.push(Finding::new(Damaged::Chunk(shard, chunk.id), &error));
+            }
+        }
+        Ok(checked)
+    }
+}
+
+impl Archive<'_> {
+    /// Reads the chunks concurrently, and returns those that are missing or corrupt.
+    pub async fn damaged_chunks(
+        self,
+        shard: ShardId,
+        chunks: &[Chunk],
+        depth: Depth<'_>,
+    ) -> Result<Vec<(Chunk, BucketError)>, BucketError> {
+        let (mut checks, mut damaged) = (Vec::new(), Vec::new());
         for chunk in chunks {
-            checks.push(check_chunk(source, shard, chunk, is_full));
+            checks.push(async move {
+                if matches!(depth, Depth::Indexes) && chunk.bytes > SMALL_CHUNK_BYTES {
+                    return self.objects.chunk_index(shard, chunk).await.map(drop);
+                }
+                self.objects.verify_chunk(shard, chunk, self.budget).await
+            });
         }
         for (chunk, result) in chunks.iter().zip(join_all(checks).await) {
-            (checked.chunks, checked.bytes) = (checked.chunks + 1, checked.bytes + chunk.bytes);
             match result {
-                Err(error) if error.is_loss() => checked.problems.push(error.to_string()),
+                Err(error) if error.is_loss() => damaged.push((*chunk, error)),
                 result => result?,
             }
         }
+        Ok(damaged)
     }
-    Ok(checked)
-}
-
-async fn check_chunk(source: Source<'_>, shard: ShardId, chunk: &Chunk, is_full: bool) -> Result<(), Error> {
-    let result = if is_full {
-        source.objects.verify_chunk(shard, chunk).await
-    } else {
-        source.objects.chunk_index(shard, chunk).await.map(drop)
-    };
-    result.map_err(|error| source.chunk_error(shard, chunk, error.into()))
 }

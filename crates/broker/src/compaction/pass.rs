@@ -21,8 +21,6 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A pass numbers its chunks from the log index of its checkpoint times this, so no number is reused after a restart.
-const NUMBERS_PER_PASS: u64 = 1_000_000;
 /// Most chunks that are joined into one, which limits the size of a `Seal`.
 const JOIN_MAX: usize = 256;
 /// Keeps a partition that cannot commit from blocking the passes of other partitions.
@@ -83,7 +81,7 @@ async fn compact(guard: &Guard<'_>, scope: Scope, totals: &mut Totals) -> Result
     guard.commit("checkpoint", Command::Checkpoint { now: guard.now() }).await?;
     let checkpoint = led.read(|partition| partition.checkpoints().next_back().map(|last| last.index));
     let checkpoint = checkpoint.ok_or(Error::Interrupted("the replica was replaced"))?;
-    let first_id = ChunkId { term: guard.term, number: checkpoint.get() * NUMBERS_PER_PASS };
+    let first_id = ChunkId::first_of_pass(guard.term, checkpoint);
     let goal = compactor.goal(led, scope).await?;
     let (log_start, log_end) = led.read(|partition| (partition.log_start(), partition.next_offset()));
     let filter = Filter { keys: KeyMap::new(0, 0), log_start, horizon: goal.horizon, log_end };

@@ -5,7 +5,7 @@ use flotilla_types::bytesize::ByteSize;
 use flotilla_types::limits::CHUNK_MAX_BYTES;
 use std::time::Duration;
 
-/// The controller's leader applies `interval` and `retention`, and each partition's leader the others.
+/// The controller's leader applies its `interval` and the longest `retention` of all nodes, and each partition's leader the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveConfig {
     /// Interval between restore points. Default 1m.

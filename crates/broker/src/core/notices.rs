@@ -48,6 +48,10 @@ pub(crate) struct Notices {
     pub catching_up: Mutex<Option<usize>>,
     /// Why this node cannot archive or restore a shard.
     pub archive_problems: Mutex<BTreeMap<ShardId, String>>,
+    /// The topics that have records only in the archive, of the partitions that this node led at the last measurement.
+    pub remote_topics: Mutex<BTreeSet<flotilla_types::TopicId>>,
+    /// The first damage in the archive that this node could not store in the controller.
+    pub unstored_finding: Mutex<Option<String>>,
     /// Remote chunks that may be missing or corrupt. The partition's leader checks them.
     pub lost_chunks: Mutex<BTreeSet<(ShardId, flotilla_types::ChunkId)>>,
     /// The first replicas of restored topics on this node. Only a complete one may start.

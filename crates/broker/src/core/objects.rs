@@ -2,21 +2,53 @@
 
 use super::pool::{Pool, WhenFull};
 use bytes::Bytes;
-use flotilla_store::bucket::Cause;
+use flotilla_store::bucket::{Cause, Response};
 use flotilla_store::{Bucket, BucketError, ChunkError, Chunks, PutMode};
-use flotilla_types::chunk::Index;
+use flotilla_types::chunk::{Block, Index};
 use flotilla_types::{Chunk, ChunkId, ClusterId, ShardId, Term};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The bytes of one request that reads part of a chunk.
 pub(crate) const RANGE_BYTES: u64 = 4 << 20;
+/// A chunk up to this size is read with one request, instead of its index first.
+pub(crate) const SMALL_CHUNK_BYTES: u64 = 256 << 10;
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// All keys are relative to the cluster's directory, so a cluster can neither write nor delete the objects of another.
 #[derive(Clone, Debug)]
 pub(crate) struct Objects {
     bucket: Arc<dyn Bucket>,
     cluster: ClusterId,
+    /// The limit on the total backoff of a request after transient errors.
+    retry_time: Duration,
+    /// Shared by all clones.
+    downloaded_bytes: Arc<AtomicU64>,
+}
+
+/// Limits the downloaded bytes that verifications and restores have in memory.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    free: Semaphore,
+    bytes: u32,
+}
+
+impl Budget {
+    pub fn new(bytes: u64) -> Self {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        Self { free: Semaphore::new(bytes as usize), bytes }
+    }
+
+    /// A request above the limit takes the whole budget. Never call this while holding a permit.
+    pub async fn reserve(&self, bytes: u64) -> SemaphorePermit<'_> {
+        let permits = bytes.min(self.bytes.into()) as u32;
+        self.free.acquire_many(permits).await.expect("the semaphore is never closed")
+    }
 }
 
 /// Why a chunk was not transferred between the bucket and the disk.
@@ -46,7 +78,12 @@ pub(crate) fn parse_chunk_key(key: &str) -> Option<(ShardId, ChunkId)> {
 
 impl Objects {
     pub fn new(bucket: Arc<dyn Bucket>, cluster: ClusterId) -> Self {
-        Self { bucket, cluster }
+        Self { bucket, cluster, retry_time: Duration::ZERO, downloaded_bytes: Arc::default() }
+    }
+
+    /// The same objects, with requests that are repeated after transient errors.
+    pub fn retrying_for(&self, retry_time: Duration) -> Self {
+        Self { retry_time, ..self.clone() }
     }
 
     /// The URL of the bucket, without the cluster's directory.
@@ -59,25 +96,46 @@ impl Objects {
     }
 
     pub async fn put(&self, key: &str, parts: Vec<Bytes>, mode: PutMode) -> Result<(), BucketError> {
-        self.bucket.put(&self.absolute(key), parts, mode).await
+        let key = self.absolute(key);
+        self.send(&|| self.bucket.put(&key, parts.clone(), mode)).await
     }
 
     pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
-        self.bucket.get(&self.absolute(key), range).await
+        let key = self.absolute(key);
+        let content = self.send(&|| self.bucket.get(&key, range.clone())).await?;
+        self.downloaded_bytes.fetch_add(content.len() as u64, Ordering::Relaxed);
+        Ok(content)
+    }
+
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.downloaded_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the object exists and is not empty.
+    pub async fn exists(&self, key: &str) -> Result<bool, BucketError> {
+        match self.get(key, Some(0..1)).await {
+            Err(error) if error.is_loss() => Ok(false),
+            result => result.map(|_| true),
+        }
     }
 
     pub async fn list(&self, directory: &str, after: Option<&str>) -> Result<Vec<String>, BucketError> {
-        let after = after.map(|key| self.absolute(key));
-        let keys = self.bucket.list(&self.absolute(directory), after.as_deref()).await?;
+        let (directory, after) = (self.absolute(directory), after.map(|key| self.absolute(key)));
+        let keys = self.send(&|| self.bucket.list(&directory, after.as_deref())).await?;
         let prefix = self.absolute("");
         Ok(keys.iter().filter_map(|key| key.strip_prefix(&prefix)).map(str::to_owned).collect())
+    }
+
+    pub async fn list_chunks(&self, shard: ShardId) -> Result<BTreeSet<ChunkId>, BucketError> {
+        let keys = self.list(&format!("chunks/{shard}"), None).await?;
+        Ok(keys.iter().filter_map(|key| Some(parse_chunk_key(key)?.1)).collect())
     }
 
     pub async fn delete(&self, keys: &[String]) -> Result<(), BucketError> {
         if keys.is_empty() {
             return Ok(());
         }
-        self.bucket.delete(keys.iter().map(|key| self.absolute(key)).collect()).await
+        self.send(&|| self.bucket.delete(keys.iter().map(|key| self.absolute(key)).collect())).await
     }
 
     pub fn corrupt(&self, key: &str, why: &dyn std::fmt::Display) -> BucketError {
@@ -92,38 +150,47 @@ impl Objects {
     }
 
     /// Reads and verifies every byte of a chunk.
-    pub async fn verify_chunk(&self, shard: ShardId, chunk: &Chunk) -> Result<(), BucketError> {
-        let (key, index) = (chunk_key(shard, chunk.id), self.chunk_index(shard, chunk).await?);
+    pub async fn verify_chunk(
+        &self,
+        shard: ShardId,
+        chunk: &Chunk,
+        budget: &Budget,
+    ) -> Result<(), BucketError> {
+        let key = chunk_key(shard, chunk.id);
+        if chunk.bytes <= RANGE_BYTES {
+            let _permit = budget.reserve(chunk.bytes).await;
+            return self.get_chunk(&key, chunk).await.map(drop);
+        }
+        let index = self.chunk_index(shard, chunk).await?;
+        let (key, mut ranges) = (&key, Vec::new());
         for blocks in
             index.blocks().chunk_by(|a, b| a.bytes.start / RANGE_BYTES == b.bytes.start / RANGE_BYTES)
         {
-            let range = blocks[0].bytes.start..blocks[blocks.len() - 1].bytes.end;
-            let mut content = self.get(&key, Some(range)).await?;
-            for block in blocks {
-                let content = content.split_to((block.bytes.end - block.bytes.start) as usize);
-                block.verify(&content).map_err(|why| self.corrupt(&key, &why))?;
-            }
+            ranges.push(async move {
+                let range = blocks[0].bytes.start..blocks[blocks.len() - 1].bytes.end;
+                let _permit = budget.reserve(range.end - range.start).await;
+                self.verify_blocks(key, blocks, self.get(key, Some(range)).await?).await
+            });
         }
-        Ok(())
+        futures::future::try_join_all(ranges).await.map(drop)
     }
 
-    /// Copies a chunk of another shard or cluster, on the server if possible, and checks the index of the copy.
+    /// Copies a chunk of another shard or cluster, on the server if possible. Only an intact chunk is copied.
     pub async fn copy_chunk(
         &self,
         (source, from): (&Self, ShardId),
         to: ShardId,
         chunk: &Chunk,
-        in_memory: &tokio::sync::Semaphore,
+        budget: &Budget,
     ) -> Result<(), BucketError> {
         let (from_key, to_key) = (chunk_key(from, chunk.id), chunk_key(to, chunk.id));
-        if !self.bucket.copy(&*source.bucket, &source.absolute(&from_key), &self.absolute(&to_key)).await? {
-            let _permit = in_memory.acquire().await;
-            let content = source.get(&from_key, Some(0..chunk.bytes)).await?;
-            self.put(&to_key, vec![content], PutMode::Overwrite).await?;
+        source.verify_chunk(from, chunk, budget).await?;
+        let (original, copy) = (source.absolute(&from_key), self.absolute(&to_key));
+        if self.send(&|| self.bucket.copy(&*source.bucket, &original, &copy)).await? {
+            return Ok(());
         }
-        let Err(error) = self.chunk_index(to, chunk).await else { return Ok(()) };
-        // Names the original if that is the cause.
-        source.chunk_index(from, chunk).await.and(Err(error))
+        let _permit = budget.reserve(chunk.bytes).await;
+        self.put(&to_key, vec![source.get_chunk(&from_key, chunk).await?], PutMode::Overwrite).await
     }
 
     /// Uploads a chunk that this node stores.
@@ -161,6 +228,40 @@ impl Objects {
         match on_disk(pool, move || copy.finish()).await {
             Err(TransferError::Disk(ChunkError::Damaged { why, .. })) => Err(self.corrupt(&key, &why).into()),
             result => result,
+        }
+    }
+
+    /// Returns the verified content of a chunk.
+    async fn get_chunk(&self, key: &str, chunk: &Chunk) -> Result<Bytes, BucketError> {
+        let content = self.get(key, Some(0..chunk.bytes)).await?;
+        let index = Index::decode(chunk, &content).map_err(|why| self.corrupt(key, &why))?;
+        self.verify_blocks(key, index.blocks(), content.clone()).await.map(|()| content)
+    }
+
+    /// `content` starts with the first block.
+    async fn verify_blocks(
+        &self,
+        key: &str,
+        blocks: &[Block],
+        mut content: Bytes,
+    ) -> Result<(), BucketError> {
+        for block in blocks {
+            let content = content.split_to((block.bytes.end - block.bytes.start) as usize);
+            block.verify(&content).map_err(|why| self.corrupt(key, &why))?;
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    }
+
+    async fn send<'a, T>(&self, request: &(impl Fn() -> Response<'a, T> + Sync)) -> Result<T, BucketError> {
+        let (mut backoff, mut waited) = (BACKOFF_MIN, Duration::ZERO);
+        loop {
+            match request().await {
+                Err(BucketError { cause: Cause::Unavailable(_), .. }) if waited < self.retry_time => {}
+                result => return result,
+            }
+            tokio::time::sleep(backoff).await;
+            (waited, backoff) = (waited + backoff, BACKOFF_MAX.min(2 * backoff));
         }
     }
 

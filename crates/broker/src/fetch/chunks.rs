@@ -52,7 +52,7 @@ impl Reader {
         while from < sealed_end(shard) {
             let request =
                 ReadRequest { shard: shard.id(), from, bound: Offset(u64::MAX), room: 0, one_fits: true };
-            let mut stored = self.read_chunk(shard, request, seek).await?;
+            let mut stored = self.after_download(|| self.read_chunk(shard, request, seek)).await?;
             if let Some(batch) = stored.batches.pop() {
                 return Ok((Some(batch), from));
             }
@@ -87,7 +87,7 @@ impl Reader {
         seek: Seek,
     ) -> Result<Option<Stored>, Error> {
         if shard.read(|state| state.partition().is_some_and(|partition| is_remote(partition, &chunk))) {
-            return match self.read_remote(chunk, request, seek).await {
+            return match self.read_remote(shard, chunk, request, seek) {
                 Err(_) if !is_listed(shard, &chunk) => Ok(None),
                 result => result.map(Some),
             };

@@ -38,7 +38,8 @@ impl Reader {
         format: BatchFormat,
     ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
         let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
-        let page = self.read_isolated(shard, request, Isolation::ReadCommitted).await?;
+        let page =
+            self.after_download(|| self.read_isolated(shard, request, Isolation::ReadCommitted)).await?;
         let page = self.convert(page, request, format).await?;
         Ok((page.batches, page.end.max(from)))
     }
@@ -52,7 +53,8 @@ impl Reader {
         room: usize,
     ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
         let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
-        let Page { batches, end, .. } = self.read_isolated(shard, request, Isolation::ReadCommitted).await?;
+        let Page { batches, end, .. } =
+            self.after_download(|| self.read_isolated(shard, request, Isolation::ReadCommitted)).await?;
         Ok((batches, end.max(from)))
     }
 

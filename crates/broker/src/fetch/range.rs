@@ -51,7 +51,7 @@ impl RangeReader {
             (true, count) => (Offset(end.get().saturating_sub(count)).max(start), end, self.max_bytes),
         };
         let request = ReadRequest { shard: self.shard.id(), from, bound, room, one_fits: true };
-        let mut page = reader.read(&self.shard, request).await?;
+        let mut page = reader.after_download(|| reader.read(&self.shard, request)).await?;
         if self.shard.progress().log_start > from {
             return Ok(Vec::new());
         }

@@ -79,7 +79,7 @@ impl Reader {
             let rest = ReadRequest { from: next, room: left, one_fits, ..request };
             let stored = if is_sealed {
                 match self.read_chunk(shard, rest, Seek::Offset(next)).await {
-                    // The records before an unreadable chunk are returned first.
+                    // The records before a chunk that is unreadable or not downloaded yet are returned first.
                     Err(_) if next > from => break,
                     result => result?,
                 }

@@ -1,227 +1,267 @@
 //! Reads remote chunks through a cache of byte ranges.
 //!
-//! A download runs in its own task, so a fetch that times out does not cancel it, and the retry finds it. The cache counts
-//! downloads in flight too, so it bounds the memory of all remote reads.
+//! A read never waits for the bucket. It starts the downloads in their own tasks, and fails with [`Error::Downloading`]. A fetch
+//! therefore downloads all its partitions at once, returns what it has, and cancels nothing when it times out.
+
+mod cache;
 
 use super::chunks::collect;
 use super::source::{ReadRequest, Stored};
 use super::{Error, Reader};
-use crate::core::objects::{Objects, RANGE_BYTES, chunk_key};
+use crate::core::objects::{Objects, SMALL_CHUNK_BYTES, chunk_key};
 use bytes::Bytes;
+use cache::{Cache, Key, Need, Object};
+use flotilla_raft::Shard;
 use flotilla_store::BucketError;
-use flotilla_types::chunk::{Batches, Block, Index, Seek};
-use flotilla_types::{Chunk, ChunkId, Monotonic, ShardId};
+use flotilla_types::chunk::{self, Batches, Block, Index, SealedBatch, Seek};
+use flotilla_types::{Chunk, Monotonic};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
-/// How long a read waits for a download. While an older download is in flight, no read waits, because a fetch reads its
-/// partitions in turn.
-const WAIT_MAX: Duration = Duration::from_secs(2);
-/// How long a failure is returned before the range is requested again.
-const FAILURE_TTL: Duration = Duration::from_secs(1);
+/// How long a request without any records waits for a download, unless its own wait is longer.
+pub(super) const DOWNLOAD_WAIT: Duration = Duration::from_secs(2);
+/// A read that found the cache full is repeated after this time.
+const FULL_BACKOFF: Duration = Duration::from_millis(100);
 /// A read of fewer bytes is a lookup. It downloads only its block.
 const SEQUENTIAL_MIN_BYTES: usize = 1 << 10;
-/// The ranges that are downloaded ahead of a sequential reader, if the cache has capacity.
-const RANGES_AHEAD: usize = 2;
-/// The least that an entry counts, which limits their number.
-const ENTRY_MIN_BYTES: u64 = 64 << 10;
-
-/// A chunk, and the start and the end of the bytes.
-type Key = (ShardId, ChunkId, u64, u64);
-type Download = watch::Receiver<Option<Result<Bytes, BucketError>>>;
-
-#[derive(Debug, Default)]
-pub(super) struct Cache(Mutex<BTreeMap<Key, Entry>>);
+/// A sequential reader downloads the size of this many ranges ahead, from at most this many further chunks.
+const RANGES_AHEAD: u64 = 2;
+const CHUNKS_AHEAD: usize = 16;
 
 #[derive(Debug)]
-struct Entry {
-    download: Download,
-    started: Monotonic,
-    used: Monotonic,
+pub(super) struct Downloads {
+    cache: Mutex<Cache>,
+    completions: AtomicU64,
+    completed: Notify,
 }
 
-impl Entry {
-    fn is_in_flight(&self) -> bool {
-        self.download.borrow().is_none()
+impl Downloads {
+    pub fn new(cache_bytes: u64) -> Arc<Self> {
+        let cache = Mutex::new(Cache::new(cache_bytes));
+        Arc::new(Self { cache, completions: AtomicU64::new(0), completed: Notify::new() })
     }
 
-    fn has_failed(&self) -> bool {
-        matches!(*self.download.borrow(), Some(Err(_)))
+    /// Call this before a read, and pass it to [`Self::wait`].
+    pub fn completions(&self) -> u64 {
+        self.completions.load(Ordering::SeqCst)
+    }
+
+    /// Returns when a read that failed with [`Error::Downloading`] should be repeated.
+    pub async fn wait(&self, completions: u64) {
+        let completed = self.completed.notified();
+        if self.completions() == completions {
+            tokio::time::timeout(FULL_BACKOFF, completed).await.ok();
+        }
     }
 }
 
-fn weight((_, _, start, end): &Key) -> u64 {
-    (end - start).max(ENTRY_MIN_BYTES)
-}
-
-fn span(blocks: &[Block]) -> Range<u64> {
-    blocks[0].bytes.start..blocks[blocks.len() - 1].bytes.end
-}
-
-/// Evicts finished entries that were last used before `used_before`, oldest first, until `bytes` more fit. A range above the
-/// limit fits into an empty cache.
-fn reserve(entries: &mut BTreeMap<Key, Entry>, bytes: u64, limit: u64, used_before: Monotonic) -> bool {
-    let mut total: u64 = entries.keys().map(weight).sum();
-    while total > 0 && total + bytes > limit {
-        let evictable = entries.iter().filter(|(_, entry)| entry.used < used_before && !entry.is_in_flight());
-        let Some((&key, _)) = evictable.min_by_key(|(_, entry)| entry.used) else { return false };
-        entries.remove(&key);
-        total -= weight(&key);
-    }
-    true
+/// One read of a chunk.
+#[derive(Clone, Copy)]
+struct ChunkRead<'a> {
+    reader: &'a Reader,
+    objects: &'a Objects,
+    chunk: Chunk,
+    request: ReadRequest,
+    now: Monotonic,
 }
 
 impl Reader {
     /// Reads from the first match of `seek` to the end of its range, within the request's limits.
-    pub(super) async fn read_remote(
+    pub(super) fn read_remote(
         &self,
+        shard: &Shard,
         chunk: Chunk,
         request: ReadRequest,
         seek: Seek,
     ) -> Result<Stored, Error> {
-        let failed = |why: String| Error::Archive { start: chunk.start, end: chunk.end, why };
-        let unset = || failed(format!("archive.url is not set on node {}", self.info.id));
-        let (objects, shard) = (self.objects.as_ref().ok_or_else(unset)?, request.shard);
-        let corrupt = |why: flotilla_types::chunk::Error| {
-            self.remote
-                .0
-                .lock()
-                .retain(|key, entry| (key.0, key.1) != (shard, chunk.id) || entry.is_in_flight());
-            self.metrics.archive_errors.inc();
-            self.notices.lost_chunks.lock().insert((shard, chunk.id));
-            failed(objects.corrupt(&chunk_key(shard, chunk.id), &why).to_string())
-        };
-        let tail = self.range(objects, &chunk, Index::locate(&chunk), request).await?;
-        let index = Index::decode(&chunk, &tail).map_err(corrupt)?;
-        let (blocks, first) = (index.blocks(), index.seek(seek));
-        let Some(wanted) = blocks.get(first) else {
+        let objects = self.objects.as_ref().ok_or_else(|| Error::Archive {
+            start: chunk.start,
+            end: chunk.end,
+            why: format!("archive.url is not set on node {}", self.info.id),
+        })?;
+        ChunkRead { reader: self, objects, chunk, request, now: self.clock.monotonic() }.run(shard, seek)
+    }
+
+    /// Repeats a read while it needs a download, for a limited time.
+    pub(super) async fn after_download<T, F>(&self, read: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let mut started = None;
+        loop {
+            let completions = self.remote.completions();
+            let result = read().await;
+            if !matches!(result, Err(Error::Downloading { .. })) {
+                return result;
+            }
+            let now = self.clock.monotonic();
+            if now.since(*started.get_or_insert(now)) >= DOWNLOAD_WAIT {
+                return result;
+            }
+            self.remote.wait(completions).await;
+        }
+    }
+
+    /// Frees the ranges that no reader has used for a while.
+    pub(crate) fn evict_idle_remote(&self, idle: Duration) {
+        self.remote.cache.lock().evict_idle(idle, self.clock.monotonic());
+    }
+}
+
+impl ChunkRead<'_> {
+    fn run(self, shard: &Shard, seek: Seek) -> Result<Stored, Error> {
+        let (Self { chunk, request, .. }, cache) = (self, &self.reader.remote.cache);
+        let is_sequential = request.room >= SEQUENTIAL_MIN_BYTES;
+        let range_bytes = if is_sequential { cache.lock().add_reader(self.object(), self.now) } else { 0 };
+        let (index_key, tail) = self.content(self.download_index(Need::Now))?;
+        let index = Index::decode(&chunk, &tail).map_err(|why| self.corrupt(&why))?;
+        let blocks = &index.blocks()[index.seek(seek)..];
+        if blocks.is_empty() {
             return Ok(Stored { sparse_end: chunk.end, ..Stored::default() });
-        };
-        let mut ranges = blocks
-            .chunk_by(|a, b| a.bytes.start / RANGE_BYTES == b.bytes.start / RANGE_BYTES)
-            .map(span)
-            .skip_while(|range| range.end <= wanted.bytes.start);
-        let mut range = ranges.next().expect("every block is in a range");
-        if request.room >= SEQUENTIAL_MIN_BYTES {
-            self.download(objects, (shard, chunk.id, range.start, range.end), false);
-            for ahead in ranges.take(RANGES_AHEAD) {
-                self.download(objects, (shard, chunk.id, ahead.start, ahead.end), true);
-            }
-        } else if !self.remote.0.lock().contains_key(&(shard, chunk.id, range.start, range.end)) {
-            range = wanted.bytes.clone();
         }
-        let content = self.range(objects, &chunk, range.clone(), request).await?;
-        let count = blocks[first..].partition_point(|block| block.bytes.end <= range.end);
-        let end =
-            if first + count == blocks.len() { chunk.end } else { blocks[first + count - 1].end_offset() };
-        let mut from = Some(seek);
-        let batches = blocks[first..first + count].iter().flat_map(|block| {
-            let bytes = &content
-                [(block.bytes.start - range.start) as usize..(block.bytes.end - range.start) as usize];
-            // A copy, because a response would otherwise keep the whole range in memory after its eviction.
-            let (batches, error) = match block.verify(bytes) {
-                Ok(()) => (Batches::new(Bytes::copy_from_slice(bytes), from.take()), None),
-                Err(error) => (Batches::default(), Some(Err(error))),
+        let key = self.download_blocks(blocks, range_bytes, Need::Now);
+        let (blocks, later) = blocks.split_at(key.map_or(0, |key| count_within(blocks, key.2)));
+        if is_sequential && key.is_some() {
+            self.read_ahead(shard, later, range_bytes);
+        }
+        let (key, content) = self.content(key)?;
+        let end = blocks.last().filter(|_| !later.is_empty()).map_or(chunk.end, Block::end_offset);
+        let stored = collect(batches(blocks, key.1, &content, seek), request, end)
+            .map_err(|why| self.corrupt(&why))?;
+        let mut cache = cache.lock();
+        if stored.sparse_end >= end {
+            cache.mark_read(key);
+        }
+        if stored.sparse_end >= chunk.end {
+            cache.mark_read(index_key);
+            cache.remove_reader(self.object());
+        }
+        Ok(stored)
+    }
+
+    /// Starts the downloads of the `later` blocks and of the next chunks. Stops at the first that the cache cannot fit.
+    fn read_ahead(self, shard: &Shard, later: &[Block], range_bytes: u64) -> Option<()> {
+        let mut left = self.download_ahead(later, range_bytes, RANGES_AHEAD * range_bytes)?;
+        let next: Vec<Chunk> = shard.read(|state| {
+            let partition = state.partition()?;
+            let (chunks, end) = (partition.chunks(), partition.entries_start().min(self.request.bound));
+            let next = chunks
+                .iter_from(self.chunk.end)
+                .take_while(|next| next.start < end && chunks.is_remote(next));
+            Some(next.filter(|next| next.records > 0).take(CHUNKS_AHEAD).copied().collect())
+        })?;
+        for chunk in next {
+            let read = Self { chunk, ..self };
+            let key = read.download_index(Need::Ahead)?;
+            let tail =
+                (chunk.bytes > SMALL_CHUNK_BYTES).then(|| self.reader.remote.cache.lock().content(key));
+            left = match tail.flatten() {
+                Some(tail) => {
+                    read.download_ahead(Index::decode(&chunk, &tail.ok()?).ok()?.blocks(), range_bytes, left)?
+                }
+                None => left.checked_sub(chunk.bytes)?,
             };
-            batches.chain(error)
-        });
-        collect(batches, request, end).map_err(corrupt)
+        }
+        Some(())
     }
 
-    async fn range(
-        &self,
-        objects: &Objects,
-        chunk: &Chunk,
-        range: Range<u64>,
-        request: ReadRequest,
-    ) -> Result<Bytes, Error> {
-        let downloading = Error::Downloading { at: request.from };
-        let key = (request.shard, chunk.id, range.start, range.end);
-        let mut download = self.download(objects, key, false).ok_or_else(|| downloading.clone())?;
-        if download.borrow().is_none() {
-            let in_flight = |entry: &Entry| entry.is_in_flight().then_some(entry.started);
-            let oldest = self.remote.0.lock().values().filter_map(in_flight).min();
-            let waited = oldest.map_or(Duration::ZERO, |started| self.clock.monotonic().since(started));
-            let finished = async { download.wait_for(Option::is_some).await.is_ok() };
-            tokio::time::timeout(WAIT_MAX.saturating_sub(waited), finished).await.ok();
+    /// Starts the downloads of about `left` bytes. Returns the rest of them, if that covers all blocks.
+    fn download_ahead(self, mut blocks: &[Block], range_bytes: u64, mut left: u64) -> Option<u64> {
+        while !blocks.is_empty() {
+            let (_, start, end) = self.download_blocks(blocks, range_bytes, Need::Ahead)?;
+            left = left.checked_sub(end - start + 1)?;
+            blocks = &blocks[count_within(blocks, end)..];
         }
-        let result = download.borrow().clone().ok_or(downloading)?;
-        if result.as_ref().is_err_and(BucketError::is_loss) {
-            self.notices.lost_chunks.lock().insert((request.shard, chunk.id));
-        }
-        result.map_err(|error| Error::Archive { start: chunk.start, end: chunk.end, why: error.to_string() })
+        Some(left)
     }
 
-    /// Finds or starts a download. `None` if the cache is full. A download that `is_ahead` evicts only idle entries.
-    fn download(&self, objects: &Objects, key: Key, is_ahead: bool) -> Option<Download> {
-        let now = self.clock.monotonic();
-        let mut entries = self.remote.0.lock();
-        match entries.get_mut(&key) {
-            Some(entry)
-                if entry.has_failed()
-                    && now.since(entry.started) >= FAILURE_TTL
-                    && entry.used > entry.started =>
-            {
-                entries.remove(&key);
+    fn download_index(self, need: Need) -> Option<Key> {
+        let Self { chunk, .. } = self;
+        let bytes = if chunk.bytes <= SMALL_CHUNK_BYTES { 0..chunk.bytes } else { Index::locate(&chunk) };
+        self.download(&bytes, chunk.bytes, need)
+    }
+
+    /// The range with the first block. A new one ends with the block that reaches `range_bytes`.
+    fn download_blocks(self, blocks: &[Block], range_bytes: u64, need: Need) -> Option<Key> {
+        let first = &blocks[0].bytes;
+        let last = count_within(blocks, first.start + range_bytes).min(blocks.len() - 1);
+        self.download(first, blocks[last].bytes.end, need)
+    }
+
+    /// Finds a range with `bytes`, or starts the download from there to `end`. `None` if the cache is full.
+    fn download(self, bytes: &Range<u64>, end: u64, need: Need) -> Option<Key> {
+        let (reader, key) = (self.reader, (self.object(), bytes.start, end));
+        {
+            let mut cache = reader.remote.cache.lock();
+            if let Some(found) = cache.find(self.object(), bytes, self.now) {
+                return Some(found);
             }
-            Some(entry) => {
-                entry.used = now;
-                return Some(entry.download.clone());
-            }
-            None => {}
+            cache.reserve(key, need, self.now).then_some(())?;
         }
-        let used_before =
-            if is_ahead { Monotonic(now.0.saturating_sub(WAIT_MAX)) } else { now.plus(WAIT_MAX) };
-        if !reserve(&mut entries, weight(&key), self.config.archive.cache_bytes.0, used_before) {
-            return None;
-        }
-        let (sender, download) = watch::channel(None);
-        entries.insert(key, Entry { download: download.clone(), started: now, used: now });
-        let (objects, metrics) = (objects.clone(), self.metrics.clone());
-        self.background.spawn(async move {
-            let (shard, id, start, end) = key;
+        let (objects, downloads) = (self.objects.clone(), Arc::clone(&reader.remote));
+        let (metrics, clock) = (reader.metrics.clone(), Arc::clone(&reader.clock));
+        reader.background.spawn(async move {
+            let ((shard, id), start, end) = key;
             let result = objects.get(&chunk_key(shard, id), Some(start..end)).await;
             match &result {
                 Ok(content) => metrics.archive_downloaded_bytes.inc_by(content.len() as u64),
                 Err(_) => metrics.archive_errors.inc(),
             };
-            sender.send_replace(Some(result));
+            downloads.cache.lock().complete(key, result, clock.monotonic());
+            downloads.completions.fetch_add(1, Ordering::SeqCst);
+            downloads.completed.notify_waiters();
         });
-        Some(download)
+        Some(key)
     }
 
-    /// Frees the ranges that no reader has used for a while.
-    pub(crate) fn evict_idle_remote(&self, idle: Duration) {
-        let now = self.clock.monotonic();
-        self.remote.0.lock().retain(|_, entry| entry.is_in_flight() || now.since(entry.used) < idle);
+    fn content(self, key: Option<Key>) -> Result<(Key, Bytes), Error> {
+        let result = key.and_then(|key| self.reader.remote.cache.lock().content(key));
+        let (key, result) = key.zip(result).ok_or(Error::Downloading { at: self.request.from })?;
+        Ok((key, result.map_err(|error| self.failed(&error))?))
+    }
+
+    fn corrupt(self, why: &chunk::Error) -> Error {
+        self.reader.remote.cache.lock().discard(self.object());
+        self.reader.metrics.archive_errors.inc();
+        self.failed(&self.objects.corrupt(&chunk_key(self.request.shard, self.chunk.id), why))
+    }
+
+    fn failed(self, error: &BucketError) -> Error {
+        if error.is_loss() {
+            self.reader.notices.lost_chunks.lock().insert(self.object());
+        }
+        Error::Archive { start: self.chunk.start, end: self.chunk.end, why: error.to_string() }
+    }
+
+    const fn object(self) -> Object {
+        (self.request.shard, self.chunk.id)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use flotilla_types::Term;
+/// The number of blocks that end at or before the byte `end`.
+fn count_within(blocks: &[Block], end: u64) -> usize {
+    blocks.partition_point(|block| block.bytes.end <= end)
+}
 
-    #[test]
-    fn downloads_in_flight_count_toward_the_limit_and_only_finished_ones_are_evicted() {
-        let (limit, start) = (4 * ENTRY_MIN_BYTES, Monotonic(Duration::ZERO));
-        let later = start.plus(WAIT_MAX);
-        let (mut entries, mut senders) = (BTreeMap::new(), Vec::new());
-        for number in 0..1000 {
-            let key = (ShardId(1), ChunkId { term: Term(1), number }, 0, 10);
-            if reserve(&mut entries, weight(&key), limit, later) {
-                let (sender, download) = watch::channel(None);
-                entries.insert(key, Entry { download, started: start, used: start });
-                senders.push(sender);
-            }
-        }
-        assert_eq!(entries.len(), 4);
-        senders[2].send_replace(Some(Ok(Bytes::new())));
-        assert!(!reserve(&mut entries, ENTRY_MIN_BYTES, limit, start), "read-ahead keeps a range in use");
-        assert!(reserve(&mut entries, ENTRY_MIN_BYTES, limit, later));
-        assert_eq!(entries.keys().map(|key| key.1.number).collect::<Vec<_>>(), [0, 1, 3]);
-    }
+/// The verified batches of `blocks`. `content` starts at the byte `start` of their chunk.
+fn batches(
+    blocks: &[Block],
+    start: u64,
+    content: &[u8],
+    seek: Seek,
+) -> impl Iterator<Item = Result<SealedBatch, chunk::Error>> {
+    let mut from = Some(seek);
+    blocks.iter().flat_map(move |block| {
+        let bytes = &content[(block.bytes.start - start) as usize..(block.bytes.end - start) as usize];
+        // A copy, because a response would otherwise keep the whole range in memory after its eviction.
+        let (batches, error) = match block.verify(bytes) {
+            Ok(()) => (Batches::new(Bytes::copy_from_slice(bytes), from.take()), None),
+            Err(error) => (Batches::default(), Some(Err(error))),
+        };
+        batches.chain(error)
+    })
 }

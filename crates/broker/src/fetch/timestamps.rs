@@ -87,7 +87,9 @@ impl Reader {
                 return Ok(search);
             }
             let page = self
-                .read(shard, ReadRequest { shard: id, from, bound, room: PAGE_BYTES, one_fits: true })
+                .after_download(|| {
+                    self.read(shard, ReadRequest { shard: id, from, bound, room: PAGE_BYTES, one_fits: true })
+                })
                 .await?;
             next = page.end;
             if next.max(shard.progress().log_start) <= from {

@@ -1,4 +1,4 @@
-//! The health check `archive`: the age of the last complete restore point, and unfinished restores.
+//! The health check `archive`: the age of the last complete restore point, damage, and unfinished restores.
 
 use super::{Check, Kind, Status, check, listed};
 use crate::archive::{state, status};
@@ -25,15 +25,9 @@ pub(super) fn check_archive(
     reports: &BTreeMap<NodeId, NodeReport>,
     is_admin: bool,
 ) -> Check {
-    let read = core.read_controller(|of| (state::url(of), state::progress(of), status::restores(of, routes)));
-    let (url, progress, restores) = read.unwrap_or_default();
+    let progress = core.read_controller(state::progress).unwrap_or_default();
     let is_enabled = reports.values().any(|report| report.archive_url.is_some());
-    let since = progress.last_complete.as_ref().map_or(progress.since, |point| point.time);
-    let age = Duration::from_secs(if since == 0 {
-        0
-    } else {
-        core.clock.wall().saturating_sub(since).max(0) as u64 / 1000
-    });
+    let age = progress.age(progress.last_complete.as_ref(), core.clock.wall());
     let summary = match &progress.last_complete {
         _ if !is_enabled => "no archive is configured".to_owned(),
         Some(point) => {
@@ -43,8 +37,14 @@ pub(super) fn check_archive(
     };
     let is_late = is_enabled && age > core.config.archive.interval * LATE_INTERVALS + LATE_MARGIN;
     // A partial point is normal during an election, so it counts only when the complete one is late.
-    let progress = state::Progress { last: progress.last.filter(|_| is_late), ..progress };
-    let mut problems = status::problems(url.as_deref(), &progress, routes, reports);
+    let read = core.read_controller(|of| {
+        (
+            status::problems(of, routes, reports, is_late),
+            status::warnings(of, routes, reports),
+            status::restores(of, routes),
+        )
+    });
+    let (mut problems, warnings, restores) = read.unwrap_or_default();
     for restore in restores {
         let what = restore
             .topic
@@ -54,6 +54,11 @@ pub(super) fn check_archive(
             .push(format!("{what} is read-only, and {replicated} of {all} partitions have their replicas"));
     }
     if problems.is_empty() {
+        let summary = if is_admin && !warnings.is_empty() {
+            format!("{summary}; {}", listed(&warnings, "; "))
+        } else {
+            summary
+        };
         return check(ARCHIVE, if is_late { Status::Degraded } else { Status::Healthy }, summary);
     }
     let details = if is_admin { listed(&problems, "; ") } else { format!("problems: {}", problems.len()) };

@@ -8,6 +8,7 @@ use super::report::{GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, Ski
 use super::sources::{Source, Sources, best, has_majority, running_logs};
 use super::survey::{ReadTopology, ReplicaLog, Survey, Topology};
 use super::{RecoveryManager, STEP_TIMEOUT};
+use crate::archive::retention::recovery_notes;
 use crate::context::Context;
 use crate::core::control::Error;
 use crate::forward::Component;
@@ -64,6 +65,8 @@ impl RecoveryManager {
             self.find_effects(&mut plan).await?
         };
         plan.describe(&contents, &evidence, self.core.clock.wall());
+        let known = plan.topology.shards.keys().copied().collect();
+        plan.report.archive_notes = Box::pin(recovery_notes(&self.core, &plan.report.shards, &known)).await;
         Ok(plan)
     }
 

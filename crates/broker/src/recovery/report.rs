@@ -22,6 +22,8 @@ pub struct RecoveryPlan {
     pub groups: Vec<GroupRewind>,
     /// The transactions that the recovery ends.
     pub transactions: Vec<EndedTransaction>,
+    /// What the archive has of the lost data, and how to restore it.
+    pub archive_notes: Vec<String>,
 }
 
 /// How one shard continues.

@@ -110,7 +110,9 @@ impl TopicRoute {
              `flotilla archive finish` if the whole cluster was restored",
             self.name
         );
-        Err(Failure::new(Reason::InvalidArgument, message).with("topic", &self.name))
+        Err(Failure::new(Reason::InvalidArgument, message)
+            .with("topic", &self.name)
+            .with("read_only", "restore"))
     }
 }
 

@@ -272,13 +272,16 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_archive_uploaded", "Bytes of chunks and backups that this node uploaded", Unit::Bytes);
     archive_downloaded_bytes: Counter =
         register_with_unit("flotilla_archive_downloaded", "Bytes that this node downloaded for remote reads", Unit::Bytes);
-    archive_errors: Counter = register("flotilla_archive_errors", "Uploads, remote reads, rounds and sweeps that failed");
+    archive_errors: Counter = register("flotilla_archive_errors", "Failed operations on the archive, and damaged objects found");
     archive_unsealed_bytes: Gauge = register_with_unit(
         "flotilla_archive_unsealed", "Estimated bytes of the partitions led here that are not in remote chunks", Unit::Bytes);
     archive_remote_bytes: Gauge =
         register_with_unit("flotilla_archive_remote", "Size of the remote chunks of the partitions led here", Unit::Bytes);
     archive_point_age_seconds: Gauge = register_with_unit(
         "flotilla_archive_point_age", "Age of the last complete restore point, or of the archive if it has none", Unit::Seconds);
+    archive_verified_age_seconds: Gauge = register_with_unit(
+        "flotilla_archive_verified_age", "Age of the last verified restore point, or of the archive if it has none", Unit::Seconds);
+    archive_findings: Gauge = register("flotilla_archive_findings", "Missing or corrupt objects that are not repaired yet");
     archive_interval_seconds: Gauge =
         register_with_unit("flotilla_archive_interval", "Interval between restore points; 0 without an archive", Unit::Seconds);
     archive_hold_seconds: Seconds =

@@ -2,7 +2,7 @@
 
 use super::start::spec;
 use crate::archive::Error;
-use crate::archive::restore::cluster::{ClusterPlan, Destination, RestoreCluster, plan};
+use crate::archive::restore::cluster::{ClusterPlan, Destination, RestoreCluster, RestoreProgress, plan};
 use flotilla_store::{Bucket, Identity, MemoryBucket, MemoryStore};
 use flotilla_types::{ClusterId, NodeId};
 use std::sync::Arc;
@@ -21,11 +21,27 @@ pub async fn restore_store(
     request: RestoreCluster,
     number: u128,
 ) -> Result<(ClusterPlan, MemoryStore), Error> {
+    let store = MemoryStore::new(Identity::new(ClusterId::from_number(number), NodeId(1)));
+    Ok((restore_into(bucket, request, &store).await?.0, store))
+}
+
+/// Like [`restore_store`], into a store that may have an earlier restore.
+#[crate::boxed]
+pub async fn restore_into(
+    bucket: &MemoryBucket,
+    request: RestoreCluster,
+    store: &MemoryStore,
+) -> Result<(ClusterPlan, RestoreProgress), Error> {
     let bucket: Arc<dyn Bucket> = Arc::new(bucket.clone());
     let plan = plan(bucket.clone(), request).await?;
-    let store = MemoryStore::new(Identity::new(ClusterId::from_number(number), NodeId(1)));
-    let destination =
-        Destination { store: &store, node: spec(NodeId(1)), bucket: Some(bucket), work_in_place: true };
-    plan.restore(destination, &|_| {}).await?;
-    Ok((plan, store))
+    plan.check_update(store).await?;
+    let destination = Destination {
+        store,
+        node: spec(NodeId(1)),
+        bucket: Some(bucket),
+        memory_bytes: 1 << 20,
+        work_in_place: true,
+    };
+    let progress = plan.restore(destination, &|_| {}).await?;
+    Ok((plan, progress))
 }

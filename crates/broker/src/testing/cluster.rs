@@ -14,7 +14,7 @@ use flotilla_store::{Bucket, Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
 use flotilla_types::{Clock, ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +31,7 @@ struct Net {
     /// The next call that is passed on is carried out, and its answer is lost.
     lose_answer: AtomicBool,
     script: Mutex<Option<Script>>,
+    delays: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
 /// Intercepts the requests of one name from one node.
@@ -92,9 +93,12 @@ impl Forward for Calls {
             }
             let is_periodic = name == "Clock";
             let lost = !is_periodic && self.net.lose_answer.swap(false, Ordering::SeqCst);
+            let delay = self.net.delays.lock().get(&to).copied();
+            OptionFuture::from(delay.map(tokio::time::sleep)).await;
             let answer = broker
                 .answer_forward(self.from, request, trace.map_or(Carried::Absent, Carried::Context))
                 .await;
+            OptionFuture::from(delay.map(tokio::time::sleep)).await;
             if lost || !self.net.brokers.lock().contains_key(&to) {
                 return Err(ForwardError::NoAnswer { node: to, why: "the connection broke".to_owned() });
             }
@@ -275,6 +279,25 @@ impl Cluster {
         self.net.brokers.lock().insert(id, Arc::downgrade(&running.broker));
         self.net.raft.connect(id, &running.host);
         self.nodes.insert(id, running);
+    }
+
+    /// Restarts one node with other settings of `[archive]`. Its next restart reverts them.
+    #[crate::boxed]
+    pub async fn restart_archiving(
+        &mut self,
+        id: NodeId,
+        bucket: Option<Arc<dyn Bucket>>,
+        retention: Option<Duration>,
+    ) {
+        let before = (std::mem::replace(&mut self.bucket, bucket), self.config.archive);
+        self.config.archive.retention = retention.unwrap_or(before.1.retention);
+        self.restart(id, LevelRange::SUPPORTED).await;
+        (self.bucket, self.config.archive) = before;
+    }
+
+    /// Delays each request that another node sends to this one, and each response.
+    pub fn delay_requests(&self, to: NodeId, delay: Duration) {
+        self.net.delays.lock().insert(to, delay);
     }
 
     /// Starts a stopped node on another store, and returns the one that it had.

@@ -31,10 +31,10 @@ pub struct TopicArguments {
     /// Also restore the committed offsets of consumer groups
     #[arg(long)]
     with_offsets: bool,
-    /// Also use a restore point in which partitions or coordinators are outdated or absent
+    /// Also use a restore point in which partitions or coordinators are outdated or absent, and skip missing or corrupt objects
     #[arg(long)]
     accept_data_loss: bool,
-    /// Show the selected restore point without creating the topic
+    /// Show the selected restore point and its losses without creating the topic
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -70,7 +70,10 @@ pub(crate) const TOPIC: Shape = Shape {
         Column::new("point.number", "number of the restore point"),
         Column::new("point.time", "time of the restore point"),
         Column::new("group_ids", "consumer groups whose offsets are restored"),
-        Column::wide("warnings", "outdated or absent shards, and groups whose offsets were not restored"),
+        Column::wide(
+            "warnings",
+            "losses, groups whose offsets were not restored, and an earlier topic of this name",
+        ),
     ],
 };
 

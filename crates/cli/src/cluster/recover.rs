@@ -39,8 +39,8 @@ pub struct Arguments {
 }
 
 pub(crate) const SHARD: Shape = Shape {
-    what: "a shard without a majority (in JSON: plan_id, applied, apply_command, lost_node_ids, groups, transactions and \
-           skipped_shards, with the shards)",
+    what: "a shard without a majority (in JSON: plan_id, applied, apply_command, lost_node_ids, groups, transactions, \
+           skipped_shards and archive_notes, with the shards)",
     columns: &[
         Column::new("log", "partition, coordinator or controller"),
         Column::new("node_id", "node that the shard continues on"),
@@ -156,6 +156,7 @@ fn status(plan: &RecoveryPlan, stage: Stage<'_>) -> Value {
         "plan_id": id, "applied": is_applied, "apply_command": command, "lost_node_ids": plan.lost_nodes,
         "groups": groups.collect::<Vec<_>>(), "transactions": transactions.collect::<Vec<_>>(),
         "skipped_shards": skipped.collect::<Vec<_>>(),
+        "archive_notes": plan.archive_notes,
     })
 }
 

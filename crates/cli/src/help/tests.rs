@@ -80,6 +80,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("archive flush", ""),
     ("archive verify", ""),
     ("archive finish", ""),
+    ("archive adopt", ""),
+    ("archive release", "7"),
     ("token create", "billing"),
     ("token list", ""),
     ("token rotate", "0123456789abcdef"),

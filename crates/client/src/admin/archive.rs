@@ -26,6 +26,14 @@ pub struct ArchiveStatus {
     pub problems: Vec<String>,
     /// The restores that are not finished. Those of topics require `admin` on the cluster.
     pub restores: Vec<RestoreStatus>,
+    /// The newest complete point in which a verification has found no damage.
+    pub last_verified: Option<RestorePoint>,
+    /// The points from before a forced recovery. They expire only after [`Admin::release_restore_point`].
+    pub held_points: Vec<u64>,
+    /// Differences from the configuration that do not degrade health. They require `admin` on the cluster.
+    pub warnings: Vec<String>,
+    /// The number of consecutive attempts to write a point in which an upload has failed.
+    pub failed_attempts: u32,
 }
 
 /// A state that the cluster had, and to which it or one of its topics can be restored.
@@ -44,6 +52,10 @@ pub struct RestorePoint {
     pub partial_shards: u32,
     /// The first of those shards, each with the reason.
     pub problems: Vec<String>,
+    /// The id of the topic for which the point was listed or selected.
+    pub topic_id: Option<String>,
+    /// The number of that topic's offsets, if the point records them.
+    pub topic_offset_count: Option<u64>,
 }
 
 /// A restore that is not finished. Its data is read-only.
@@ -95,7 +107,7 @@ pub struct TopicRestore {
     pub at: Option<TimestampMs>,
     /// Also restores the committed offsets of consumer groups.
     pub with_offsets: bool,
-    /// Also selects a point in which partitions or coordinators are outdated or absent.
+    /// Also selects a point in which partitions or coordinators are outdated or absent, and skips lost objects.
     pub accept_data_loss: bool,
 }
 
@@ -115,7 +127,7 @@ pub struct RestoredTopic {
     pub replication_factor: u32,
     /// The consumer groups whose offsets are restored.
     pub group_ids: Vec<String>,
-    /// The outdated or absent shards, and the groups whose offsets were not restored.
+    /// The losses, the groups whose offsets were not restored, and an earlier topic of the same name.
     pub warnings: Vec<String>,
 }
 
@@ -161,6 +173,10 @@ impl Admin {
             last_complete: wire.last_complete.map(RestorePoint::from_wire),
             problems: wire.problems,
             restores: wire.restores.into_iter().map(RestoreStatus::from_wire).collect(),
+            last_verified: wire.last_verified.map(RestorePoint::from_wire),
+            held_points: wire.held_points.into_iter().map(|point| point as u64).collect(),
+            warnings: wire.warnings,
+            failed_attempts: wire.failed_attempts as u32,
         })
     }
 
@@ -197,6 +213,24 @@ impl Admin {
             cluster(channel).flush_archive(v1::FlushArchiveRequest {}).await
         });
         Ok(response.await?.point as u64)
+    }
+
+    /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the same id has used.
+    /// The next point is uploaded in full, and the other cluster's objects expire.
+    pub async fn adopt_archive(&self) -> Result<()> {
+        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+            cluster(channel).adopt_archive(v1::AdoptArchiveRequest {}).await
+        });
+        response.await.map(drop)
+    }
+
+    /// Lets one of [`ArchiveStatus::held_points`] expire.
+    pub async fn release_restore_point(&self, point: u64) -> Result<()> {
+        let request = v1::ReleaseRestorePointRequest { point: i64::try_from(point).unwrap_or(i64::MAX) };
+        let response = anywhere(&self.client, Repeat::WhileNothingHappened, |channel| async move {
+            cluster(channel).release_restore_point(request).await
+        });
+        response.await.map(drop)
     }
 
     /// Replays a restore point, by default the newest, and checks the indexes of its chunks, or with `full` all their
@@ -301,6 +335,8 @@ impl RestorePoint {
             partition_count: wire.partition_count as u32,
             partial_shards: wire.partial_shards as u32,
             problems: wire.problems,
+            topic_id: non_empty(wire.topic_id),
+            topic_offset_count: wire.topic_offset_count.map(|count| count as u64),
         }
     }
 }

@@ -28,6 +28,8 @@ pub struct RecoveryPlan {
     pub groups: Vec<GroupRewind>,
     /// The transactions that the recovery ends.
     pub transactions: Vec<EndedTransaction>,
+    /// What the archive has of the lost data, and how to restore it.
+    pub archive_notes: Vec<String>,
 }
 
 /// How one shard continues.
@@ -153,6 +155,7 @@ fn plan_from_wire(plan: v1::RecoveryPlan) -> RecoveryPlan {
         lost_nodes: plan.lost_node_ids.into_iter().map(|id| NodeId(id as u32)).collect(),
         shards: plan.shards.into_iter().map(shard_from_wire).collect(),
         skipped: plan.skipped_shards.into_iter().map(skipped).collect(),
+        archive_notes: plan.archive_notes,
         groups: plan.groups.into_iter().map(rewind_from_wire).collect(),
         transactions: plan.transactions.into_iter().map(transaction_from_wire).collect(),
     }

@@ -20,6 +20,8 @@ pub struct TopicDescription {
     pub settings: TopicSettings,
     /// The status of each partition in `topic.partitions` that has a compacted range.
     pub compaction: BTreeMap<PartitionId, CompactionStatus>,
+    /// The offset after the last record that is only in the archive, for each partition that has such records.
+    pub remote_ends: BTreeMap<PartitionId, Offset>,
     /// The warnings about a creation or an update, which are also logged. `None` after other calls, and from older nodes.
     pub warnings: Option<Vec<String>>,
 }
@@ -203,6 +205,10 @@ impl TopicDescription {
                 Some((partition_id(state.partition), CompactionStatus::from_wire(state.compaction?)))
             })
             .collect();
+        let remote = wire.partitions.iter().filter(|state| state.remote_end_offset > 0);
+        let remote_ends = remote
+            .map(|state| (partition_id(state.partition), Offset(state.remote_end_offset as u64)))
+            .collect();
         let topic = Topic {
             topic: wire.topic,
             topic_id: wire.topic_id,
@@ -213,7 +219,7 @@ impl TopicDescription {
             create_time,
             partitions: wire.partitions.into_iter().map(PartitionState::from_wire).collect(),
         };
-        Self { topic, settings, compaction, warnings }
+        Self { topic, settings, compaction, remote_ends, warnings }
     }
 }
 

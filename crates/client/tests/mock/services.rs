@@ -245,6 +245,15 @@ impl ClusterService for Node {
     async fn flush_archive(&self, _: Request<v1::FlushArchiveRequest>) -> Answer<v1::FlushArchiveResponse> {
         Err(Status::unimplemented("not here"))
     }
+    async fn adopt_archive(&self, _: Request<v1::AdoptArchiveRequest>) -> Answer<v1::AdoptArchiveResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn release_restore_point(
+        &self,
+        _: Request<v1::ReleaseRestorePointRequest>,
+    ) -> Answer<v1::ReleaseRestorePointResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn verify_archive(
         &self,
         _: Request<v1::VerifyArchiveRequest>,

@@ -86,6 +86,7 @@ async fn delete(
     name: &TopicName,
     id: Option<TopicId>,
 ) -> Result<(), Error> {
+    changes.back_up(name).await;
     let deleted = call.service.broker.delete_topic(changes.start()?, name, id).await;
     deleted.map_err(|error| admin::error(&error, Code::InvalidRequest))?;
     changes.applied(None);

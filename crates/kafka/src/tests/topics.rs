@@ -2,11 +2,15 @@
 
 use super::admin::{create, delete, delete_id, grow, trim};
 use super::{Client, TOPIC, batch, fetch_request, metadata_request, produce_request, service, start};
+use flotilla_broker::archive::restore::RestoreTopic;
+use flotilla_broker::store::MemoryBucket;
 use flotilla_broker::testing::{self, Cluster};
+use flotilla_testkit::until;
 use flotilla_types::topic::TopicSettings;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use std::sync::Arc;
 use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
@@ -136,4 +140,39 @@ async fn deleting_records_returns_the_log_start() {
         assert_eq!((result.error_code, result.low_watermark), expected, "{partition} {offset}");
     }
     assert_eq!(client.fetch(&fetch_request(&[(0, 2)])).await[0].error_code, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletions_share_one_restore_point_and_producers_retry_until_the_restore_is_finished() {
+    let bucket = Arc::new(MemoryBucket::new("memory://test"));
+    let cluster = Cluster::start_archiving(testing::config(), Cluster::new_stores(1), bucket).await;
+    let (broker, context) = (cluster.brokers().next().unwrap(), testing::context());
+    let mut client = Client::connect(service(broker).await, testing::context());
+    let last_point =
+        async || broker.archive_status(&context).await.unwrap().last_complete.map(|point| point.number);
+    let before = until("a point", &last_point).await;
+    for topic in ["other", TOPIC] {
+        client.call(7, &create(topic, &[])).await;
+    }
+    assert_eq!(client.produce(&produce_request(0, batch("a"))).await, (0, 0));
+    client.call(5, &delete(TOPIC).with_topic_names(["other", TOPIC].map(super::name).into())).await;
+    assert_eq!(last_point().await, Some(before + 1));
+
+    let topic = flotilla_types::TopicName::new(TOPIC).unwrap();
+    let request = RestoreTopic {
+        topic,
+        new_name: None,
+        at: None,
+        with_offsets: false,
+        accept_data_loss: false,
+        dry_run: false,
+    };
+    broker.restore_topic(&context, &request).await.unwrap();
+    until("the partition", async || {
+        broker.archive_status(&context).await.unwrap().restores[0].replicated > 0
+    })
+    .await;
+    assert_eq!(client.produce(&produce_request(0, batch("b"))).await.0, 19);
+    assert!(broker.finish_restore(&context, Some(&request.topic), false, false).await.unwrap().is_finished);
+    assert_eq!(client.produce(&produce_request(0, batch("b"))).await, (0, 1));
 }

@@ -76,6 +76,19 @@ impl Partition {
         self.chunks.local().next_back().map_or(self.head.log_start, |chunk| chunk.end)
     }
 
+    /// Whether the log no longer has all records of a listed chunk.
+    pub fn is_released(&self, chunk: &Chunk) -> bool {
+        chunk.start.max(self.head.log_start) < self.entries_start()
+    }
+
+    /// The offset after the last record that is only in the archive, if there is one.
+    pub fn remote_end(&self) -> Option<Offset> {
+        if !self.chunks.has_remote() || self.entries_start() == self.head.log_start {
+            return None;
+        }
+        self.chunks.remote().rfind(|chunk| self.is_released(chunk)).map(|chunk| chunk.end)
+    }
+
     /// The first offset whose key no compaction pass has mapped.
     pub fn dirty_start(&self) -> Offset {
         let first_remote = self.chunks.has_remote().then(|| self.chunks.remote().next()).flatten();

@@ -578,6 +578,9 @@ pub struct PartitionState {
     /// Unset if the partition has no compacted range, or if its leader did not respond.
     #[prost(message, optional, tag = "11")]
     pub compaction: ::core::option::Option<CompactionStatus>,
+    /// The offset after the last record that is only in the archive. 0 if the replicas have all records.
+    #[prost(int64, tag = "12")]
+    pub remote_end_offset: i64,
 }
 /// Nested message and enum types in `PartitionState`.
 pub mod partition_state {
@@ -2916,6 +2919,13 @@ pub struct RestorePoint {
     /// The first of those shards, each with the reason.
     #[prost(string, repeated, tag = "6")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ID of the topic for which the point was listed or selected. A recreated topic has another ID.
+    #[prost(string, tag = "7")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The number of that topic's offsets, which includes aborted and compacted records. Unset for a point
+    /// of release 0.2.0.
+    #[prost(int64, optional, tag = "8")]
+    pub topic_offset_count: ::core::option::Option<i64>,
 }
 /// A restore that is not finished. Its data is read-only.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2947,7 +2957,7 @@ pub struct ArchiveStatus {
     /// Empty if the cluster has no archive.
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
-    /// The responding node's archive.interval and archive.retention.
+    /// The responding node's archive.interval, and the longest archive.retention of all nodes.
     #[prost(message, optional, tag = "2")]
     pub interval: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "3")]
@@ -2964,6 +2974,18 @@ pub struct ArchiveStatus {
     /// The restores of topics are listed only with `admin` on the cluster.
     #[prost(message, repeated, tag = "7")]
     pub restores: ::prost::alloc::vec::Vec<RestoreStatus>,
+    /// The newest complete point in which a verification has found no damage.
+    #[prost(message, optional, tag = "8")]
+    pub last_verified: ::core::option::Option<RestorePoint>,
+    /// The points from before a forced recovery. They expire only after ReleaseRestorePoint.
+    #[prost(int64, repeated, tag = "9")]
+    pub held_points: ::prost::alloc::vec::Vec<i64>,
+    /// Differences from the configuration that do not degrade health. They require `admin` on the cluster.
+    #[prost(string, repeated, tag = "10")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of consecutive attempts to write a point in which an upload has failed.
+    #[prost(int32, tag = "11")]
+    pub failed_attempts: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRestorePointsRequest {
@@ -2995,6 +3017,18 @@ pub struct FlushArchiveResponse {
     #[prost(int64, tag = "1")]
     pub point: i64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptArchiveRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptArchiveResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseRestorePointRequest {
+    /// One of ArchiveStatus.held_points.
+    #[prost(int64, tag = "1")]
+    pub point: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseRestorePointResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyArchiveRequest {
     /// The number of the restore point. 0 selects the newest.
@@ -3040,7 +3074,8 @@ pub struct RestoreTopicRequest {
     /// Also restores the committed offsets of consumer groups.
     #[prost(bool, tag = "4")]
     pub with_offsets: bool,
-    /// Also selects a point in which partitions or coordinators are outdated or absent.
+    /// Also selects a point in which partitions or coordinators are outdated or absent, and skips the
+    /// records of missing or corrupt objects.
     #[prost(bool, tag = "5")]
     pub accept_data_loss: bool,
     #[prost(bool, tag = "6")]
@@ -3063,7 +3098,7 @@ pub struct RestoreTopicResponse {
     /// The consumer groups whose offsets are restored.
     #[prost(string, repeated, tag = "6")]
     pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The outdated or absent shards, and the groups whose offsets were not restored.
+    /// The losses, the groups whose offsets were not restored, and an earlier topic of the same name.
     #[prost(string, repeated, tag = "7")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -4254,6 +4289,9 @@ pub struct RecoveryPlan {
     pub groups: ::prost::alloc::vec::Vec<recovery_plan::GroupRewind>,
     #[prost(message, repeated, tag = "6")]
     pub transactions: ::prost::alloc::vec::Vec<recovery_plan::EndedTransaction>,
+    /// What the archive has of the lost data, and how to restore it. Empty without an archive.
+    #[prost(string, repeated, tag = "7")]
+    pub archive_notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `RecoveryPlan`.
 pub mod recovery_plan {
@@ -5138,6 +5176,57 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "FlushArchive"));
             self.inner.unary(req, path, codec).await
         }
+        /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the
+        /// same ID has used. The next point is uploaded in full. Retries are safe.
+        pub async fn adopt_archive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdoptArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdoptArchiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/AdoptArchive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "AdoptArchive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held.
+        pub async fn release_restore_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseRestorePointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseRestorePointResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ReleaseRestorePoint",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ReleaseRestorePoint"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Replays a restore point and checks its chunks. Each call works for a few seconds; repeat it with
         /// `next_page_token` until that is empty. Retries are safe.
         pub async fn verify_archive(
@@ -5463,6 +5552,23 @@ pub mod cluster_server {
             request: tonic::Request<super::FlushArchiveRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FlushArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Continues with a bucket that has lost the cluster's last objects, or that another cluster with the
+        /// same ID has used. The next point is uploaded in full. Retries are safe.
+        async fn adopt_archive(
+            &self,
+            request: tonic::Request<super::AdoptArchiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AdoptArchiveResponse>,
+            tonic::Status,
+        >;
+        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held.
+        async fn release_restore_point(
+            &self,
+            request: tonic::Request<super::ReleaseRestorePointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseRestorePointResponse>,
             tonic::Status,
         >;
         /// Replays a restore point and checks its chunks. Each call works for a few seconds; repeat it with
@@ -6759,6 +6865,96 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FlushArchiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/AdoptArchive" => {
+                    #[allow(non_camel_case_types)]
+                    struct AdoptArchiveSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::AdoptArchiveRequest>
+                    for AdoptArchiveSvc<T> {
+                        type Response = super::AdoptArchiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdoptArchiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::adopt_archive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdoptArchiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ReleaseRestorePoint" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseRestorePointSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ReleaseRestorePointRequest>
+                    for ReleaseRestorePointSvc<T> {
+                        type Response = super::ReleaseRestorePointResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseRestorePointRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::release_restore_point(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseRestorePointSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

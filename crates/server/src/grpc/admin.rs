@@ -419,5 +419,6 @@ pub(super) fn partition_to_wire(state: PartitionState) -> v1::PartitionState {
         log_end_offset: state.high_watermark.get() as i64,
         size_bytes: state.size_bytes as i64,
         compaction: state.compaction.map(compacted_to_wire),
+        remote_end_offset: state.remote_end.map_or(0, |end| end.get() as i64),
     }
 }

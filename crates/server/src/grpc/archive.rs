@@ -57,6 +57,10 @@ pub(super) fn status_to_wire(status: ArchiveStatus) -> v1::ArchiveStatus {
         last_complete: status.last_complete.map(point_to_wire),
         problems: status.problems,
         restores: status.restores.into_iter().map(restore_to_wire).collect(),
+        last_verified: status.last_verified.map(point_to_wire),
+        held_points: status.held_points.into_iter().map(|point| point as i64).collect(),
+        warnings: status.warnings,
+        failed_attempts: status.failed_rounds as i32,
     }
 }
 
@@ -112,6 +116,8 @@ fn point_to_wire(point: PointSummary) -> v1::RestorePoint {
         partition_count: point.partitions as i32,
         partial_shards: point.partial_shards as i32,
         problems: point.problems,
+        topic_id: point.topic_id.map(TopicId::to_wire).unwrap_or_default(),
+        topic_offset_count: point.topic_offsets.map(|count| count as i64),
     }
 }
 

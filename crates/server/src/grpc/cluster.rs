@@ -297,6 +297,31 @@ impl Cluster for Api {
         self.calls.unary("FlushArchive", &context, Changes::Nothing, work).await
     }
 
+    async fn adopt_archive(
+        &self,
+        request: Request<v1::AdoptArchiveRequest>,
+    ) -> Result<Response<v1::AdoptArchiveResponse>, Status> {
+        let context = self.calls.context(&request);
+        let work = async { self.broker.adopt_archive(&context).await.map(|()| v1::AdoptArchiveResponse {}) };
+        self.calls.unary("AdoptArchive", &context, Changes::State, work).await
+    }
+
+    async fn release_restore_point(
+        &self,
+        request: Request<v1::ReleaseRestorePointRequest>,
+    ) -> Result<Response<v1::ReleaseRestorePointResponse>, Status> {
+        const CALL: &str = "ReleaseRestorePoint";
+        let context = self.calls.context(&request);
+        let point: u64 = self.calls.checked(CALL, &context, count("point", request.get_ref().point))?;
+        let work = async {
+            self.broker
+                .release_restore_point(&context, point)
+                .await
+                .map(|()| v1::ReleaseRestorePointResponse {})
+        };
+        self.calls.unary(CALL, &context, Changes::State, work).await
+    }
+
     async fn verify_archive(
         &self,
         request: Request<v1::VerifyArchiveRequest>,

@@ -31,6 +31,7 @@ pub(super) fn to_wire(plan: RecoveryPlan) -> v1::RecoveryPlan {
         lost_node_ids: plan.lost_nodes.iter().map(|node| node.get() as i32).collect(),
         shards: plan.shards.into_iter().map(shard_to_wire).collect(),
         skipped_shards: plan.skipped.into_iter().map(skipped).collect(),
+        archive_notes: plan.archive_notes,
         groups: plan.groups.into_iter().map(rewind_to_wire).collect(),
         transactions: plan.transactions.into_iter().map(transaction_to_wire).collect(),
     }

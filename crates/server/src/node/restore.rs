@@ -1,4 +1,5 @@
-//! `flotilla-server restore`: creates the store of a new cluster's first node from an archive.
+//! `flotilla-server restore`: creates the store of a new cluster's first node from an archive, or updates one on which no
+//! node has started.
 //!
 //! The result is an ordinary first store whose controller has one member, so the node starts without `--init` and ignores the
 //! other `initial_nodes`. They join it like new nodes.
@@ -41,11 +42,15 @@ pub struct Options {
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     pub at: Option<TimestampMs>,
 
-    /// Also use a partial restore point, in which some shards are outdated or absent
+    /// Also use a partial restore point, in which some shards are outdated or absent, and skip missing or corrupt objects
     #[arg(long)]
     pub accept_data_loss: bool,
 
-    /// Show the selected restore point, and write nothing
+    /// Read the chunks that an earlier restore into this directory has copied, and replace the corrupt ones
+    #[arg(long)]
+    pub verify: bool,
+
+    /// Show the selected restore point and its losses, and write nothing
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -62,47 +67,92 @@ pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Err
     let mut config = complete(&configured)?;
     let source = open_source(&config, &options.from)?;
     let bucket = config.archive.open().map_err(failed)?;
-    if !options.dry_run {
+    let earlier_source = directory::earlier(&config.data_dir).map(|(source, _)| source);
+    if !options.dry_run && earlier_source.is_none() {
         directory::check_empty(&config.data_dir).map_err(Error::Failed)?;
     }
     let request = RestoreCluster {
-        cluster: options.cluster,
+        cluster: options.cluster.or(earlier_source),
         at: options.at,
         accept_data_loss: options.accept_data_loss,
+        find_losses: options.dry_run,
+        verify_copies: options.verify,
     };
     let plan = cluster::plan(Arc::clone(&source), request).await.map_err(failed)?;
     report::print(&report::plan(&plan));
     if options.dry_run {
         report::print("Dry run: nothing was written.");
-        return Ok(());
+        return plan.check_losses().map_err(failed);
     }
     let buckets = [Some(&source), bucket.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>();
-    config.cluster_id = select_id(&configured, &buckets).await?;
+    config.cluster_id = select_id(&configured, plan.source, &buckets).await?;
     let node = own_spec(&config).map_err(|error| Error::Usage(error.to_string()))?;
     crate::resources::fit(&mut config, &Metrics::default());
 
-    let expected = Startup::InitAll.expected(&config);
-    directory::begin(&expected).map_err(Error::Failed)?;
-    let (on_fatal, clock) =
-        (Arc::new(|why: &str| -> () { crate::exit::fatal(why) }), Arc::new(SystemClock::new()));
-    let store = match RocksStore::open(&config.store, &expected, on_fatal, clock).map_err(failed)? {
-        Opened::Sound(store) => store,
-        Opened::Quarantined(damage) => return Err(failed(damage)),
-    };
-    let destination = Destination { store: &store, node: node.clone(), bucket, work_in_place: false };
+    let (store, memory_bytes) = (open_store(&config, &plan).await?, config.archive.cache_bytes.0);
+    let destination =
+        Destination { store: &store, node: node.clone(), bucket, memory_bytes, work_in_place: false };
     let written = write(&plan, destination).await;
     let closed = blocking(move || store.close()).await;
     let restored = written.and_then(|restored| closed.map(|()| restored).map_err(|error| error.to_string()));
     let restored = restored.map_err(|why| {
         Error::Failed(format!(
-            "{why}; the restore in {} is incomplete: run it again",
+            "{why}; the restore in {} is incomplete, and continues when you run it again",
             config.data_dir.display()
         ))
     })?;
     directory::finish(&config.data_dir).map_err(Error::Failed)?;
-    report::print(&report::result(restored));
+    report::print(&report::result(&plan, &restored));
     report::print(&report::next_steps(&configured, config.cluster_id, &node));
     Ok(())
+}
+
+/// Opens the store of an earlier restore of the same source, or creates one. Marks the directory as incomplete.
+async fn open_store(config: &Config, plan: &ClusterPlan) -> Result<RocksStore, Error> {
+    let (source, path, earlier) = (plan.source, &config.data_dir, directory::earlier(&config.data_dir));
+    let refused = |why: &dyn std::fmt::Display| {
+        failed(format!(
+            "cannot update the restore in {}: {why}; move its files away, or pass another --data-dir",
+            path.display()
+        ))
+    };
+    let open = |startup: Startup| {
+        let on_fatal = Arc::new(|why: &str| -> () { crate::exit::fatal(why) });
+        match RocksStore::open(
+            &config.store,
+            &startup.expected(config),
+            on_fatal,
+            Arc::new(SystemClock::new()),
+        ) {
+            Ok(Opened::Sound(store)) => Ok(store),
+            Ok(Opened::Quarantined(damage)) => Err(refused(&damage)),
+            Err(error) => Err(failed(error)),
+        }
+    };
+    match earlier.map(|(source, store)| (source, store.cluster, store.node)) {
+        Some(ids) if ids == (source, config.cluster_id, config.node_id) => {
+            let store = open(Startup::Existing)?;
+            let checked = match cluster::has_started(&store).map_err(failed)? {
+                true => Err(refused(&"a node has run on it")),
+                false if directory::interrupted(path).is_some() => Ok(()),
+                false => plan.check_update(&store).await.map_err(failed),
+            };
+            checked.inspect_err(|_| drop(store.close()))?;
+            directory::mark(path, config.cluster_id).map_err(failed)?;
+            report::print("Continuing from the earlier restore in this directory.");
+            if !plan.losses.is_empty() {
+                report::print("It keeps what it already has of the lost data.");
+            }
+            Ok(store)
+        }
+        Some((other, cluster, node)) if directory::interrupted(path).is_none() => {
+            Err(refused(&format!("it has node {node} of cluster {cluster}, restored from {other}")))
+        }
+        _ => {
+            directory::begin(&Startup::InitAll.expected(config), source).map_err(failed)?;
+            open(Startup::InitAll)
+        }
+    }
 }
 
 /// Checks the configuration, in which the ids are optional.
@@ -128,11 +178,16 @@ fn open_source(config: &Config, url: &str) -> Result<Arc<dyn Bucket>, Error> {
     })
 }
 
-/// The configured id, else that of an interrupted restore, else a new one. An id that has restore points is never reused,
+/// The configured id, else that of an earlier restore, else a new one. An id that has restore points is never reused,
 /// because the new cluster would expire them.
-async fn select_id(configured: &Config, buckets: &[Arc<dyn Bucket>]) -> Result<ClusterId, Error> {
-    let own = Some(configured.cluster_id).filter(|id| !id.0.is_nil());
-    for id in [own, directory::interrupted(&configured.data_dir)].into_iter().flatten() {
+async fn select_id(
+    configured: &Config,
+    source: ClusterId,
+    buckets: &[Arc<dyn Bucket>],
+) -> Result<ClusterId, Error> {
+    let own = Some(configured.cluster_id).filter(|id| !id.0.is_nil() && *id != source);
+    let earlier = directory::earlier(&configured.data_dir).map(|(_, store)| store.cluster);
+    for id in [own, earlier.or_else(|| directory::interrupted(&configured.data_dir))].into_iter().flatten() {
         let (points, mut is_used) = (format!("{id}/points"), false);
         for bucket in buckets {
             is_used |= !bucket.list(&points, None).await.map_err(failed)?.is_empty();
@@ -157,7 +212,7 @@ fn own_spec(config: &Config) -> Result<NodeSpec, StartError> {
 
 async fn write(plan: &ClusterPlan, destination: Destination<'_>) -> Result<RestoreProgress, String> {
     let latest = Mutex::new(RestoreProgress::default());
-    let on_progress = |progress: RestoreProgress| *latest.lock() = progress;
+    let on_progress = |progress: &RestoreProgress| latest.lock().clone_from(progress);
     let mut restore = std::pin::pin!(plan.restore(destination, &on_progress));
     let mut elapsed = Duration::ZERO;
     loop {
@@ -165,7 +220,7 @@ async fn write(plan: &ClusterPlan, destination: Destination<'_>) -> Result<Resto
             return result.map_err(|error| error.to_string());
         }
         elapsed += PROGRESS_INTERVAL;
-        report::progress(*latest.lock(), plan.point.partitions, elapsed);
+        report::progress(&latest.lock(), plan, elapsed);
     }
 }
 
@@ -196,13 +251,13 @@ mod tests {
         }
         let (mut config, buckets) = (Config::default().dev(home.path().to_owned()), [bucket]);
         config.cluster_id = old;
-        assert_ne!(select_id(&config, &buckets).await.unwrap(), old);
+        assert_ne!(select_id(&config, nil, &buckets).await.unwrap(), old);
 
         config.cluster_id = interrupted;
-        directory::begin(&Startup::InitAll.expected(&config)).unwrap();
+        directory::begin(&Startup::InitAll.expected(&config), old).unwrap();
         for (configured, expected) in [(nil, interrupted), (old, interrupted), (new, new)] {
             config.cluster_id = configured;
-            assert_eq!(select_id(&config, &buckets).await.unwrap(), expected);
+            assert_eq!(select_id(&config, nil, &buckets).await.unwrap(), expected);
         }
     }
 }

@@ -8,7 +8,7 @@ use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::quarantine::Loss;
-use super::restore::directory::check_finished;
+use super::restore::directory::{check_finished, end_standby};
 use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
@@ -64,6 +64,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     };
     let (config, admission) = (&context.config, Admission::new(&context, &peers.discovery, &clients));
     storage::check_permissions(config);
+    end_standby(&config.data_dir).map_err(StartError::System)?;
     let registration = storage.as_ref().map(|open| open.registration).unwrap_or_default();
     let info = node_info(config, &addresses, registration);
     let known_peers =

@@ -110,7 +110,11 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
     }
     if !config.archive.url.is_empty() {
         // Two chunks are built at a time, each of up to one and a half times the size.
-        let bytes = config.archive.cache_bytes.0.saturating_add(3 * config.archive.chunk_bytes.0);
+        let bytes = config
+            .archive
+            .cache_bytes
+            .0
+            .saturating_add(3 * config.archive.chunk_bytes.0 + flotilla_broker::archive::VERIFY_BYTES);
         settings.push(("the cache and chunks of [archive]", bytes));
     }
     let total = settings.iter().fold(0, |total: u64, (_, bytes)| total.saturating_add(*bytes));

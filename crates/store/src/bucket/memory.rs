@@ -34,6 +34,8 @@ type Faults = Arc<dyn Fn(Operation, &str) -> Fault + Send + Sync>;
 pub struct MemoryBucket {
     url: Arc<str>,
     objects: Arc<Mutex<Objects>>,
+    /// What requests access instead of `objects`.
+    replacement: Arc<Mutex<Option<Objects>>>,
     faults: Arc<Mutex<Faults>>,
 }
 
@@ -46,7 +48,28 @@ impl std::fmt::Debug for MemoryBucket {
 impl MemoryBucket {
     pub fn new(url: &str) -> Self {
         let faults: Faults = Arc::new(|_, _| Fault::default());
-        Self { url: url.into(), objects: Arc::default(), faults: Arc::new(Mutex::new(faults)) }
+        Self {
+            url: url.into(),
+            objects: Arc::default(),
+            replacement: Arc::default(),
+            faults: Arc::new(Mutex::new(faults)),
+        }
+    }
+
+    /// Another node's handle of this bucket, which can be [unmounted](Self::unmount) separately.
+    #[must_use]
+    pub fn new_mount(&self) -> Self {
+        Self { replacement: Arc::default(), ..self.clone() }
+    }
+
+    /// Requests access a private directory with these objects from now on, as under a mount point.
+    pub fn unmount(&self, objects: Objects) {
+        *self.replacement.lock() = Some(objects);
+    }
+
+    /// Ends [`Self::unmount`], and returns the objects that are hidden by that.
+    pub fn remount(&self) -> Objects {
+        self.replacement.lock().take().unwrap_or_default()
     }
 
     /// Calls `faults` with the key of each later request.
@@ -71,10 +94,14 @@ impl MemoryBucket {
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
-            let result = match error {
-                Some(error) if takes_effect => self.with_objects(execute).and(Err(error)),
-                Some(error) => Err(error),
+            let execute = || match self.replacement.lock().as_mut() {
+                Some(objects) => execute(objects),
                 None => self.with_objects(execute),
+            };
+            let result = match error {
+                Some(error) if takes_effect => execute().and(Err(error)),
+                Some(error) => Err(error),
+                None => execute(),
             };
             result.map_err(|cause| BucketError::new(self, &key, cause))
         })

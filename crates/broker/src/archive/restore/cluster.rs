@@ -1,13 +1,15 @@
-//! Restores a whole cluster into the empty store of its first node. The node does not run meanwhile.
+//! Restores a whole cluster into the store of its first node, which has never run.
 
-use super::{
-    Coordinators, SHARDS_AT_ONCE, Target, finish_shard, restored_term, select, with_alternative, write_shard,
-};
+use super::losses::salvage;
+use super::replica::{Target, Written, stored_state};
+use super::selection::{Search, find_cluster, with_remedies};
+use super::{Coordinators, RETRY_TIME, SHARDS_AT_ONCE, restored_term};
 use crate::archive::point::Point;
-use crate::archive::replay::{Source, write};
+use crate::archive::replay::{Archive, Source, write};
 use crate::archive::state::{self, ClusterRestore};
-use crate::archive::{Error, PointSummary};
-use crate::core::objects::Objects;
+use crate::archive::verify::Depth;
+use crate::archive::{Error, PointSummary, VERIFY_BYTES};
+use crate::core::objects::{Budget, Objects};
 use crate::core::pool::Pool;
 use crate::recovery::amend::Amendment;
 use crate::recovery::contents::Ends;
@@ -18,13 +20,10 @@ use flotilla_machine::controller::{Controller, NodeSpec, RestoredCluster};
 use flotilla_raft::seed::Seed;
 use flotilla_store::{Bucket, Store};
 use flotilla_types::{ClusterId, FeatureLevel, Offset, PartitionId, ShardId, TimestampMs, TopicName};
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 
-/// The chunks that pass through memory at a time, if the bucket cannot copy them itself.
-const COPIES_IN_MEMORY: usize = 4;
 /// The most topics whose replication factor is recorded individually. The others get the highest.
 const FACTORS_MAX: usize = 2_000;
 
@@ -35,8 +34,12 @@ pub struct RestoreCluster {
     pub cluster: Option<ClusterId>,
     /// Selects the last point at or before this time.
     pub at: Option<TimestampMs>,
-    /// Also selects a partial point.
+    /// Also selects a partial point, and skips what is lost with missing or corrupt objects.
     pub accept_data_loss: bool,
+    /// Searches for lost objects before anything is written. `accept_data_loss` implies that.
+    pub find_losses: bool,
+    /// Reads the chunks that an earlier restore has copied, and replaces the corrupt ones.
+    pub verify_copies: bool,
 }
 
 /// A selected restore point. Nothing has been written.
@@ -50,37 +53,44 @@ pub struct ClusterPlan {
     pub level: FeatureLevel,
     /// The topics that were not archived. They are restored empty.
     pub empty_topics: Vec<TopicName>,
-    /// The shards that are outdated or absent.
+    /// The cluster from which `source` was restored, for example in a rehearsal.
+    pub origin: Option<ClusterId>,
+    /// The shards that are outdated or absent, and the offsets of lost chunks.
     pub losses: Vec<String>,
     /// The number of a later point that was skipped because it is partial.
     pub skipped_partial: Option<u64>,
     objects: Objects,
     stored: Point,
+    request: RestoreCluster,
 }
 
 /// How far a restore is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreProgress {
     /// The partitions that are written.
     pub partitions: u32,
-    /// The bytes of their entries and local chunks.
+    /// The bytes of their entries and local chunks that were downloaded.
     pub local_bytes: u64,
-    /// The bytes of their remote chunks.
+    /// The bytes of their remote chunks that were copied.
     pub remote_bytes: u64,
     /// The transactions that were open in them, and that their coordinators had committed.
     pub committed: u32,
     /// The other open transactions.
     pub aborted: u32,
+    /// The lost chunks, including those that the plan has not found.
+    pub losses: Vec<String>,
 }
 
 /// The new cluster.
 pub struct Destination<'a> {
-    /// Empty. Its identity has the new cluster's id.
+    /// Empty, or only written by restores of the same source. Its identity has the new cluster's id.
     pub store: &'a dyn Store,
     /// The first node.
     pub node: NodeSpec,
     /// The bucket of the new cluster's `archive.url`. Required if the point has remote chunks.
     pub bucket: Option<Arc<dyn Bucket>>,
+    /// The limit on the downloaded bytes in memory.
+    pub memory_bytes: u64,
     /// Blocking work on the calling task, for simulations.
     pub work_in_place: bool,
 }
@@ -88,20 +98,32 @@ pub struct Destination<'a> {
 /// Selects the restore point. Needs only read access.
 #[crate::boxed]
 pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<ClusterPlan, Error> {
-    let source = find_cluster(&*bucket, request.cluster).await?;
-    let objects = Objects::new(bucket, source);
-    let newest = select(&objects, request.at, |_| Ok(())).await?;
-    let newest = newest.ok_or_else(|| no_point(&objects, request.at, ""))?;
-    let (skipped_partial, stored) = if newest.partial.is_empty() || request.accept_data_loss {
+    let RestoreCluster { cluster, at, accept_data_loss: accepts_loss, find_losses, .. } = request;
+    let (objects, numbers) = find_cluster(&bucket, cluster).await?;
+    let (pool, budget) = (Pool::in_place(Metrics::default()), Budget::new(VERIFY_BYTES));
+    let archive = Archive { objects: &objects, pool: &pool, budget: &budget };
+    let mut search = Search::new(archive, numbers, at, accepts_loss).await?;
+    let newest = search.next(&|_| Ok(())).await?;
+    let skipped = search.skipped.first().map_or(String::new(), |why| format!("; {why}"));
+    let newest = newest.ok_or_else(|| no_point(&objects, at, &skipped))?;
+    let (skipped_partial, mut stored) = if newest.partial.is_empty() || accepts_loss {
         (None, newest)
     } else {
         let accept = |point: &Point| if point.partial.is_empty() { Ok(()) } else { Err(point.last_complete) };
-        let complete = select(&objects, request.at, accept).await?;
         let hint = "; pass --accept-data-loss to restore a partial one";
-        (Some(newest.number), complete.ok_or_else(|| no_point(&objects, request.at, hint))?)
+        (Some(newest.number), search.next(&accept).await?.ok_or_else(|| no_point(&objects, at, hint))?)
     };
+    let mut losses = search.skipped;
+    losses.extend(stored.partial.keys().filter_map(|shard| stored.problem(*shard)));
+    if accepts_loss || find_losses {
+        check_controller(archive.at(&stored)).await?;
+        let shards: Vec<ShardId> =
+            stored.shards.keys().copied().filter(|shard| *shard != ShardId::CONTROLLER).collect();
+        losses.extend(salvage(archive, &mut stored, &shards, Depth::Indexes).await?);
+    }
     Ok(ClusterPlan {
-        source,
+        source: objects.cluster(),
+        origin: stored.origin,
         point: stored.summary(),
         level: stored.level,
         empty_topics: stored
@@ -110,11 +132,17 @@ pub async fn plan(bucket: Arc<dyn Bucket>, request: RestoreCluster) -> Result<Cl
             .filter(|topic| !topic.is_archived)
             .map(|topic| topic.name.clone())
             .collect(),
-        losses: stored.partial.keys().filter_map(|shard| stored.problem(*shard)).collect(),
+        losses,
         skipped_partial,
-        objects,
+        objects: objects.retrying_for(RETRY_TIME),
         stored,
+        request,
     })
+}
+
+async fn check_controller(source: Source<'_>) -> Result<(), Error> {
+    let Err(error) = source.replay(ShardId::CONTROLLER).await else { return Ok(()) };
+    Err(with_remedies(source.archive.objects, source.point.number, error).await)
 }
 
 fn no_point(objects: &Objects, at: Option<TimestampMs>, hint: &str) -> Error {
@@ -127,35 +155,66 @@ fn no_point(objects: &Objects, at: Option<TimestampMs>, hint: &str) -> Error {
     ))
 }
 
-async fn find_cluster(bucket: &dyn Bucket, wanted: Option<ClusterId>) -> Result<ClusterId, Error> {
-    let found: Vec<ClusterId> =
-        bucket.list_directories().await?.iter().filter_map(|name| name.parse().ok().map(ClusterId)).collect();
-    let (url, names) = (bucket.url(), found.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
-    match (wanted, found.as_slice()) {
-        (_, []) => Err(Error::NoPoint(format!("{url} has no archive; pass the archive.url of the cluster"))),
-        (Some(wanted), _) if found.contains(&wanted) => Ok(wanted),
-        (Some(wanted), _) => {
-            Err(Error::NoPoint(format!("{url} has no archive of cluster {wanted}, only of {names}")))
-        }
-        (None, [only]) => Ok(*only),
-        (None, _) => Err(Error::Refused(format!(
-            "{url} has the archives of several clusters; pass --cluster with one of {names}"
-        ))),
-    }
+/// Whether a node has run on a restored store. Its first action is an election, which appends to the controller's log.
+pub fn has_started(store: &dyn Store) -> Result<bool, Error> {
+    Ok(store.shard_marks(ShardId::CONTROLLER)?.last.is_some())
 }
 
 impl ClusterPlan {
-    /// Writes all shards. After an error, the store must be discarded.
+    /// The bytes that were read from the source so far, which also shows progress within a partition.
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.objects.downloaded_bytes()
+    }
+
+    /// Fails if the plan has losses that the request does not accept.
+    pub fn check_losses(&self) -> Result<(), Error> {
+        if self.request.accept_data_loss || self.losses.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "restore point {} has missing or corrupt objects; pass --accept-data-loss to restore the rest, or --at to select \
+             an earlier point",
+            self.point.number
+        )))
+    }
+
+    /// Call this before a complete restore is updated. Fails if the update cannot succeed, or would lose a later point.
+    #[crate::boxed]
+    pub async fn check_update(&self, store: &dyn Store) -> Result<(), Error> {
+        let controller = stored_state(store, ShardId::CONTROLLER)?;
+        let Some(ClusterRestore { point, .. }) = controller.controller().and_then(state::cluster_restore)
+        else {
+            return Ok(());
+        };
+        let (pool, budget) = (Pool::in_place(Metrics::default()), Budget::new(VERIFY_BYTES));
+        let result = if point > self.point.number && self.request.at.is_none() {
+            Err(Error::Refused(format!(
+                "only --at replaces a later restore point with point {}",
+                self.point.number
+            )))
+        } else {
+            check_controller(
+                Archive { objects: &self.objects, pool: &pool, budget: &budget }.at(&self.stored),
+            )
+            .await
+        };
+        result.map_err(|error| {
+            Error::Refused(format!(
+                "{error}; the directory still has point {point}, and a node can start on it"
+            ))
+        })
+    }
+
+    /// Writes all shards. After an error, no node may start on the store, but another restore can continue.
     #[crate::boxed]
     pub async fn restore<'a>(
         &'a self,
         destination: Destination<'a>,
-        on_progress: &'a (dyn Fn(RestoreProgress) + Send + Sync),
+        on_progress: &'a (dyn Fn(&RestoreProgress) + Send + Sync),
     ) -> Result<RestoreProgress, Error> {
+        self.check_losses()?;
         match self.write(destination, on_progress).await {
-            Err(error) if error.is_loss() => {
-                Err(with_alternative(&self.objects, self.stored.number, error).await)
-            }
+            Err(error) => Err(with_remedies(&self.objects, self.stored.number, error).await),
             result => result,
         }
     }
@@ -163,9 +222,9 @@ impl ClusterPlan {
     async fn write(
         &self,
         destination: Destination<'_>,
-        on_progress: &(dyn Fn(RestoreProgress) + Send + Sync),
+        on_progress: &(dyn Fn(&RestoreProgress) + Send + Sync),
     ) -> Result<RestoreProgress, Error> {
-        let Destination { store, node, bucket, work_in_place } = destination;
+        let Destination { store, node, bucket, memory_bytes, work_in_place } = destination;
         let cluster = store.identity().cluster;
         if cluster == self.source {
             return Err(Error::Refused(format!(
@@ -178,22 +237,33 @@ impl ClusterPlan {
         } else {
             Pool::threads(SHARDS_AT_ONCE, 0, Metrics::default())
         };
-        let (objects, copies) =
-            (bucket.map(|bucket| Objects::new(bucket, cluster)), Semaphore::new(COPIES_IN_MEMORY));
-        let source = Source { objects: &self.objects, point: &self.stored, pool: &pool };
-        let target = Target { store, objects: objects.as_ref(), copies: &copies };
+        let objects = bucket.map(|bucket| Objects::new(bucket, cluster).retrying_for(RETRY_TIME));
+        let budget = Budget::new(memory_bytes);
+        let source = Archive { objects: &self.objects, pool: &pool, budget: &budget }.at(&self.stored);
+        let target = Target {
+            store,
+            objects: objects.as_ref(),
+            accepts_loss: self.request.accept_data_loss,
+            verifies: self.request.verify_copies,
+        };
         let first = Seed { shard: ShardId::CONTROLLER, node: node.id, term: restored_term(&self.stored) };
+        for shard in store.shards()? {
+            let is_needed =
+                self.stored.shards.contains_key(&shard) || self.stored.damaged.contains_key(&shard);
+            if shard == ShardId::CONTROLLER || !is_needed {
+                target.remove(shard).await?;
+            }
+        }
+        let (controller, coordinators) =
+            try_join(source.replay(ShardId::CONTROLLER), write_coordinators(source, target, first)).await?;
         let absent = || Error::Refused("the restore point has no state of the controller".to_owned());
-        let controller = source.replay(ShardId::CONTROLLER, None).await?.ok_or_else(absent)?.state;
-        let coordinators = Coordinators::replay(source).await?;
+        let controller = controller.ok_or_else(absent)?.state;
         let (progress, ends) = write_partitions(source, target, first, &coordinators, on_progress).await?;
-        for &shard in &self.stored.coordinators {
-            let seed = Seed { shard, ..first };
-            let Some(replayed) = write_shard(source, shard, target, seed).await? else { continue };
-            let markers = coordinators.markers(shard, &replayed.state);
+        for (&shard, state) in &coordinators.states {
+            let markers = coordinators.markers(shard, state);
             let amendment =
                 Amendment { markers, ends: ends.clone(), forget_ids: true, ..Amendment::default() };
-            finish_shard(store, seed, replayed.state, &amendment).await?;
+            target.finish(Seed { shard, ..first }, state.clone(), &amendment).await?;
         }
         self.write_controller(controller, store, first, node).await?;
         Ok(progress)
@@ -211,6 +281,7 @@ impl ClusterPlan {
         let of_source = controller.settings().keys().filter(|name| name.starts_with(state::PREFIX));
         let mut settings: BTreeMap<_, _> = of_source.map(|name| (name.clone(), None)).collect();
         settings.insert(state::CLUSTER_RESTORE.to_owned(), Some(state::encode(&self.record(controller))));
+        settings.insert(state::ORIGIN.to_owned(), Some(state::encode(&self.source)));
         settings.insert(RESTORED_BELOW.to_owned(), Some(applied.index.next().to_string()));
         let cluster = RestoredCluster { id: identity.cluster, node, store: identity.store, settings };
         state.restore_controller(seed.term, &cluster).map_err(|broken| Error::Refused(broken.to_string()))?;
@@ -220,7 +291,7 @@ impl ClusterPlan {
 
     /// The source may itself be a restored cluster that has not reached its replication factors.
     fn record(&self, controller: &Controller) -> ClusterRestore {
-        let pending = state::restored_factors(controller);
+        let pending = super::finish::wanted_factors(controller);
         let factors: Vec<(u64, u32)> = (controller.topics().values())
             .map(|topic| {
                 let current =
@@ -243,13 +314,30 @@ impl ClusterPlan {
     }
 }
 
+async fn write_coordinators(
+    source: Source<'_>,
+    target: Target<'_>,
+    first: Seed,
+) -> Result<Coordinators, Error> {
+    let mut states = BTreeMap::new();
+    for step in source.point.coordinators.chunks(SHARDS_AT_ONCE) {
+        let mut writes = Vec::new();
+        for &shard in step {
+            writes.push(target.write(source, shard, Seed { shard, ..first }));
+        }
+        let written = step.iter().zip(try_join_all(writes).await?);
+        states.extend(written.filter_map(|(shard, written)| Some((*shard, written?.state))));
+    }
+    Ok(Coordinators { states, count: source.point.coordinators.len() as u32 })
+}
+
 /// Also returns the ends of the partitions that are older than the coordinators, whose offsets must move back.
 async fn write_partitions(
     source: Source<'_>,
     target: Target<'_>,
     first: Seed,
     coordinators: &Coordinators,
-    on_progress: &(dyn Fn(RestoreProgress) + Send + Sync),
+    on_progress: &(dyn Fn(&RestoreProgress) + Send + Sync),
 ) -> Result<(RestoreProgress, Ends), Error> {
     let (mut progress, mut ends) = (RestoreProgress::default(), Ends::new());
     let mut partitions = Vec::new();
@@ -261,29 +349,28 @@ async fn write_partitions(
     for step in partitions.chunks(SHARDS_AT_ONCE) {
         let mut writes = Vec::new();
         for &(_, _, shard) in step {
-            writes.push(write_shard(source, shard, target, Seed { shard, ..first }));
+            writes.push(target.write(source, shard, Seed { shard, ..first }));
         }
-        for (&(topic, number, shard), replayed) in step.iter().zip(try_join_all(writes).await?) {
-            let partition = replayed.as_ref().and_then(|replayed| replayed.state.partition());
+        for (&(topic, number, shard), written) in step.iter().zip(try_join_all(writes).await?) {
+            let partition = written.as_ref().and_then(|written| written.state.partition());
             if !topic.is_archived || source.point.partial.contains_key(&shard) {
                 let end = partition.map_or(Offset(0), flotilla_machine::partitions::Partition::next_offset);
                 ends.entry(topic.id).or_default().insert(number, end);
             }
             progress.partitions += u32::from(topic.is_archived);
-            if let Some(partition) = partition {
-                progress.local_bytes += partition.chunks().local_bytes();
-                progress.remote_bytes += partition.chunks().remote_bytes();
-            }
-            let Some(replayed) = replayed else { continue };
-            let markers = coordinators.markers(shard, &replayed.state);
+            let Some(Written { state, local_bytes, remote_bytes, lost }) = written else { continue };
+            let markers = coordinators.markers(shard, &state);
             let committed = markers.iter().filter(|marker| marker.commit).count() as u32;
-            progress.local_bytes += replayed.bytes;
+            let (lost_ranges, losses): (_, Vec<String>) = lost.into_iter().unzip();
+            progress.local_bytes += local_bytes;
+            progress.remote_bytes += remote_bytes;
             progress.committed += committed;
             progress.aborted += markers.len() as u32 - committed;
-            let amendment = Amendment { markers, ..Amendment::default() };
-            finish_shard(target.store, Seed { shard, ..first }, replayed.state, &amendment).await?;
+            progress.losses.extend(losses);
+            let amendment = Amendment { markers, lost_ranges, ..Amendment::default() };
+            target.finish(Seed { shard, ..first }, state, &amendment).await?;
         }
-        on_progress(progress);
+        on_progress(&progress);
     }
     Ok((progress, ends))
 }

@@ -5,13 +5,20 @@ use crate::archive::{Archiver, Error, state};
 use crate::core::control::{self, ControllerLeader};
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::routes::RESTORED_BELOW;
-use flotilla_machine::controller::{Topic, topic_restore_setting};
-use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicName};
+use flotilla_machine::controller::{Controller, Topic, topic_restore_setting};
+use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicId, TopicName};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most topics that a report names.
 const EXPIRING_MAX: usize = 100;
+/// The setting with the topics that were finished with too few replicas, and the most that fit in it.
+const SHORT_TOPICS: &str = "archive.short_topics";
+const SHORT_TOPICS_MAX: usize = 3000;
+
+/// The replication factor that each topic has reached, and the one that it had before its restore.
+type ShortTopics = BTreeMap<u64, (u32, u32)>;
 
 /// A restored topic with records that retention deletes once the restore is finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +51,12 @@ declare_request! {
     handle: |request, archiver: &Archiver| -> LogIndex {
         let core = &archiver.core;
         core.confirmed_controller().await?;
-        let settings = match request.topic {
-            Some(name) => vec![topic_restore_setting(control::find_topic(&core.routes(), &name)?.id)],
+        let id = request.topic.map(|name| control::find_topic(&core.routes(), &name).map(|topic| topic.id)).transpose()?;
+        let mut factors = core.read_controller(state::restored_factors)?;
+        factors.retain(|topic, _| id.is_none_or(|id| id == *topic));
+        archiver.record_short_topics(factors).await?;
+        let settings = match id {
+            Some(id) => vec![topic_restore_setting(id)],
             None => vec![RESTORED_BELOW.to_owned(), state::CLUSTER_RESTORE.to_owned()],
         };
         for name in settings {
@@ -53,6 +64,27 @@ declare_request! {
         }
         Ok(core.version())
     }
+}
+
+pub(in crate::archive) fn short_topics(controller: &Controller) -> ShortTopics {
+    still_short(controller, state::read(controller, SHORT_TOPICS).unwrap_or_default())
+}
+
+/// Drops the topics that were deleted, have their factor, or whose factor an operator has lowered.
+fn still_short(controller: &Controller, topics: ShortTopics) -> ShortTopics {
+    let short = topics.into_iter().filter_map(|(id, (reached, wanted))| {
+        let (_, topic) = controller.topic_by_id(TopicId(id))?;
+        let current = topic.partitions.iter().map(|placed| placed.replicas.len() as u32).min()?;
+        (reached..wanted).contains(&current).then_some((id, (current, wanted)))
+    });
+    short.take(SHORT_TOPICS_MAX).collect()
+}
+
+/// The replication factors to which restored topics are raised, also after a forced finish.
+pub(super) fn wanted_factors(controller: &Controller) -> BTreeMap<TopicId, u32> {
+    let mut factors = state::restored_factors(controller);
+    factors.extend(short_topics(controller).into_iter().map(|(id, (_, wanted))| (TopicId(id), wanted)));
+    factors
 }
 
 impl Archiver {
@@ -106,7 +138,16 @@ impl Archiver {
 
     pub(in crate::archive) async fn run_replication(&self) {
         let mut routes = self.core.watch_routes();
-        while routes.wait_for(|routes| routes.topics.values().any(|topic| topic.is_restoring)).await.is_ok() {
+        loop {
+            let is_restoring = routes.borrow_and_update().topics.values().any(|topic| topic.is_restoring);
+            let is_short =
+                self.core.read_controller(|of| of.settings().contains_key(SHORT_TOPICS)).unwrap_or(false);
+            if !is_restoring && !is_short {
+                if routes.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
             tokio::time::sleep(CHECK_INTERVAL).await;
             if self.core.led(ShardId::CONTROLLER).is_some()
                 && let Err(error) = Box::pin(self.add_replicas()).await
@@ -116,12 +157,22 @@ impl Archiver {
         }
     }
 
+    async fn record_short_topics(&self, added: BTreeMap<TopicId, u32>) -> Result<(), control::Error> {
+        let update = |topics: &mut ShortTopics| {
+            topics.extend(added.into_iter().map(|(id, wanted)| (id.get(), (0, wanted))));
+            self.core
+                .read_controller(|controller| *topics = still_short(controller, std::mem::take(topics)))
+                .ok();
+        };
+        self.update(SHORT_TOPICS, update).await
+    }
+
     /// Raises each loaded topic to its replication factor, as far as the active nodes allow.
     async fn add_replicas(&self) -> Result<(), control::Error> {
         let (core, routes) = (&self.core, self.core.routes());
         let growing: Vec<(Topic, u32)> = core.read_controller(|controller| {
             let nodes = self.membership.candidates(controller).len() as u32;
-            let growing = state::restored_factors(controller).into_iter().filter_map(|(id, factor)| {
+            let growing = wanted_factors(controller).into_iter().filter_map(|(id, factor)| {
                 let ((name, topic), factor) = (controller.topic_by_id(id)?, factor.min(nodes));
                 let is_loaded =
                     routes.topics.get(name)?.partitions.iter().all(|placed| placed.leader.is_some());
@@ -135,6 +186,6 @@ impl Archiver {
             let moves = self.membership.plan_factor(&topic, factor).await?;
             self.membership.start_moves(moves).await?;
         }
-        Ok(())
+        self.record_short_topics(BTreeMap::new()).await
     }
 }

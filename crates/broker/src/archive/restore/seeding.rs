@@ -1,19 +1,21 @@
 //! Loads the first replicas of a restored topic from the archive. `reconcile` starts each when it is complete.
 
-use super::{Coordinators, SHARDS_AT_ONCE, Target, finish_shard, with_alternative, write_shard};
-use crate::archive::replay::{Source, write};
+use super::losses::salvage;
+use super::replica::{Target, Written};
+use super::selection::with_remedies;
+use super::{Coordinators, PLAN_RETRY_TIME, SHARDS_AT_ONCE};
+use crate::archive::replay::Source;
 use crate::archive::state::{self, TopicRestore};
+use crate::archive::verify::Depth;
 use crate::archive::{Archiver, Error};
 use crate::core::notices::Seeding;
 use crate::membership::reconcile::restored_replicas;
 use crate::recovery::amend::Amendment;
 use flotilla_raft::seed::Seed;
-use flotilla_store::{Store, Write};
 use flotilla_types::ShardId;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 const BACKOFF: Duration = Duration::from_secs(2);
 
@@ -81,24 +83,30 @@ impl Archiver {
         if missing.is_empty() {
             return Ok(());
         }
-        let objects = self.cluster_objects()?;
-        let point = self.load_point(objects, restore.point).await?;
-        let partitions =
-            point.topics.iter().find(|topic| topic.id == restore.source).map(|topic| &topic.partitions);
-        let source = Source { objects, point: &point, pool: &self.core.pool };
-        let (coordinators, copies) = (Coordinators::replay(source).await?, Semaphore::new(1));
-        let (target, mut result) = (Target { store, objects: Some(objects), copies: &copies }, Ok(()));
+        let objects = &self.confirmed_objects().await?.retrying_for(PLAN_RETRY_TIME);
+        let (archive, mut point) = (self.archive(objects), self.load_point(objects, restore.point).await?);
+        let topic = point.topics.iter().find(|topic| topic.id == restore.source);
+        let partitions = topic.map(|topic| topic.partitions.clone()).unwrap_or_default();
+        if restore.accepts_loss {
+            let mut read = point.coordinators.clone();
+            read.extend(missing.iter().filter_map(|(_, number)| partitions.get(*number)));
+            salvage(archive, &mut point, &read, Depth::Indexes).await?;
+        }
+        let (source, mut result) = (archive.at(&point), Ok(()));
+        let coordinators = Coordinators::replay(source).await?;
+        let target =
+            Target { store, objects: Some(objects), accepts_loss: restore.accepts_loss, verifies: false };
         for step in missing.chunks(SHARDS_AT_ONCE) {
             let mut seeds = Vec::new();
             for &(shard, number) in step {
                 let seed = Seed { shard, node: self.core.info.id, term: restore.term };
-                let from = partitions.and_then(|partitions| partitions.get(number)).copied();
+                let from = partitions.get(number).copied();
                 seeds.push(self.seed_partition(source, from, target, seed, &coordinators));
             }
             result = join_all(seeds).await.into_iter().fold(result, Result::and);
         }
         match result {
-            Err(error) if error.is_loss() => Err(with_alternative(objects, point.number, error).await),
+            Err(error) => Err(with_remedies(objects, point.number, error).await),
             result => result,
         }
     }
@@ -112,7 +120,7 @@ impl Archiver {
         seed: Seed,
         coordinators: &Coordinators,
     ) -> Result<(), Error> {
-        let Some(from) = from.filter(|from| source.point.shards.contains_key(from)) else {
+        let Some(from) = from else {
             self.set_seeding(seed.shard, Seeding::Complete);
             return Ok(());
         };
@@ -126,11 +134,18 @@ impl Archiver {
             if self.core.disk.state() != crate::core::disk::DiskState::Normal {
                 return Err(crate::core::control::Error::DiskFull(self.core.info.id.get()).into());
             }
-            discard(target.store, seed.shard).await?;
-            let Some(replayed) = write_shard(source, from, target, seed).await? else { return Ok(()) };
-            let amendment =
-                Amendment { markers: coordinators.markers(from, &replayed.state), ..Amendment::default() };
-            finish_shard(target.store, seed, replayed.state, &amendment).await
+            let Some(Written { state, lost, .. }) = target.write(source, from, seed).await? else {
+                return Ok(());
+            };
+            // Objects that are only hidden must not count as lost.
+            self.confirmed_objects().await?;
+            let mut amendment =
+                Amendment { markers: coordinators.markers(from, &state), ..Amendment::default() };
+            for (range, why) in lost {
+                tracing::warn!(shard = %seed.shard, why, "restoring a partition without a lost chunk");
+                amendment.lost_ranges.push(range);
+            }
+            target.finish(seed, state, &amendment).await
         };
         let result = seeded.await;
         self.set_seeding(seed.shard, if result.is_ok() { Seeding::Complete } else { Seeding::Waiting });
@@ -144,12 +159,4 @@ impl Archiver {
             self.core.intent_changed.notify_one();
         }
     }
-}
-
-/// Removes what an interrupted attempt has written.
-async fn discard(store: &dyn Store, shard: ShardId) -> Result<(), Error> {
-    if store.shard_marks(shard)?.vote.is_none() {
-        return Ok(());
-    }
-    write(store, Write::Destroy { shard, tombstone: None }).await
 }

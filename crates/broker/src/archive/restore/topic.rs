@@ -1,22 +1,37 @@
 //! Creates a topic from a restore point of this cluster. Its first replicas then [load](super::seeding) their partitions.
 
-use super::{Coordinators, restored_term, select, with_alternative};
-use crate::archive::point::{Point, PointTopic};
-use crate::archive::replay::Source;
+use super::finish::wanted_factors;
+use super::losses::salvage;
+use super::selection::{Search, with_remedies};
+use super::{Coordinators, PLAN_RETRY_TIME, restored_term};
+use crate::archive::point::{self, Point, PointTopic};
+use crate::archive::replay::Archive;
 use crate::archive::state::{self, TopicRestore};
+use crate::archive::verify::Depth;
 use crate::archive::{Archiver, Error, PointSummary};
 use crate::core::control::{self, ControllerLeader, ShardLeader, read_state};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{
+    Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
+};
 use crate::membership::placement::place;
 use crate::recovery::amend::Amendment;
 use flotilla_machine::controller::{Command, Outcome, Schedule, ScheduleDefinition, Topic};
 use flotilla_machine::groups::{self, OffsetCommit};
+use flotilla_types::format::rfc3339;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
 use flotilla_types::{
     GroupId, LogId, LogIndex, Offset, PartitionId, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The extra time for the replay of the controller, whose chain has up to 1,024 pieces in a point of release 0.2.0.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The most losses that a response lists, and that an error names.
+const LISTED_MAX: usize = 1000;
+const NAMED_MAX: usize = 3;
 
 /// A request to restore a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +44,7 @@ pub struct RestoreTopic {
     pub at: Option<TimestampMs>,
     /// Also restores the committed offsets of consumer groups.
     pub with_offsets: bool,
-    /// Also selects a point in which partitions or coordinators are outdated or absent.
+    /// Also selects a point in which partitions or coordinators are outdated or absent, and skips lost objects.
     pub accept_data_loss: bool,
     /// Changes nothing.
     pub dry_run: bool,
@@ -50,7 +65,7 @@ pub struct RestoredTopic {
     pub replication_factor: u32,
     /// The consumer groups whose offsets are restored.
     pub groups: Vec<GroupId>,
-    /// The outdated or absent shards, and the groups whose offsets were not restored.
+    /// The losses, the groups whose offsets were not restored, and an earlier topic of the same name.
     pub warnings: Vec<String>,
 }
 
@@ -59,13 +74,35 @@ type Offsets = Vec<(PartitionId, Offset, String)>;
 
 declare_request! {
     /// Creates the topic `name` from the topic `source` of a point. Returns its id and the controller's version.
-    struct CreateRestoredTopic { name: TopicName, source: TopicId, point: u64, request: u128, dry_run: bool }
+    struct CreateRestoredTopic {
+        name: TopicName,
+        source: TopicId,
+        point: u64,
+        request: u128,
+        dry_run: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        accepts_loss: bool,
+    }
     wire: Wire::new("CreateRestoredTopic", "RestoredTopic"),
-    leader: ControllerLeader = |_| ControllerLeader,
-    retry: |_| Retry::InDoubt,
     handle: |request, archiver: &Archiver| -> (Option<TopicId>, u32, LogIndex) {
         let (id, replication_factor) = archiver.create_restored(request).await?;
         Ok((id, replication_factor, archiver.core.version()))
+    }
+}
+
+impl LeaderRequest for CreateRestoredTopic {
+    type Leader = ControllerLeader;
+
+    fn leader(&self) -> ControllerLeader {
+        ControllerLeader
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::InDoubt
+    }
+
+    fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
+        attempt.send(self, REPLAY_TIMEOUT)
     }
 }
 
@@ -87,22 +124,73 @@ declare_request! {
     }
 }
 
-/// The partial shards that affect a topic. The coordinators decide its transactions.
-fn losses(point: &Point, topic: &PointTopic) -> Vec<String> {
-    topic.partitions.iter().chain(&point.coordinators).filter_map(|shard| point.problem(*shard)).collect()
+/// The shards from which a topic is restored. The coordinators decide its transactions.
+fn shards_of(point: &Point, topic: &PointTopic) -> Vec<ShardId> {
+    [&topic.partitions[..], &point.coordinators].concat()
+}
+
+/// Selects and verifies the point. Also returns the losses.
+async fn select(archive: Archive<'_>, request: &RestoreTopic) -> Result<(Point, Vec<String>), Error> {
+    let RestoreTopic { topic: name, at, accept_data_loss, .. } = request;
+    let accept = |point: &Point| {
+        let topic = point.topic(name).ok_or_else(|| point.last_point_with(name))?;
+        let partial = shards_of(point, topic).into_iter().filter(|shard| point.partial.contains_key(shard));
+        let states =
+            partial.map(|shard| point.shards.get(&shard).map_or(point.number, |backup| backup.point));
+        states.min().filter(|_| !accept_data_loss).map_or(Ok(()), |number| Err(Some(number)))
+    };
+    let numbers = point::numbers(archive.objects, None).await?;
+    let mut search = Search::new(archive, numbers, *at, *accept_data_loss).await?;
+    let mut point = search.next(&accept).await?.ok_or_else(|| {
+        let until = at.map_or(String::new(), |at| format!(" at or before {}", rfc3339(at)));
+        Error::NoPoint(format!(
+            "no restore point{until} has all of topic {name}; `flotilla archive list --topic {name}` shows its points, \
+             and --accept-data-loss allows a partial one"
+        ))
+    })?;
+    let (mut losses, shards) =
+        (search.skipped, shards_of(&point, point.topic(name).expect("it was accepted")));
+    losses.extend(shards.iter().filter_map(|shard| point.problem(*shard)));
+    // The replicas skip lost chunks after the response, so it must name them all.
+    let depth = if *accept_data_loss { Depth::Full } else { Depth::Indexes };
+    losses.extend(salvage(archive, &mut point, &shards, depth).await?);
+    let max = if *accept_data_loss { LISTED_MAX } else { NAMED_MAX };
+    if losses.len() > max {
+        let more = losses.split_off(max).len();
+        losses.push(format!("and {more} more"));
+    }
+    if !accept_data_loss && !losses.is_empty() {
+        return Err(Error::Refused(format!(
+            "restore point {} is damaged: {}; pass --accept-data-loss to restore the rest, or --at to select an earlier point",
+            point.number,
+            losses.join("; ")
+        )));
+    }
+    Ok((point, losses))
+}
+
+/// Warns that the name also belonged to another topic.
+fn earlier_topic(point: &Point, name: &TopicName) -> Option<String> {
+    let earlier = point.removed.iter().rfind(|topic| topic.name == *name)?;
+    Some(format!(
+        "an earlier topic {name} was deleted or excluded after restore point {}; to restore that one, pass --at {}",
+        earlier.last_point,
+        rfc3339(earlier.time)
+    ))
 }
 
 impl Archiver {
     pub async fn restore_topic(&self, request: &RestoreTopic) -> Result<RestoredTopic, Error> {
-        let objects = self.cluster_objects()?;
-        let point = self.select_for_topic(request).await?;
+        let objects = self.cluster_objects()?.retrying_for(PLAN_RETRY_TIME);
+        let archive = self.archive(&objects);
+        let (point, mut warnings) = select(archive, request).await?;
+        warnings.extend(earlier_topic(&point, &request.topic).filter(|_| request.at.is_none()));
         let topic = point.topic(&request.topic).expect("the selected point has the topic");
-        let source = Source { objects, point: &point, pool: &self.core.pool };
-        let offsets = match Coordinators::replay(source).await {
-            Ok(coordinators) if request.with_offsets => committed_offsets(&coordinators, topic.id)?,
-            Ok(_) => BTreeMap::new(),
-            Err(error) => return Err(with_alternative(objects, point.number, error).await),
-        };
+        let mut offsets = BTreeMap::new();
+        if request.with_offsets {
+            offsets = committed_offsets(&Coordinators::replay(archive.at(&point)).await?, topic.id)?;
+            rewind_to_ends(&mut offsets, &point, topic);
+        }
         let name = request.new_name.clone().unwrap_or_else(|| request.topic.clone());
         let create = CreateRestoredTopic {
             name: name.clone(),
@@ -110,10 +198,11 @@ impl Archiver {
             point: point.number,
             request: (u128::from(self.core.random.bits()) << 64) | u128::from(self.core.random.bits() | 1),
             dry_run: request.dry_run,
+            accepts_loss: request.accept_data_loss,
         };
         let (id, replication_factor, version) = self.call(create).await?;
         self.core.spread(version).await;
-        let (mut groups, mut warnings) = (Vec::new(), losses(&point, topic));
+        let mut groups = Vec::new();
         for (group, offsets) in offsets {
             match self.restore_offsets(&group, id, &offsets).await {
                 Ok(()) => groups.push(group),
@@ -124,27 +213,11 @@ impl Archiver {
         Ok(RestoredTopic {
             name,
             id,
-            point: point.summary(),
+            point: point.summary_for(topic),
             partitions,
             replication_factor,
             groups,
             warnings,
-        })
-    }
-
-    async fn select_for_topic(&self, request: &RestoreTopic) -> Result<Point, Error> {
-        let RestoreTopic { topic: name, at, accept_data_loss, .. } = request;
-        let accept = |point: &Point| match point.topic(name) {
-            None => Err(point.last_point_with(name)),
-            Some(topic) if *accept_data_loss || losses(point, topic).is_empty() => Ok(()),
-            Some(_) => Err(Some(point.number)),
-        };
-        select(self.objects()?, *at, accept).await?.ok_or_else(|| {
-            let until = at.map_or(String::new(), |at| format!(" at or before {}", flotilla_types::format::rfc3339(at)));
-            Error::NoPoint(format!(
-                "no restore point{until} has all of topic {name}; `flotilla archive list --topic {name}` shows its points, \
-                 and --accept-data-loss allows a partial one"
-            ))
         })
     }
 
@@ -170,7 +243,7 @@ impl Archiver {
 
     /// Returns the new topic's id and its replication factor.
     async fn create_restored(&self, request: CreateRestoredTopic) -> Result<(Option<TopicId>, u32), Error> {
-        let CreateRestoredTopic { name, source, point, request, dry_run } = request;
+        let CreateRestoredTopic { name, source, point, request, dry_run, accepts_loss } = request;
         // The point must not expire before the topic's setting protects it.
         let _turn = self.expiry.lock().await;
         let controller = self.core.confirmed_controller().await?;
@@ -178,14 +251,15 @@ impl Archiver {
         if existing.is_some_and(|made_by| made_by != request) {
             return Err(Error::Refused(format!("topic {name} already exists; pass --as with another name")));
         }
-        let objects = self.cluster_objects()?;
+        let objects = &self.cluster_objects()?.retrying_for(PLAN_RETRY_TIME);
         let point = self.load_point(objects, point).await?;
-        let replayed = Source { objects, point: &point, pool: &self.core.pool }
-            .replay(ShardId::CONTROLLER, None)
-            .await?;
+        let replayed = match self.archive(objects).at(&point).replay(ShardId::CONTROLLER).await {
+            Ok(replayed) => replayed,
+            Err(error) => return Err(with_remedies(objects, point.number, error).await),
+        };
         let archived = replayed.as_ref().and_then(|replayed| replayed.state.controller());
-        let found = archived
-            .and_then(|state| Some((state.topic_by_id(source)?.1.clone(), state::restored_factors(state))));
+        let found =
+            archived.and_then(|state| Some((state.topic_by_id(source)?.1.clone(), wanted_factors(state))));
         let schedules = archived.into_iter().flat_map(|state| state.schedules().clone());
         let schedules = schedules.filter(|(_, schedule)| schedule.definition.topic == source).collect();
         let absent =
@@ -212,6 +286,7 @@ impl Archiver {
             time: point.time,
             replication_factor,
             term,
+            accepts_loss,
         });
         let now = self.core.clock.wall();
         match self
@@ -274,4 +349,16 @@ fn committed_offsets(
         }
     }
     Ok(found)
+}
+
+/// A partial partition is older than the offsets that groups have committed in it.
+fn rewind_to_ends(offsets: &mut BTreeMap<GroupId, Offsets>, point: &Point, topic: &PointTopic) {
+    for (partition, offset, _) in offsets.values_mut().flatten() {
+        let shard =
+            topic.partitions.get(partition.get() as usize).filter(|shard| point.partial.contains_key(shard));
+        let end = shard.and_then(|shard| {
+            point.shards.get(shard).map_or(Some(Offset(0)), |backup| Some(backup.offsets?.1))
+        });
+        *offset = end.map_or(*offset, |end| end.min(*offset));
+    }
 }

@@ -1,27 +1,37 @@
 //! A cluster with its bucket. Topics have one partition, and batches one record.
 
 use crate::admin::{CreateTopic, UpdateTopic};
+use crate::archive::ArchiveStatus;
+use crate::archive::point::{Point, ShardBackup};
+use crate::archive::restore::RestoreTopic;
+use crate::archive::restore::cluster::RestoreCluster;
 use crate::config::ArchiveConfig;
+use crate::health::Status;
 use crate::queue::{Delivery, Outcome, Policy, Pull, Settlement, Side, UpdateQueue};
-use crate::testing::{Cluster, batch_of, body, config, context, create, fetch_request, record};
+use crate::testing::{
+    Cluster, batch_of, body, config, context, copy_bucket, create, fetch_request, record, restore_store,
+};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, Config, produce};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
-use flotilla_store::bucket::{Cause, Fault};
+use flotilla_store::bucket::{Cause, Fault, Operation};
 use flotilla_store::{MemoryBucket, MemoryStore};
 use flotilla_testkit::{eventually, until};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicSettings;
+use flotilla_types::topic::{Cleanup, TopicSettings};
 use flotilla_types::{
-    Compression, Failure, FeatureLevel, GroupId, ProducerStamp, Sequence, TopicName, TransactionalId,
+    Chunk, Compression, Failure, FeatureLevel, GroupId, ProducerStamp, Sequence, ShardId, TopicName,
+    TransactionalId,
 };
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub const SECOND: Duration = Duration::from_secs(1);
+pub const DAY: Duration = Duration::from_secs(86_400);
 /// The value of every record.
 pub const VALUE: &[u8] = b"a value that is long enough to fill some chunks";
 
@@ -36,6 +46,53 @@ pub fn workers() -> GroupId {
 /// Records leave the log soon after they are sealed.
 pub fn tiered() -> TopicSettings {
     TopicSettings { local_retention: Some(SECOND), ..TopicSettings::default() }
+}
+
+pub fn compacted() -> TopicSettings {
+    TopicSettings { cleanup: Some(Cleanup::Compact), ..TopicSettings::default() }
+}
+
+pub fn restore_orders() -> RestoreTopic {
+    RestoreTopic {
+        topic: orders(),
+        new_name: None,
+        at: None,
+        with_offsets: false,
+        accept_data_loss: false,
+        dry_run: false,
+    }
+}
+
+/// Deletes an object, or changes the byte at a position.
+pub fn damage(bucket: &MemoryBucket, key: &str, position: Option<u64>) {
+    bucket.with_objects(|objects| {
+        let mut content = objects.remove(key).unwrap().to_vec();
+        if let Some(position) = position {
+            content[position as usize] ^= 1;
+            objects.insert(key.to_owned(), content.into());
+        }
+    });
+}
+
+/// Delays each later request, and returns the keys of those that read an object.
+pub fn record_reads(bucket: &MemoryBucket, delay: Duration) -> Arc<Mutex<Vec<String>>> {
+    let keys = Arc::new(Mutex::new(Vec::new()));
+    let recorded = Arc::clone(&keys);
+    bucket.set_faults(move |operation, key| {
+        recorded.lock().extend((operation == Operation::Get).then(|| key.to_owned()));
+        Fault { delay, ..Fault::default() }
+    });
+    keys
+}
+
+/// The offsets of `orders` in a cluster that is restored from a copy of the bucket.
+pub async fn read_restored(bucket: &MemoryBucket) -> Vec<u64> {
+    let bucket = copy_bucket(bucket);
+    let (_, store) = restore_store(&bucket, RestoreCluster::default(), 8).await.unwrap();
+    let site = Site::start_on(vec![store], bucket, 1).await;
+    let offsets = site.read().await;
+    site.lose();
+    offsets
 }
 
 /// A batch for `orders`.
@@ -59,14 +116,41 @@ impl Site {
         site
     }
 
+    /// Like [`Self::start`], with one coordinator. Points are kept for a day unless `change` sets another retention.
+    pub async fn start_with(
+        nodes: usize,
+        config: TopicSettings,
+        change: impl Fn(&mut ArchiveConfig),
+    ) -> Self {
+        let change = |archive: &mut ArchiveConfig| {
+            archive.retention = DAY;
+            change(archive);
+        };
+        let site =
+            Self::start_changed(Cluster::new_stores(nodes), MemoryBucket::new("memory://test"), 1, &change)
+                .await;
+        site.create(CreateTopic { replication_factor: nodes as u32, config, ..create("orders") }).await;
+        site
+    }
+
     pub async fn start_on(stores: Vec<MemoryStore>, bucket: MemoryBucket, coordinators: u32) -> Self {
-        let archive = ArchiveConfig {
+        Self::start_changed(stores, bucket, coordinators, &|_| {}).await
+    }
+
+    async fn start_changed(
+        stores: Vec<MemoryStore>,
+        bucket: MemoryBucket,
+        coordinators: u32,
+        change: &dyn Fn(&mut ArchiveConfig),
+    ) -> Self {
+        let mut archive = ArchiveConfig {
             interval: SECOND,
             retention: 10 * SECOND,
             chunk_bytes: ByteSize(512),
             seal_after: SECOND,
             ..ArchiveConfig::default()
         };
+        change(&mut archive);
         let mut config = Config { archive, retention_interval: SECOND, balance_moves: 0, ..config() };
         config.groups.coordinators = coordinators;
         let cluster = Cluster::start_archiving(config, stores, Arc::new(bucket.clone())).await;
@@ -189,6 +273,40 @@ impl Site {
             status.last_complete.is_some_and(|point| point.number >= number)
         };
         until("a complete point", is_written).await;
+    }
+
+    pub async fn await_sealed(&self) {
+        self.await_state("the chunks", |state| state.sealed_to() == state.next_offset()).await;
+    }
+
+    pub async fn status(&self) -> ArchiveStatus {
+        self.broker().archive_status(&context()).await.unwrap()
+    }
+
+    /// The message of the health check `archive`, unless that is healthy.
+    pub async fn health(&self) -> Result<(), String> {
+        let checks = self.broker().health(&context()).await.unwrap().checks;
+        let check = checks.into_iter().find(|check| check.name == "archive").unwrap();
+        if check.status == Status::Healthy { Ok(()) } else { Err(check.detail) }
+    }
+
+    pub async fn await_healthy(&self) {
+        until("a healthy archive", async || self.health().await).await;
+    }
+
+    /// The backup of a shard in the last complete point, and the key of its newest pack.
+    pub async fn backup(&self, shard: ShardId) -> (ShardBackup, String) {
+        let (objects, number) =
+            (self.broker().core.objects.as_ref().unwrap(), self.status().await.last_complete.unwrap().number);
+        let backup = Point::load(objects, number).await.unwrap().shards.remove(&shard).unwrap();
+        let key = self.keys(&backup.head.pack.key()).remove(0);
+        (backup, key)
+    }
+
+    /// A listed chunk of `orders`, and its key.
+    pub async fn chunk(&self, position: usize) -> (Chunk, String) {
+        let chunk = *self.state().await.chunks().iter().nth(position).unwrap();
+        (chunk, self.keys(&format!("/{}/{}", self.leader().await.1.id(), chunk.id)).remove(0))
     }
 
     pub async fn await_problem(&self, text: &str) {

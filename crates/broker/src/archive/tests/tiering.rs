@@ -1,6 +1,6 @@
 //! Remote chunks: sealing, the local retention and reads.
 
-use super::site::{SECOND, Site, keyed, orders, tiered};
+use super::site::{DAY, SECOND, Site, keyed, orders, tiered};
 use crate::fetch::kafka::tests::consume;
 use crate::produce;
 use crate::testing::{context, create, fetch_request};
@@ -125,9 +125,11 @@ async fn records_stay_in_the_log_for_their_queue_group_and_until_their_chunk_is_
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_download_outlasts_its_fetch_and_is_not_repeated() {
-    let site = Site::start(1, tiered()).await;
+    // Without further points, no verification reads the chunks.
+    let site = Site::start_with(1, tiered(), |archive| archive.interval = DAY).await;
     let written = site.write(3).await;
     site.await_remote().await;
+    sleep(5 * SECOND).await;
     let downloads = Arc::new(Mutex::new(0));
     let counter = Arc::clone(&downloads);
     site.bucket.set_faults(move |operation, key| {
@@ -138,7 +140,7 @@ async fn a_slow_download_outlasts_its_fetch_and_is_not_repeated() {
     assert!(site.try_read().await.unwrap_err().retry_after.is_some());
     assert_eq!(site.read().await, written);
     let chunks = site.state().await.chunks().len();
-    assert_eq!(*downloads.lock(), 2 * chunks, "an index and a range each");
+    assert_eq!(*downloads.lock(), chunks, "one request for each small chunk");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,8 +6,12 @@ use crate::archive::{self, ArchiveStatus, PointPage, VerifyPage};
 use crate::broker::needs::cluster;
 use crate::broker::{Broker, audit};
 use crate::context::Context;
-use flotilla_types::{Operation, TimestampMs, TopicName};
+use flotilla_types::{Operation, Resource, TimestampMs, TopicName};
 use futures::future::BoxFuture;
+use std::time::Duration;
+
+/// How long a deletion waits for a restore point. It also leaves half of the caller's time for the deletion.
+const DELETION_WAIT: Duration = Duration::from_secs(10);
 
 impl Broker {
     /// Whether the caller may list, verify and restore the restore points.
@@ -25,6 +29,7 @@ impl Broker {
             if !status.problems.is_empty() {
                 status.problems = vec![format!("problems: {}; {hidden}", status.problems.len())];
             }
+            status.warnings.clear();
             status.last_point.iter_mut().for_each(|point| point.problems.clear());
             status.restores.retain(|restore| restore.topic.is_none());
         }
@@ -55,6 +60,45 @@ impl Broker {
         let result = self.on_archive(context, Operation::Alter, Box::pin(self.archiver.flush())).await;
         if let Some(entry) = audit::Entry::new(context, "flush_archive", [cluster(Operation::Alter)]) {
             entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Waits for a restore point if the caller may delete this topic, and the topic is archived. Returns whether both hold.
+    #[crate::boxed]
+    pub async fn back_up_before_deletion(&self, context: &Context, name: &TopicName) -> bool {
+        let is_needed = self.core.objects.is_some()
+            && self.core.may(context, Operation::Delete, &Resource::topic(name.as_str()))
+            && self
+                .routes()
+                .topics
+                .get(name)
+                .is_some_and(|topic| topic.resolved.archive && !topic.is_restoring);
+        if is_needed {
+            let timeout = context.remaining(self.core.clock.monotonic(), 2 * DELETION_WAIT) / 2;
+            self.archiver.flush_before(&format!("the deletion of topic {name}"), timeout).await;
+        }
+        is_needed
+    }
+
+    /// Continues with a bucket that has lost the cluster's last objects, or that another cluster has used.
+    #[crate::boxed]
+    pub async fn adopt_archive(&self, context: &Context) -> Result<(), admin::Error> {
+        let result = self.on_archive(context, Operation::Admin, Box::pin(self.archiver.adopt())).await;
+        if let Some(entry) = audit::Entry::new(context, "adopt_archive", [cluster(Operation::Admin)]) {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Lets a restore point from before a forced recovery expire.
+    #[crate::boxed]
+    pub async fn release_restore_point(&self, context: &Context, point: u64) -> Result<(), admin::Error> {
+        let result =
+            self.on_archive(context, Operation::Admin, Box::pin(self.archiver.release_point(point))).await;
+        if let Some(entry) = audit::Entry::new(context, "release_restore_point", [cluster(Operation::Admin)])
+        {
+            entry.about(point.to_string()).log(context, result.as_ref().err());
         }
         result
     }

@@ -26,10 +26,19 @@ use std::future::ready;
 use std::sync::Arc;
 
 impl Broker {
+    /// Deletes a topic with all its records, after [`Self::back_up_before_deletion`].
+    #[crate::boxed]
+    pub async fn delete_topic(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        id: Option<TopicId>,
+    ) -> Result<(), admin::Error> {
+        self.back_up_before_deletion(context, name).await;
+        audited!(self, admin, delete_topic(context, name, id), needs[topic(Operation::Delete, name)])
+    }
+
     administered_by! { admin:
-        /// Deletes a topic with all its records.
-        delete_topic(name: &TopicName, id: Option<TopicId>) -> Result<(), admin::Error>,
-            needs [topic(Operation::Delete, name)];
         /// Removes the records before an offset in each partition. Returns the partitions that failed.
         trim(trims: Vec<Trim>) -> Result<Vec<TrimFailed>, admin::Error>,
             needs trims.iter().map(|trim| topic(Operation::Delete, &trim.topic));

@@ -327,7 +327,12 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::recovery::lost_chunks::CollectChunk>(recovery).await;
 
     let archiver = &*broker.archiver;
-    table.row(archiver, archive::rounds::RequestPoint, &CONTROLLER_READ).await;
+    table.row(archiver, archive::flush::RequestPoint, &CONTROLLER_READ).await;
+    table.row(archiver, archive::adoption::AdoptArchive, &CONTROLLER_WRITE).await;
+    table.row(archiver, sample::<archive::adoption::FindAbsentChunk>(), &PARTITION_READ).await;
+    table.row(archiver, sample::<archive::findings::RecordFindings>(), &CONTROLLER_READ).await;
+    table.row(archiver, sample::<archive::retention::ReleasePoint>(), &CONTROLLER_READ).await;
+    table.one_node::<archive::identity::FindObjects>(archiver).await;
     table.row(archiver, sample::<archive::restore::topic::CreateRestoredTopic>(), &CONTROLLER_WRITE).await;
     table.row(archiver, sample::<archive::restore::finish::FinishRestore>(), &CONTROLLER_WRITE).await;
     table.row(archiver, sample::<archive::restore::topic::RestoreOffsets>(), &TRIM).await;

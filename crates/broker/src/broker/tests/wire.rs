@@ -617,7 +617,7 @@ impl Samples {
 
     fn archive(&mut self) {
         use crate::archive::restore::{finish, topic};
-        use crate::archive::{cut, rounds, sweep, upload};
+        use crate::archive::{adoption, cut, findings, flush, identity, retention, sweep, upload};
         self.add("HoldApplies", cut::HoldApplies { token: of(5), limit_ms: 100 }, true);
         let (replica, last) = (json!({"node": 2, "generation": 1}), json!({"term": 3, "index": 40}));
         let position =
@@ -634,7 +634,7 @@ impl Samples {
             upload::UploadShards { token: of(5), point: 7, time: 1002, shards },
             uploaded,
         );
-        self.add("RequestPoint", rounds::RequestPoint, 8);
+        self.add("RequestPoint", flush::RequestPoint, 8);
         let chunks = json!([{"term": 3, "number": 4}]);
         let compare = sweep::CompareChunks { shard: of(1024), stored: of(&chunks), is_whole: true };
         self.add("CompareChunks", compare, &chunks);
@@ -644,12 +644,25 @@ impl Samples {
             point: 6,
             request: 9,
             dry_run: false,
+            accepts_loss: false,
         };
         self.add("CreateRestoredTopic", create, (41, 3, 42));
         let offsets =
             topic::RestoreOffsets { shard: of(1), group: of("g"), topic: of(41), offsets: of([(1, 4, "x")]) };
         self.add("RestoreOffsets", offsets, "the group has members");
         self.add("FinishRestore", finish::FinishRestore { topic: of("orders") }, 43);
+        let find = identity::FindObjects { pack: of(&head["pack"]), chunks: of(json!([[1024, chunks[0]]])) };
+        self.add("FindObjects", find, true);
+        self.add("AdoptArchive", adoption::AdoptArchive, 44);
+        self.add("FindAbsentChunk", adoption::FindAbsentChunk { shard: of(1024) }, &chunks[0]);
+        let found = [json!({"Log": 6}), json!({"Chunk": [1024, chunks[0]]})]
+            .map(|object| json!({"object": object, "why": "lost", "point": 0}));
+        self.add(
+            "RecordFindings",
+            findings::RecordFindings { findings: of(found), is_full: true, verified: None },
+            45,
+        );
+        self.add("ReleasePoint", retention::ReleasePoint { point: 6 }, 46);
     }
 
     fn jobs(&mut self) {

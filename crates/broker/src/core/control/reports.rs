@@ -77,6 +77,12 @@ pub(crate) struct NodeReport {
     /// Its `archive.url`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_url: Option<String>,
+    /// Its `archive.retention`. Absent without an archive, and from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_retention_ms: Option<u64>,
+    /// The topics that have records only in the archive, of the partitions that it leads.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub remote_topics: BTreeSet<flotilla_types::TopicId>,
     /// Why it cannot archive or restore some shards.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub archive_problems: BTreeMap<ShardId, String>,
@@ -148,9 +154,17 @@ impl Core {
             self.past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
         let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
-        let archive_problems = self.notices.archive_problems.lock().clone();
+        let mut archive_problems = self.notices.archive_problems.lock().clone();
+        if let Some(why) = self.notices.unstored_finding.lock().clone() {
+            archive_problems.entry(ShardId::CONTROLLER).or_insert(why);
+        }
         NodeReport {
             archive_url: self.objects.as_ref().map(|objects| objects.url().to_owned()),
+            archive_retention_ms: self
+                .objects
+                .as_ref()
+                .map(|_| self.config.archive.retention.as_millis() as u64),
+            remote_topics: self.notices.remote_topics.lock().clone(),
             archive_problems: archive_problems.into_iter().take(ARCHIVE_PROBLEMS_MAX).collect(),
             incomplete: incomplete.map(|shard| shard.id()).collect(),
             disk_resume_free: Some(self.config.disk.resume_free(usage.total)),
@@ -242,6 +256,7 @@ impl Core {
             high_watermark,
             size_bytes,
             compaction: shard.read(|state| state.partition().and_then(Compacted::of)),
+            remote_end: shard.read(|state| state.partition()?.remote_end()),
         })
     }
 

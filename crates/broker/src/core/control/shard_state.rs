@@ -18,6 +18,8 @@ pub(crate) struct StateDto {
     pub size_bytes: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<Compacted>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote_end: Option<Offset>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

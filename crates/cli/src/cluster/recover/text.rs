@@ -14,6 +14,7 @@ pub(super) fn describe(plan: &RecoveryPlan, stage: Stage<'_>) -> String {
         list("Transactions that are ended:", plan.transactions.iter().map(transaction)),
         list("Shards that are skipped and remain unavailable:", skipped),
         list("Possible data loss:", losses(plan).into_iter()),
+        list("In the archive:", plan.archive_notes.iter().map(|note| printable(note))),
     ];
     match stage {
         _ if plan.shards.is_empty() => paragraphs.push(nothing_to_apply(plan)),

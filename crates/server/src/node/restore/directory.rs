@@ -1,5 +1,9 @@
-//! The file `restoring`, which has the new cluster's id. While it exists, no node starts on the data directory, and a restore
-//! may delete the directory's content.
+//! The files that mark a restored data directory.
+//!
+//! | file | content | while it exists |
+//! | --- | --- | --- |
+//! | `restoring` | the new cluster's id | no node starts on the directory, and a restore may delete its content |
+//! | `restored` | the source's id | no node has started on the directory, and a restore of that source may update it |
 
 use crate::identity::files;
 use flotilla_broker::store::aside::Replaceable;
@@ -10,8 +14,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = "restoring";
+const SOURCE_FILE: &str = "restored";
 /// The files that an empty directory may have.
-const IGNORED: [&str; 4] = ["lock", "lost+found", FILE, "restoring.new"];
+const IGNORED: [&str; 6] = ["lock", "lost+found", FILE, "restoring.new", SOURCE_FILE, "restored.new"];
 
 pub(in crate::node) fn check_finished(data_dir: &Path) -> Result<(), String> {
     if !data_dir.join(FILE).exists() {
@@ -23,9 +28,26 @@ pub(in crate::node) fn check_finished(data_dir: &Path) -> Result<(), String> {
     ))
 }
 
+/// Call this when the node has locked the directory, because a restore may have marked it since [`check_finished`].
+pub(in crate::node) fn end_standby(data_dir: &Path) -> Result<(), String> {
+    check_finished(data_dir)?;
+    if data_dir.join(SOURCE_FILE).exists() { files::remove(&data_dir.join(SOURCE_FILE)) } else { Ok(()) }
+}
+
+/// The source and the store of an earlier restore on which no node has started.
+pub(super) fn earlier(data_dir: &Path) -> Option<(ClusterId, Identity)> {
+    // Without this file, the creation of the store was interrupted.
+    let store = Identity::read(data_dir).filter(|_| data_dir.join("identity").exists());
+    read_id(&data_dir.join(SOURCE_FILE)).zip(store)
+}
+
 /// The cluster id of an interrupted restore.
 pub(super) fn interrupted(data_dir: &Path) -> Option<ClusterId> {
-    files::read(&data_dir.join(FILE)).ok()??.trim().parse().ok().map(ClusterId)
+    read_id(&data_dir.join(FILE))
+}
+
+fn read_id(path: &Path) -> Option<ClusterId> {
+    files::read(path).ok()??.trim().parse().ok().map(ClusterId)
 }
 
 /// Also accepts an interrupted restore.
@@ -42,7 +64,7 @@ pub(super) fn check_empty(data_dir: &Path) -> Result<(), String> {
 }
 
 /// Deletes what an interrupted restore has written, and marks the directory.
-pub(super) fn begin(expected: &Expected) -> Result<(), String> {
+pub(super) fn begin(expected: &Expected, source: ClusterId) -> Result<(), String> {
     let data_dir = &expected.path;
     let found = Identity::read(data_dir);
     let (cluster, node) =
@@ -57,7 +79,13 @@ pub(super) fn begin(expected: &Expected) -> Result<(), String> {
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         removed.map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
     }
-    files::write(&data_dir.join(FILE), &format!("{}\n", expected.cluster))
+    mark(data_dir, expected.cluster)?;
+    files::write(&data_dir.join(SOURCE_FILE), &format!("{source}\n"))
+}
+
+/// Prevents the start of a node until [`finish`].
+pub(super) fn mark(data_dir: &Path, cluster: ClusterId) -> Result<(), String> {
+    files::write(&data_dir.join(FILE), &format!("{cluster}\n"))
 }
 
 /// The store must be closed.
@@ -98,6 +126,8 @@ mod tests {
             fs::write(path.join("identity"), Identity::new(expected.cluster, expected.node).encode())
                 .unwrap();
         };
+        let source = ClusterId::from_number(9);
+        let begin = |expected| begin(expected, source);
         begin(&first).unwrap();
         write_store(&first);
         assert!(check_finished(&path).unwrap_err().contains("incomplete restore"));
@@ -113,5 +143,11 @@ mod tests {
         assert_eq!(check_finished(&path), Ok(()));
         assert!(begin(&second).unwrap_err().contains("is not empty (db exists)"));
         assert_eq!(content(&path).unwrap().len(), 2);
+        assert_eq!(
+            earlier(&path).map(|(source, store)| (source, store.cluster)),
+            Some((source, second.cluster))
+        );
+        end_standby(&path).unwrap();
+        assert!(earlier(&path).is_none());
     }
 }

@@ -23,6 +23,9 @@ pub(super) fn plan(plan: &ClusterPlan) -> String {
         point.topics,
         point.partitions
     );
+    if let Some(origin) = plan.origin {
+        text += &format!("\nThis cluster was itself restored from cluster {origin}.");
+    }
     if let Some(number) = plan.skipped_partial {
         text +=
             &format!("\nThe later point {number} is partial. Pass --accept-data-loss to restore it instead.");
@@ -30,28 +33,32 @@ pub(super) fn plan(plan: &ClusterPlan) -> String {
     for topic in &plan.empty_topics {
         text += &format!("\nTopic {topic} was excluded from the archive, and is restored empty.");
     }
-    for loss in &plan.losses {
-        text += &format!("\nData loss: {}", crate::telemetry::escape(loss, usize::MAX));
-    }
-    text
+    text + &losses(plan.losses.iter())
 }
 
-pub(super) fn progress(progress: RestoreProgress, partitions: u32, elapsed: Duration) {
-    let (seconds, bytes) = (elapsed.as_secs(), size(progress.local_bytes + progress.remote_bytes));
+fn losses<'a>(losses: impl Iterator<Item = &'a String>) -> String {
+    losses.fold(String::new(), |text, loss| {
+        text + "\nData loss: " + &crate::telemetry::escape(loss, usize::MAX)
+    })
+}
+
+pub(super) fn progress(progress: &RestoreProgress, plan: &ClusterPlan, elapsed: Duration) {
+    let (seconds, partitions, bytes) =
+        (elapsed.as_secs(), plan.point.partitions, size(plan.downloaded_bytes()));
     writeln!(std::io::stderr(), "{seconds} s: {} of {partitions} partitions, {bytes}", progress.partitions)
         .ok();
 }
 
-pub(super) fn result(restored: RestoreProgress) -> String {
+pub(super) fn result(plan: &ClusterPlan, restored: &RestoreProgress) -> String {
     format!(
-        "Restored {} partitions: {} on this node, and {} in the new cluster's archive.\n\
+        "Restored {} partitions: added {} on this node, and {} in the new cluster's archive.\n\
          Ended the transactions that were open in a partition: {} committed, {} aborted.",
         restored.partitions,
         size(restored.local_bytes),
         size(restored.remote_bytes),
         restored.committed,
         restored.aborted
-    )
+    ) + &losses(restored.losses.iter().filter(|loss| !plan.losses.contains(loss)))
 }
 
 /// `configured` is the configuration as the operator has written it.

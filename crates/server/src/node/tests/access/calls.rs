@@ -200,6 +200,13 @@ fn cluster() -> Vec<Row> {
             Code::Ok,
         ),
         row("Cluster/DrainNode", drain, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/AdoptArchive", v1::AdoptArchiveRequest {}, ADMIN, Code::InvalidArgument),
+        row(
+            "Cluster/ReleaseRestorePoint",
+            v1::ReleaseRestorePointRequest { point: 1 },
+            ADMIN,
+            Code::NotFound,
+        ),
         row("Cluster/FinishRestore", v1::FinishRestoreRequest::default(), ADMIN, Code::InvalidArgument),
         row(
             "Cluster/FlushArchive",

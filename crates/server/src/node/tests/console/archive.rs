@@ -31,7 +31,10 @@ async fn a_restore_is_shown_until_it_is_finished() {
     .await;
     assert_eq!((point.topic_count, point.partition_count), (1, 2));
     let list = v1::ListRestorePointsRequest { topic: "orders".to_owned(), ..Default::default() };
-    assert!(client().list_restore_points(list).await.unwrap().into_inner().points.contains(&point));
+    let listed = client().list_restore_points(list).await.unwrap().into_inner().points;
+    let topic_id = listed[0].topic_id.clone();
+    assert!(!topic_id.is_empty());
+    assert!(listed.contains(&v1::RestorePoint { topic_id, topic_offset_count: Some(0), ..point.clone() }));
     let verify = v1::VerifyArchiveRequest { point: point.number, ..Default::default() };
     let verified = client().verify_archive(verify).await.unwrap().into_inner();
     assert_eq!((verified.point, verified.problems), (Some(point), Vec::<String>::new()));

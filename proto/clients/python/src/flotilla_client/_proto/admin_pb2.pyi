@@ -143,7 +143,7 @@ class TopicConfig(_message.Message):
     def __init__(self, retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_retention_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schema_framing: _Optional[_Union[TopicConfig.SchemaFraming, str]] = ..., schema_message: _Optional[str] = ..., schema_extra_subjects: _Optional[str] = ..., local_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., local_retention_bytes: _Optional[int] = ..., archive: bool = ...) -> None: ...
 
 class PartitionState(_message.Message):
-    __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction")
+    __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction", "remote_end_offset")
     class Replica(_message.Message):
         __slots__ = ("node_id", "role", "match_index", "lag", "online")
         class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
@@ -178,6 +178,7 @@ class PartitionState(_message.Message):
     LOG_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
+    REMOTE_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     leader_node_id: int
@@ -189,7 +190,8 @@ class PartitionState(_message.Message):
     log_end_offset: int
     size_bytes: int
     compaction: CompactionStatus
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_node_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PartitionState.Replica, _Mapping]]] = ..., log_start_offset: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., size_bytes: _Optional[int] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ...) -> None: ...
+    remote_end_offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_node_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PartitionState.Replica, _Mapping]]] = ..., log_start_offset: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., size_bytes: _Optional[int] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., remote_end_offset: _Optional[int] = ...) -> None: ...
 
 class CompactionStatus(_message.Message):
     __slots__ = ("compacted_offset", "chunk_count", "compacted_bytes")

@@ -8,20 +8,24 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class RestorePoint(_message.Message):
-    __slots__ = ("number", "time", "topic_count", "partition_count", "partial_shards", "problems")
+    __slots__ = ("number", "time", "topic_count", "partition_count", "partial_shards", "problems", "topic_id", "topic_offset_count")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_COUNT_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
     PARTIAL_SHARDS_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_OFFSET_COUNT_FIELD_NUMBER: _ClassVar[int]
     number: int
     time: _timestamp_pb2.Timestamp
     topic_count: int
     partition_count: int
     partial_shards: int
     problems: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, number: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., partial_shards: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ...) -> None: ...
+    topic_id: str
+    topic_offset_count: int
+    def __init__(self, number: _Optional[int] = ..., time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., partial_shards: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., topic_id: _Optional[str] = ..., topic_offset_count: _Optional[int] = ...) -> None: ...
 
 class RestoreStatus(_message.Message):
     __slots__ = ("topic", "source_cluster_id", "point", "time", "partition_count", "readable_partitions", "replicated_partitions")
@@ -46,7 +50,7 @@ class GetArchiveStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ArchiveStatus(_message.Message):
-    __slots__ = ("url", "interval", "retention", "last_point", "last_complete", "problems", "restores")
+    __slots__ = ("url", "interval", "retention", "last_point", "last_complete", "problems", "restores", "last_verified", "held_points", "warnings", "failed_attempts")
     URL_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     RETENTION_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +58,10 @@ class ArchiveStatus(_message.Message):
     LAST_COMPLETE_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     RESTORES_FIELD_NUMBER: _ClassVar[int]
+    LAST_VERIFIED_FIELD_NUMBER: _ClassVar[int]
+    HELD_POINTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     url: str
     interval: _duration_pb2.Duration
     retention: _duration_pb2.Duration
@@ -61,7 +69,11 @@ class ArchiveStatus(_message.Message):
     last_complete: RestorePoint
     problems: _containers.RepeatedScalarFieldContainer[str]
     restores: _containers.RepeatedCompositeFieldContainer[RestoreStatus]
-    def __init__(self, url: _Optional[str] = ..., interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., last_point: _Optional[_Union[RestorePoint, _Mapping]] = ..., last_complete: _Optional[_Union[RestorePoint, _Mapping]] = ..., problems: _Optional[_Iterable[str]] = ..., restores: _Optional[_Iterable[_Union[RestoreStatus, _Mapping]]] = ...) -> None: ...
+    last_verified: RestorePoint
+    held_points: _containers.RepeatedScalarFieldContainer[int]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    failed_attempts: int
+    def __init__(self, url: _Optional[str] = ..., interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., last_point: _Optional[_Union[RestorePoint, _Mapping]] = ..., last_complete: _Optional[_Union[RestorePoint, _Mapping]] = ..., problems: _Optional[_Iterable[str]] = ..., restores: _Optional[_Iterable[_Union[RestoreStatus, _Mapping]]] = ..., last_verified: _Optional[_Union[RestorePoint, _Mapping]] = ..., held_points: _Optional[_Iterable[int]] = ..., warnings: _Optional[_Iterable[str]] = ..., failed_attempts: _Optional[int] = ...) -> None: ...
 
 class ListRestorePointsRequest(_message.Message):
     __slots__ = ("topic", "at", "page_size", "page_token")
@@ -92,6 +104,24 @@ class FlushArchiveResponse(_message.Message):
     POINT_FIELD_NUMBER: _ClassVar[int]
     point: int
     def __init__(self, point: _Optional[int] = ...) -> None: ...
+
+class AdoptArchiveRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class AdoptArchiveResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ReleaseRestorePointRequest(_message.Message):
+    __slots__ = ("point",)
+    POINT_FIELD_NUMBER: _ClassVar[int]
+    point: int
+    def __init__(self, point: _Optional[int] = ...) -> None: ...
+
+class ReleaseRestorePointResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class VerifyArchiveRequest(_message.Message):
     __slots__ = ("point", "full", "page_token")

@@ -544,7 +544,7 @@ class ApplyRecoveryRequest(_message.Message):
     def __init__(self, plan_id: _Optional[str] = ..., accept_data_loss: bool = ...) -> None: ...
 
 class RecoveryPlan(_message.Message):
-    __slots__ = ("plan_id", "lost_node_ids", "shards", "skipped_shards", "groups", "transactions")
+    __slots__ = ("plan_id", "lost_node_ids", "shards", "skipped_shards", "groups", "transactions", "archive_notes")
     class Shard(_message.Message):
         __slots__ = ("shard_id", "log", "node_id", "empty", "last_contact_time", "partition")
         SHARD_ID_FIELD_NUMBER: _ClassVar[int]
@@ -625,13 +625,15 @@ class RecoveryPlan(_message.Message):
     SKIPPED_SHARDS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVE_NOTES_FIELD_NUMBER: _ClassVar[int]
     plan_id: str
     lost_node_ids: _containers.RepeatedScalarFieldContainer[int]
     shards: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.Shard]
     skipped_shards: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.SkippedShard]
     groups: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.GroupRewind]
     transactions: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.EndedTransaction]
-    def __init__(self, plan_id: _Optional[str] = ..., lost_node_ids: _Optional[_Iterable[int]] = ..., shards: _Optional[_Iterable[_Union[RecoveryPlan.Shard, _Mapping]]] = ..., skipped_shards: _Optional[_Iterable[_Union[RecoveryPlan.SkippedShard, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RecoveryPlan.GroupRewind, _Mapping]]] = ..., transactions: _Optional[_Iterable[_Union[RecoveryPlan.EndedTransaction, _Mapping]]] = ...) -> None: ...
+    archive_notes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, plan_id: _Optional[str] = ..., lost_node_ids: _Optional[_Iterable[int]] = ..., shards: _Optional[_Iterable[_Union[RecoveryPlan.Shard, _Mapping]]] = ..., skipped_shards: _Optional[_Iterable[_Union[RecoveryPlan.SkippedShard, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RecoveryPlan.GroupRewind, _Mapping]]] = ..., transactions: _Optional[_Iterable[_Union[RecoveryPlan.EndedTransaction, _Mapping]]] = ..., archive_notes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ResetLogTimeRequest(_message.Message):
     __slots__ = ("validate_only",)

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/archive.proto.
  */
 export const file_flotilla_v1_archive: GenFile = /*@__PURE__*/
-  fileDesc("ChlmbG90aWxsYS92MS9hcmNoaXZlLnByb3RvEgtmbG90aWxsYS52MSKgAQoMUmVzdG9yZVBvaW50Eg4KBm51bWJlchgBIAEoAxIoCgR0aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSFgoOcGFydGlhbF9zaGFyZHMYBSABKAUSEAoIcHJvYmxlbXMYBiADKAkixwEKDVJlc3RvcmVTdGF0dXMSDQoFdG9waWMYASABKAkSGQoRc291cmNlX2NsdXN0ZXJfaWQYAiABKAkSDQoFcG9pbnQYAyABKAMSKAoEdGltZRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFwoPcGFydGl0aW9uX2NvdW50GAUgASgFEhsKE3JlYWRhYmxlX3BhcnRpdGlvbnMYBiABKAUSHQoVcmVwbGljYXRlZF9wYXJ0aXRpb25zGAcgASgFIhkKF0dldEFyY2hpdmVTdGF0dXNSZXF1ZXN0IpgCCg1BcmNoaXZlU3RhdHVzEgsKA3VybBgBIAEoCRIrCghpbnRlcnZhbBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglyZXRlbnRpb24YAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SLQoKbGFzdF9wb2ludBgEIAEoCzIZLmZsb3RpbGxhLnYxLlJlc3RvcmVQb2ludBIwCg1sYXN0X2NvbXBsZXRlGAUgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhAKCHByb2JsZW1zGAYgAygJEiwKCHJlc3RvcmVzGAcgAygLMhouZmxvdGlsbGEudjEuUmVzdG9yZVN0YXR1cyJ4ChhMaXN0UmVzdG9yZVBvaW50c1JlcXVlc3QSDQoFdG9waWMYASABKAkSJgoCYXQYAiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJIl8KGUxpc3RSZXN0b3JlUG9pbnRzUmVzcG9uc2USKQoGcG9pbnRzGAEgAygLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSIVChNGbHVzaEFyY2hpdmVSZXF1ZXN0IiUKFEZsdXNoQXJjaGl2ZVJlc3BvbnNlEg0KBXBvaW50GAEgASgDIkcKFFZlcmlmeUFyY2hpdmVSZXF1ZXN0Eg0KBXBvaW50GAEgASgDEgwKBGZ1bGwYAiABKAgSEgoKcGFnZV90b2tlbhgDIAEoCSLIAQoVVmVyaWZ5QXJjaGl2ZVJlc3BvbnNlEigKBXBvaW50GAEgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhYKDmNoZWNrZWRfc2hhcmRzGAIgASgFEhMKC3NoYXJkX2NvdW50GAMgASgFEhYKDmNoZWNrZWRfY2h1bmtzGAQgASgDEhUKDWNoZWNrZWRfYnl0ZXMYBSABKAMSEAoIcHJvYmxlbXMYBiADKAkSFwoPbmV4dF9wYWdlX3Rva2VuGAcgASgJIqUBChNSZXN0b3JlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCG5ld19uYW1lGAIgASgJEiYKAmF0GAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgx3aXRoX29mZnNldHMYBCABKAgSGAoQYWNjZXB0X2RhdGFfbG9zcxgFIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAYgASgIIrsBChRSZXN0b3JlVG9waWNSZXNwb25zZRINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoCRIoCgVwb2ludBgDIAEoCzIZLmZsb3RpbGxhLnYxLlJlc3RvcmVQb2ludBIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSGgoScmVwbGljYXRpb25fZmFjdG9yGAUgASgFEhEKCWdyb3VwX2lkcxgGIAMoCRIQCgh3YXJuaW5ncxgHIAMoCSJLChRGaW5pc2hSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVmb3JjZRgCIAEoCBIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIvsBChVGaW5pc2hSZXN0b3JlUmVzcG9uc2USKwoHcmVzdG9yZRgBIAEoCzIaLmZsb3RpbGxhLnYxLlJlc3RvcmVTdGF0dXMSEAoIZmluaXNoZWQYAiABKAgSQgoIZXhwaXJpbmcYAyADKAsyMC5mbG90aWxsYS52MS5GaW5pc2hSZXN0b3JlUmVzcG9uc2UuRXhwaXJpbmdUb3BpYxpfCg1FeHBpcmluZ1RvcGljEg0KBXRvcGljGAEgASgJEioKBmJlZm9yZRgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEwoLYWxsX3JlY29yZHMYAyABKAhCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChlmbG90aWxsYS92MS9hcmNoaXZlLnByb3RvEgtmbG90aWxsYS52MSLqAQoMUmVzdG9yZVBvaW50Eg4KBm51bWJlchgBIAEoAxIoCgR0aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgt0b3BpY19jb3VudBgDIAEoBRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSFgoOcGFydGlhbF9zaGFyZHMYBSABKAUSEAoIcHJvYmxlbXMYBiADKAkSEAoIdG9waWNfaWQYByABKAkSHwoSdG9waWNfb2Zmc2V0X2NvdW50GAggASgDSACIAQFCFQoTX3RvcGljX29mZnNldF9jb3VudCLHAQoNUmVzdG9yZVN0YXR1cxINCgV0b3BpYxgBIAEoCRIZChFzb3VyY2VfY2x1c3Rlcl9pZBgCIAEoCRINCgVwb2ludBgDIAEoAxIoCgR0aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIXCg9wYXJ0aXRpb25fY291bnQYBSABKAUSGwoTcmVhZGFibGVfcGFydGl0aW9ucxgGIAEoBRIdChVyZXBsaWNhdGVkX3BhcnRpdGlvbnMYByABKAUiGQoXR2V0QXJjaGl2ZVN0YXR1c1JlcXVlc3QiigMKDUFyY2hpdmVTdGF0dXMSCwoDdXJsGAEgASgJEisKCGludGVydmFsGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCXJldGVudGlvbhgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhItCgpsYXN0X3BvaW50GAQgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EjAKDWxhc3RfY29tcGxldGUYBSABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEAoIcHJvYmxlbXMYBiADKAkSLAoIcmVzdG9yZXMYByADKAsyGi5mbG90aWxsYS52MS5SZXN0b3JlU3RhdHVzEjAKDWxhc3RfdmVyaWZpZWQYCCABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSEwoLaGVsZF9wb2ludHMYCSADKAMSEAoId2FybmluZ3MYCiADKAkSFwoPZmFpbGVkX2F0dGVtcHRzGAsgASgFIngKGExpc3RSZXN0b3JlUG9pbnRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkiXwoZTGlzdFJlc3RvcmVQb2ludHNSZXNwb25zZRIpCgZwb2ludHMYASADKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIhUKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QiJQoURmx1c2hBcmNoaXZlUmVzcG9uc2USDQoFcG9pbnQYASABKAMiFQoTQWRvcHRBcmNoaXZlUmVxdWVzdCIWChRBZG9wdEFyY2hpdmVSZXNwb25zZSIrChpSZWxlYXNlUmVzdG9yZVBvaW50UmVxdWVzdBINCgVwb2ludBgBIAEoAyIdChtSZWxlYXNlUmVzdG9yZVBvaW50UmVzcG9uc2UiRwoUVmVyaWZ5QXJjaGl2ZVJlcXVlc3QSDQoFcG9pbnQYASABKAMSDAoEZnVsbBgCIAEoCBISCgpwYWdlX3Rva2VuGAMgASgJIsgBChVWZXJpZnlBcmNoaXZlUmVzcG9uc2USKAoFcG9pbnQYASABKAsyGS5mbG90aWxsYS52MS5SZXN0b3JlUG9pbnQSFgoOY2hlY2tlZF9zaGFyZHMYAiABKAUSEwoLc2hhcmRfY291bnQYAyABKAUSFgoOY2hlY2tlZF9jaHVua3MYBCABKAMSFQoNY2hlY2tlZF9ieXRlcxgFIAEoAxIQCghwcm9ibGVtcxgGIAMoCRIXCg9uZXh0X3BhZ2VfdG9rZW4YByABKAkipQEKE1Jlc3RvcmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIbmV3X25hbWUYAiABKAkSJgoCYXQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHdpdGhfb2Zmc2V0cxgEIAEoCBIYChBhY2NlcHRfZGF0YV9sb3NzGAUgASgIEhUKDXZhbGlkYXRlX29ubHkYBiABKAgiuwEKFFJlc3RvcmVUb3BpY1Jlc3BvbnNlEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEigKBXBvaW50GAMgASgLMhkuZmxvdGlsbGEudjEuUmVzdG9yZVBvaW50EhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBSABKAUSEQoJZ3JvdXBfaWRzGAYgAygJEhAKCHdhcm5pbmdzGAcgAygJIksKFEZpbmlzaFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWZvcmNlGAIgASgIEhUKDXZhbGlkYXRlX29ubHkYAyABKAgi+wEKFUZpbmlzaFJlc3RvcmVSZXNwb25zZRIrCgdyZXN0b3JlGAEgASgLMhouZmxvdGlsbGEudjEuUmVzdG9yZVN0YXR1cxIQCghmaW5pc2hlZBgCIAEoCBJCCghleHBpcmluZxgDIAMoCzIwLmZsb3RpbGxhLnYxLkZpbmlzaFJlc3RvcmVSZXNwb25zZS5FeHBpcmluZ1RvcGljGl8KDUV4cGlyaW5nVG9waWMSDQoFdG9waWMYASABKAkSKgoGYmVmb3JlGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBITCgthbGxfcmVjb3JkcxgDIAEoCEIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * A state that the cluster had, and to which it or one of its topics can be restored.
@@ -60,6 +60,21 @@ export type RestorePoint = Message<"flotilla.v1.RestorePoint"> & {
    * @generated from field: repeated string problems = 6;
    */
   problems: string[];
+
+  /**
+   * The ID of the topic for which the point was listed or selected. A recreated topic has another ID.
+   *
+   * @generated from field: string topic_id = 7;
+   */
+  topicId: string;
+
+  /**
+   * The number of that topic's offsets, which includes aborted and compacted records. Unset for a point
+   * of release 0.2.0.
+   *
+   * @generated from field: optional int64 topic_offset_count = 8;
+   */
+  topicOffsetCount?: bigint | undefined;
 };
 
 /**
@@ -153,7 +168,7 @@ export type ArchiveStatus = Message<"flotilla.v1.ArchiveStatus"> & {
   url: string;
 
   /**
-   * The responding node's archive.interval and archive.retention.
+   * The responding node's archive.interval, and the longest archive.retention of all nodes.
    *
    * @generated from field: google.protobuf.Duration interval = 2;
    */
@@ -190,6 +205,34 @@ export type ArchiveStatus = Message<"flotilla.v1.ArchiveStatus"> & {
    * @generated from field: repeated flotilla.v1.RestoreStatus restores = 7;
    */
   restores: RestoreStatus[];
+
+  /**
+   * The newest complete point in which a verification has found no damage.
+   *
+   * @generated from field: flotilla.v1.RestorePoint last_verified = 8;
+   */
+  lastVerified?: RestorePoint | undefined;
+
+  /**
+   * The points from before a forced recovery. They expire only after ReleaseRestorePoint.
+   *
+   * @generated from field: repeated int64 held_points = 9;
+   */
+  heldPoints: bigint[];
+
+  /**
+   * Differences from the configuration that do not degrade health. They require `admin` on the cluster.
+   *
+   * @generated from field: repeated string warnings = 10;
+   */
+  warnings: string[];
+
+  /**
+   * The number of consecutive attempts to write a point in which an upload has failed.
+   *
+   * @generated from field: int32 failed_attempts = 11;
+   */
+  failedAttempts: number;
 };
 
 /**
@@ -294,6 +337,64 @@ export const FlushArchiveResponseSchema: GenMessage<FlushArchiveResponse> = /*@_
   messageDesc(file_flotilla_v1_archive, 7);
 
 /**
+ * @generated from message flotilla.v1.AdoptArchiveRequest
+ */
+export type AdoptArchiveRequest = Message<"flotilla.v1.AdoptArchiveRequest"> & {
+};
+
+/**
+ * Describes the message flotilla.v1.AdoptArchiveRequest.
+ * Use `create(AdoptArchiveRequestSchema)` to create a new message.
+ */
+export const AdoptArchiveRequestSchema: GenMessage<AdoptArchiveRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 8);
+
+/**
+ * @generated from message flotilla.v1.AdoptArchiveResponse
+ */
+export type AdoptArchiveResponse = Message<"flotilla.v1.AdoptArchiveResponse"> & {
+};
+
+/**
+ * Describes the message flotilla.v1.AdoptArchiveResponse.
+ * Use `create(AdoptArchiveResponseSchema)` to create a new message.
+ */
+export const AdoptArchiveResponseSchema: GenMessage<AdoptArchiveResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 9);
+
+/**
+ * @generated from message flotilla.v1.ReleaseRestorePointRequest
+ */
+export type ReleaseRestorePointRequest = Message<"flotilla.v1.ReleaseRestorePointRequest"> & {
+  /**
+   * One of ArchiveStatus.held_points.
+   *
+   * @generated from field: int64 point = 1;
+   */
+  point: bigint;
+};
+
+/**
+ * Describes the message flotilla.v1.ReleaseRestorePointRequest.
+ * Use `create(ReleaseRestorePointRequestSchema)` to create a new message.
+ */
+export const ReleaseRestorePointRequestSchema: GenMessage<ReleaseRestorePointRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 10);
+
+/**
+ * @generated from message flotilla.v1.ReleaseRestorePointResponse
+ */
+export type ReleaseRestorePointResponse = Message<"flotilla.v1.ReleaseRestorePointResponse"> & {
+};
+
+/**
+ * Describes the message flotilla.v1.ReleaseRestorePointResponse.
+ * Use `create(ReleaseRestorePointResponseSchema)` to create a new message.
+ */
+export const ReleaseRestorePointResponseSchema: GenMessage<ReleaseRestorePointResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_archive, 11);
+
+/**
  * @generated from message flotilla.v1.VerifyArchiveRequest
  */
 export type VerifyArchiveRequest = Message<"flotilla.v1.VerifyArchiveRequest"> & {
@@ -322,7 +423,7 @@ export type VerifyArchiveRequest = Message<"flotilla.v1.VerifyArchiveRequest"> &
  * Use `create(VerifyArchiveRequestSchema)` to create a new message.
  */
 export const VerifyArchiveRequestSchema: GenMessage<VerifyArchiveRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 8);
+  messageDesc(file_flotilla_v1_archive, 12);
 
 /**
  * @generated from message flotilla.v1.VerifyArchiveResponse
@@ -375,7 +476,7 @@ export type VerifyArchiveResponse = Message<"flotilla.v1.VerifyArchiveResponse">
  * Use `create(VerifyArchiveResponseSchema)` to create a new message.
  */
 export const VerifyArchiveResponseSchema: GenMessage<VerifyArchiveResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 9);
+  messageDesc(file_flotilla_v1_archive, 13);
 
 /**
  * @generated from message flotilla.v1.RestoreTopicRequest
@@ -410,7 +511,8 @@ export type RestoreTopicRequest = Message<"flotilla.v1.RestoreTopicRequest"> & {
   withOffsets: boolean;
 
   /**
-   * Also selects a point in which partitions or coordinators are outdated or absent.
+   * Also selects a point in which partitions or coordinators are outdated or absent, and skips the
+   * records of missing or corrupt objects.
    *
    * @generated from field: bool accept_data_loss = 5;
    */
@@ -427,7 +529,7 @@ export type RestoreTopicRequest = Message<"flotilla.v1.RestoreTopicRequest"> & {
  * Use `create(RestoreTopicRequestSchema)` to create a new message.
  */
 export const RestoreTopicRequestSchema: GenMessage<RestoreTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 10);
+  messageDesc(file_flotilla_v1_archive, 14);
 
 /**
  * @generated from message flotilla.v1.RestoreTopicResponse
@@ -470,7 +572,7 @@ export type RestoreTopicResponse = Message<"flotilla.v1.RestoreTopicResponse"> &
   groupIds: string[];
 
   /**
-   * The outdated or absent shards, and the groups whose offsets were not restored.
+   * The losses, the groups whose offsets were not restored, and an earlier topic of the same name.
    *
    * @generated from field: repeated string warnings = 7;
    */
@@ -482,7 +584,7 @@ export type RestoreTopicResponse = Message<"flotilla.v1.RestoreTopicResponse"> &
  * Use `create(RestoreTopicResponseSchema)` to create a new message.
  */
 export const RestoreTopicResponseSchema: GenMessage<RestoreTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 11);
+  messageDesc(file_flotilla_v1_archive, 15);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreRequest
@@ -513,7 +615,7 @@ export type FinishRestoreRequest = Message<"flotilla.v1.FinishRestoreRequest"> &
  * Use `create(FinishRestoreRequestSchema)` to create a new message.
  */
 export const FinishRestoreRequestSchema: GenMessage<FinishRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 12);
+  messageDesc(file_flotilla_v1_archive, 16);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreResponse
@@ -546,7 +648,7 @@ export type FinishRestoreResponse = Message<"flotilla.v1.FinishRestoreResponse">
  * Use `create(FinishRestoreResponseSchema)` to create a new message.
  */
 export const FinishRestoreResponseSchema: GenMessage<FinishRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 13);
+  messageDesc(file_flotilla_v1_archive, 17);
 
 /**
  * @generated from message flotilla.v1.FinishRestoreResponse.ExpiringTopic
@@ -577,5 +679,5 @@ export type FinishRestoreResponse_ExpiringTopic = Message<"flotilla.v1.FinishRes
  * Use `create(FinishRestoreResponse_ExpiringTopicSchema)` to create a new message.
  */
 export const FinishRestoreResponse_ExpiringTopicSchema: GenMessage<FinishRestoreResponse_ExpiringTopic> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_archive, 13, 0);
+  messageDesc(file_flotilla_v1_archive, 17, 0);
 
