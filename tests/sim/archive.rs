@@ -1,6 +1,7 @@
 //! A cluster archives under the faults of the nemesis and of its bucket. The bucket is copied at random times, as if the site
 //! were lost then, and a point of each copy is [restored] into a new node and compared with the final records.
 
+pub mod damage;
 mod restored;
 
 use crate::audit;
@@ -9,7 +10,7 @@ use crate::clock::BEGUN_AT;
 use crate::cluster::Cluster;
 use crate::members::Member;
 use crate::nemesis::Nemesis;
-use crate::params::Params;
+use crate::params::{Params, WITH_DAMAGED_ARCHIVE};
 use crate::processors::{Pipeline, Processor};
 use crate::producers::Producer;
 use crate::record::Record;
@@ -35,7 +36,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// The events that the seeds of the test must reach together.
-pub const PROBES: &[&str] = &[RESTORED, REMOTE, FLUSHED, SETTLED, EXPIRED];
+pub const PROBES: &[&str] = &[RESTORED, REMOTE, FLUSHED, SETTLED, EXPIRED, damage::FOUND, damage::MERGED];
 const RESTORED: &str = "archive: a point was restored";
 const REMOTE: &str = "archive: a restored partition had remote chunks";
 const FLUSHED: &str = "archive: a restored point followed a flush";
@@ -72,20 +73,30 @@ struct Observed {
 /// Frequent points and small chunks. In every second seed, points expire during the run.
 pub fn config(seed: u64) -> ArchiveConfig {
     let mut dice = Dice::new(seed ^ 0xa2c4_17e5);
-    ArchiveConfig {
+    let config = ArchiveConfig {
         interval: Duration::from_secs(dice.between(1, 2)),
         retention: Duration::from_secs(if seed.is_multiple_of(2) { 8 } else { 3600 }),
         chunk_bytes: ByteSize(dice.one_of(&[500, 2000])),
         seal_after: Duration::from_secs(dice.one_of(&[2, 8])),
         ..ArchiveConfig::default()
+    };
+    if seed < WITH_DAMAGED_ARCHIVE {
+        return config;
     }
+    // Small chunks are merged.
+    ArchiveConfig { chunk_bytes: ByteSize(1 << 20), seal_after: Duration::from_secs(2), ..config }
 }
 
 /// Runs a seed, prints its report and returns the violations.
 pub async fn run(params: Params, is_traced: bool) -> Vec<String> {
     println!("{:?}", config(params.seed));
     let cluster = Cluster::start(params, Arc::new(Trace::new(is_traced))).await;
-    let mut found = Box::pin(run_steps(&cluster)).await.unwrap_or_else(|why| vec![why]);
+    let result = if cluster.params.seed >= WITH_DAMAGED_ARCHIVE {
+        Box::pin(damage::run_steps(&cluster)).await
+    } else {
+        Box::pin(run_steps(&cluster)).await
+    };
+    let mut found = result.unwrap_or_else(|why| vec![why]);
     found.extend(std::mem::take(&mut *cluster.findings.lock()));
     found.extend(cluster.ledger.violations());
     summarize(&cluster.trace, &found);
@@ -131,14 +142,7 @@ async fn run_steps(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
     observed.flushes.push(last);
     observed.copies.push((copy_bucket(&cluster.bucket), None));
 
-    let mut scans = Scans::new();
-    for topic in TOPICS {
-        for partition in 0..params.partitions {
-            let (_, _, records) =
-                audit::scan(&admin, &name(topic), PartitionId(partition), Isolation::ReadCommitted).await?;
-            scans.entry(topic).or_default().insert(partition, records);
-        }
-    }
+    let scans = scan(&admin, &TOPICS).await?;
     let mut found = judge(&transactions, &scans["tx"]);
     audit::replicas(cluster).await;
     // The restores take simulated time, in which the source would only cost real time.
@@ -150,6 +154,18 @@ async fn run_steps(cluster: &Arc<Cluster>) -> Result<Vec<String>, String> {
         found.extend(Box::pin(source.check(bucket, *at)).await);
     }
     Ok(found)
+}
+
+async fn scan(admin: &Caller, topics: &[&'static str]) -> Result<Scans, String> {
+    let mut scans = Scans::new();
+    for &topic in topics {
+        for partition in 0..admin.cluster.params.partitions {
+            let (_, _, records) =
+                audit::scan(admin, &name(topic), PartitionId(partition), Isolation::ReadCommitted).await?;
+            scans.entry(topic).or_default().insert(partition, records);
+        }
+    }
+    Ok(scans)
 }
 
 fn pipeline() -> Pipeline {

@@ -52,6 +52,8 @@ pub struct Cluster {
     pub trace: Arc<Trace>,
     /// The archive, which only the seeds of [`crate::archive`] use.
     pub bucket: MemoryBucket,
+    /// Each node's handle of it.
+    pub mounts: BTreeMap<NodeId, MemoryBucket>,
     /// Checks every write to a disk.
     pub ledger: Arc<Ledger>,
     /// The disk that is away although shards need it.
@@ -127,12 +129,14 @@ impl Cluster {
             lives: Mutex::default(),
             is_starting: AtomicBool::new(false),
         };
+        let bucket = MemoryBucket::new("memory://archive");
         let cluster = Arc::new(Self {
             net,
             roster: Roster::new(&ids),
             nodes: slots.iter().map(|id| (*id, node(id))).collect(),
             builds: Builds::new(params.seed),
-            bucket: MemoryBucket::new("memory://archive"),
+            mounts: slots.iter().map(|id| (*id, bucket.new_mount())).collect(),
+            bucket,
             ledger: Ledger::new(trace.clone()),
             outage: Mutex::default(),
             recent_targets: RecentTargets::default(),
@@ -338,7 +342,7 @@ impl Cluster {
                 let _ = fatal.try_send((of.node, of.number));
             }
         });
-        let bucket: Arc<dyn Bucket> = Arc::new(self.bucket.clone());
+        let bucket: Arc<dyn Bucket> = Arc::new(self.mounts[&id].clone());
         let setup = Setup {
             observer: BrokerObserver::new(&config, Metrics::default(), on_fatal),
             config,

@@ -22,6 +22,8 @@ pub const WITH_SETTINGS: u64 = WITH_COMPACTION + WITH_WORKERS;
 pub const WITH_LINKS: u64 = WITH_SETTINGS + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::archive`].
 pub const WITH_ARCHIVE: u64 = WITH_LINKS + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::archive::damage`].
+pub const WITH_DAMAGED_ARCHIVE: u64 = WITH_ARCHIVE + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -259,7 +261,7 @@ impl Params {
         params.faults.retain(|kind| kinds[*kind] != "clock jump");
         params.faults.extend((0..kinds.len()).filter(|kind| kinds[*kind] == "kill"));
         Self {
-            partitions: 3,
+            partitions: if params.seed >= WITH_DAMAGED_ARCHIVE { 1 } else { 3 },
             pause: Duration::from_millis(600),
             transactors: 2,
             members: 2,

@@ -98,7 +98,7 @@ impl<'a> Source<'a> {
                     report(format!("ends at {end}, but the source had reached {high} before a flush"));
                 }
                 // Without transactions, every record below the end is committed.
-                let required = if *topic == TOPICS[0] { end } else { stable };
+                let required = if TOPICS[1..].contains(topic) { stable } else { end };
                 if let Some(record) = last.range(..required).find(|(offset, _)| !records.contains_key(offset))
                 {
                     report(format!("lacks {record:?}"));
