@@ -12,6 +12,7 @@
 //! | `peers`, `peer-batches`, `members`, `origin`, `quarantine`, `damaged`, `scrub` | written by the server |
 //! | `registration`, `healing`, `heal-cooldown` | written by the server when it replaces a store |
 //! | `restoring` | written by the server until a restore from the archive is complete |
+//! | `savepoint/`, `rollback/` | see [`savepoint`](crate::savepoint) |
 //! | `quarantined-*/` | an earlier store, see [`aside`](crate::aside) |
 //! | `ballast` | space reserved for the operator, see [`ballast`](crate::ballast) |
 //! | `damaged-log-*/` | copy of the last write-ahead log that was truncated at a hole |
@@ -46,8 +47,17 @@ pub(crate) const STORE_FILES: [&str; 14] = [
     "identity",
 ];
 /// The files that stay when the store is replaced. A new file system has a `lost+found`.
-const DISK_FILES: [&str; 7] =
-    ["lock", "healing", "heal-cooldown", "restoring", "restored", "ballast", "lost+found"];
+const DISK_FILES: [&str; 9] = [
+    "lock",
+    "healing",
+    "heal-cooldown",
+    "restoring",
+    "restored",
+    "savepoint",
+    "rollback",
+    "ballast",
+    "lost+found",
+];
 
 /// The directory, locked.
 #[derive(Debug)]

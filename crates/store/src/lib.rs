@@ -78,6 +78,8 @@ mod rocks;
 #[cfg(feature = "rocks")]
 mod rows;
 #[cfg(feature = "rocks")]
+pub mod savepoint;
+#[cfg(feature = "rocks")]
 mod segments;
 mod tails;
 #[cfg(test)]

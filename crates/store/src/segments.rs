@@ -29,6 +29,7 @@ use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -216,7 +217,9 @@ impl Segments {
 fn remove(path: &Path, watchdog: &Watchdog, goes_on: &impl Fn() -> bool) -> io::Result<()> {
     const NAME: &str = "removing a segment";
     let file = watchdog.watch(NAME, || File::options().write(true).open(path))?;
-    let mut len = watchdog.watch(NAME, || file.metadata())?.len();
+    let metadata = watchdog.watch(NAME, || file.metadata())?;
+    // Truncation would also destroy the other link, which belongs to a savepoint or to an operator's copy.
+    let mut len = if metadata.nlink() > 1 { 0 } else { metadata.len() };
     while len > 0 {
         if !goes_on() {
             return Ok(());

@@ -38,10 +38,11 @@ pub async fn restore_into(
     let destination = Destination {
         store,
         node: spec(NodeId(1)),
-        bucket: Some(bucket),
+        bucket: Some(Arc::clone(&bucket)),
         memory_bytes: 1 << 20,
         work_in_place: true,
     };
     let progress = plan.restore(destination, &|_| {}).await?;
+    progress.delete_obsolete(bucket, flotilla_store::Store::identity(store).cluster).await?;
     Ok((plan, progress))
 }

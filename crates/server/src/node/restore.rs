@@ -17,7 +17,7 @@ use flotilla_broker::NodeSpec;
 use flotilla_broker::archive::restore::cluster::{
     self, ClusterPlan, Destination, RestoreCluster, RestoreProgress,
 };
-use flotilla_broker::store::{Bucket, Opened, RocksStore, Store};
+use flotilla_broker::store::{Bucket, Opened, RocksStore, Store, savepoint};
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, ClusterId, NodeId, TimestampMs};
 use parking_lot::Mutex;
@@ -90,24 +90,37 @@ pub(crate) async fn run(configured: Config, options: &Options) -> Result<(), Err
     crate::resources::fit(&mut config, &Metrics::default());
 
     let (store, memory_bytes) = (open_store(&config, &plan).await?, config.archive.cache_bytes.0);
-    let destination =
-        Destination { store: &store, node: node.clone(), bucket, memory_bytes, work_in_place: false };
+    let destination = Destination {
+        store: &store,
+        node: node.clone(),
+        bucket: bucket.clone(),
+        memory_bytes,
+        work_in_place: false,
+    };
     let written = write(&plan, destination).await;
     let closed = blocking(move || store.close()).await;
     let restored = written.and_then(|restored| closed.map(|()| restored).map_err(|error| error.to_string()));
     let restored = restored.map_err(|why| {
-        Error::Failed(format!(
-            "{why}; the restore in {} is incomplete, and continues when you run it again",
-            config.data_dir.display()
+        let (path, is_update) =
+            (config.data_dir.display(), directory::interrupted(&config.data_dir).is_none());
+        let fallback =
+            if is_update { "; a node that starts before then uses the previous restore" } else { "" };
+        failed(format!(
+            "{why}; the restore in {path} is incomplete, and continues when you run it again{fallback}"
         ))
     })?;
     directory::finish(&config.data_dir).map_err(Error::Failed)?;
+    if let Some(bucket) = bucket
+        && let Err(error) = restored.delete_obsolete(bucket, config.cluster_id).await
+    {
+        report::print(&format!("Some chunks of the previous restore remain until the cluster runs: {error}"));
+    }
     report::print(&report::result(&plan, &restored));
     report::print(&report::next_steps(&configured, config.cluster_id, &node));
     Ok(())
 }
 
-/// Opens the store of an earlier restore of the same source, or creates one. Marks the directory as incomplete.
+/// Opens the store of an earlier restore of the same source, or creates one. Nothing is committed until [`directory::finish`].
 async fn open_store(config: &Config, plan: &ClusterPlan) -> Result<RocksStore, Error> {
     let (source, path, earlier) = (plan.source, &config.data_dir, directory::earlier(&config.data_dir));
     let refused = |why: &dyn std::fmt::Display| {
@@ -131,14 +144,27 @@ async fn open_store(config: &Config, plan: &ClusterPlan) -> Result<RocksStore, E
     };
     match earlier.map(|(source, store)| (source, store.cluster, store.node)) {
         Some(ids) if ids == (source, config.cluster_id, config.node_id) => {
+            let is_update = directory::interrupted(path).is_none();
+            let has_savepoint = || savepoint::is_pending(path).map_err(failed);
+            let is_new_update = is_update && !has_savepoint()?;
+            if is_update {
+                savepoint::create(path).map_err(failed)?;
+            }
             let store = open(Startup::Existing)?;
-            let checked = match cluster::has_started(&store).map_err(failed)? {
+            // A node that has started in between has removed the savepoint.
+            let checked = match cluster::has_started(&store).map_err(failed)? || is_update != has_savepoint()?
+            {
                 true => Err(refused(&"a node has run on it")),
-                false if directory::interrupted(path).is_some() => Ok(()),
-                false => plan.check_update(&store).await.map_err(failed),
+                false if is_update => plan.check_update(&store).await.map_err(failed),
+                false => Ok(()),
             };
-            checked.inspect_err(|_| drop(store.close()))?;
-            directory::mark(path, config.cluster_id).map_err(failed)?;
+            if let Err(error) = checked {
+                drop((store.close(), store));
+                if is_new_update {
+                    savepoint::commit(path).ok();
+                }
+                return Err(error);
+            }
             report::print("Continuing from the earlier restore in this directory.");
             if !plan.losses.is_empty() {
                 report::print("It keeps what it already has of the lost data.");

@@ -8,7 +8,7 @@ use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::quarantine::Loss;
-use super::restore::directory::{check_finished, end_standby};
+use super::restore::directory::{end_standby, prepare_start};
 use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<Node, StartError> {
-    check_finished(&config.data_dir).map_err(StartError::System)?;
+    prepare_start(&config.data_dir).map_err(StartError::System)?;
     join::read_ids(&mut config);
     let (mut context, spans) = Context::new(config)?;
     let mut registry = context.registry();

@@ -1,7 +1,7 @@
 //! Payloads in segments: they survive restarts, their files go when they are purged, and damage is noticed.
 
 use super::*;
-use crate::{Defect, Identity};
+use crate::{Defect, Identity, savepoint};
 use std::path::PathBuf;
 
 const KIB: usize = 1 << 10;
@@ -130,4 +130,39 @@ fn a_directory_without_segments_gets_them_and_its_format_rises() {
     assert_eq!(Identity::decode(&std::fs::read(&file).unwrap()), Ok(identity));
     write(&store, append(SHARD, 4..=9, 2 * KIB)).unwrap();
     assert_eq!(payloads(&store, SHARD), expected_payloads(1..=9, 2 * KIB));
+}
+
+#[test]
+fn a_savepoint_keeps_purged_payloads_until_the_commit() {
+    type End = fn(&Path);
+    let crashed_rollback: End = |root| {
+        std::fs::rename(root.join("savepoint"), root.join("rollback")).unwrap();
+        std::fs::rename(root.join("rollback/marker"), root.join("marker")).unwrap();
+        std::fs::remove_dir_all(root.join("db")).unwrap();
+    };
+    let ends: [(End, bool); 5] = [
+        (|_| (), true),
+        (|root| savepoint::create(root).unwrap(), true),
+        (crashed_rollback, true),
+        (|root| savepoint::commit(root).unwrap(), false),
+        (|root| std::fs::rename(root.join("savepoint"), root.join("savepoint.new")).unwrap(), false),
+    ];
+    for (end, is_undone) in ends {
+        let home = tempfile::tempdir().unwrap();
+        let root = home.path();
+        write(&create(root), append(SHARD, 1..=9, 2 * KIB)).unwrap();
+        savepoint::create(root).unwrap();
+        let (store, first) = (reopen(root), segments(root).remove(0));
+        for change in [append(SHARD, 10..=19, 2 * KIB), apply(SHARD, 9), purge(SHARD, 9)] {
+            write(&store, change).unwrap();
+        }
+        until(&store, || !first.exists());
+        assert!(matches!(savepoint::roll_back(root), Err(OpenError::Locked(_))));
+        drop(store);
+        end(root);
+        assert_eq!(savepoint::roll_back(root).unwrap(), is_undone);
+        assert!(!savepoint::is_pending(root).unwrap() && !root.join("savepoint.new").exists());
+        let kept = if is_undone { 1..=9 } else { 10..=19 };
+        assert_eq!(payloads(&reopen(root), SHARD), expected_payloads(kept, 2 * KIB));
+    }
 }

@@ -79,6 +79,15 @@ pub struct RestoreProgress {
     pub aborted: u32,
     /// The lost chunks, including those that the plan has not found.
     pub losses: Vec<String>,
+    /// The keys of the remote chunks that only an earlier restore needs.
+    obsolete: Vec<String>,
+}
+
+impl RestoreProgress {
+    /// Call this once the store of `cluster` cannot return to an earlier restore.
+    pub async fn delete_obsolete(&self, bucket: Arc<dyn Bucket>, cluster: ClusterId) -> Result<(), Error> {
+        Ok(Objects::new(bucket, cluster).delete(&self.obsolete).await?)
+    }
 }
 
 /// The new cluster.
@@ -205,7 +214,7 @@ impl ClusterPlan {
         })
     }
 
-    /// Writes all shards. After an error, no node may start on the store, but another restore can continue.
+    /// Writes all shards. After an error, the store must be rolled back, or another restore must continue.
     #[crate::boxed]
     pub async fn restore<'a>(
         &'a self,
@@ -240,7 +249,9 @@ impl ClusterPlan {
         let objects = bucket.map(|bucket| Objects::new(bucket, cluster).retrying_for(RETRY_TIME));
         let budget = Budget::new(memory_bytes);
         let source = Archive { objects: &self.objects, pool: &pool, budget: &budget }.at(&self.stored);
+        let obsolete = parking_lot::Mutex::default();
         let target = Target {
+            obsolete: &obsolete,
             store,
             objects: objects.as_ref(),
             accepts_loss: self.request.accept_data_loss,
@@ -250,7 +261,7 @@ impl ClusterPlan {
         for shard in store.shards()? {
             let is_needed =
                 self.stored.shards.contains_key(&shard) || self.stored.damaged.contains_key(&shard);
-            if shard == ShardId::CONTROLLER || !is_needed {
+            if !is_needed {
                 target.remove(shard).await?;
             }
         }
@@ -265,8 +276,9 @@ impl ClusterPlan {
                 Amendment { markers, ends: ends.clone(), forget_ids: true, ..Amendment::default() };
             target.finish(Seed { shard, ..first }, state.clone(), &amendment).await?;
         }
+        target.remove(ShardId::CONTROLLER).await?;
         self.write_controller(controller, store, first, node).await?;
-        Ok(progress)
+        Ok(RestoreProgress { obsolete: obsolete.into_inner(), ..progress })
     }
 
     async fn write_controller(

@@ -13,6 +13,7 @@ use flotilla_raft::seed::{self, Seed};
 use flotilla_store::{Chunks, Store, Write};
 use flotilla_types::{Chunk, ChunkId, LogId, Offset, ShardId};
 use futures::future::join_all;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -29,6 +30,8 @@ pub(super) struct Target<'a> {
     pub accepts_loss: bool,
     /// Whether the chunks of an earlier restore are read, and replaced if they are corrupt.
     pub verifies: bool,
+    /// Collects the keys of unlisted remote chunks. The earlier restore needs them until this one is committed.
+    pub obsolete: &'a Mutex<Vec<String>>,
 }
 
 /// A replica that is complete only after [`Target::finish`].
@@ -101,7 +104,7 @@ impl Target<'_> {
         write(self.store, seed.finish(last, &commands)).await
     }
 
-    /// Removes a shard that an earlier restore has written, with its remote chunks.
+    /// Removes a shard that an earlier restore has written.
     pub async fn remove(self, shard: ShardId) -> Result<(), Error> {
         if shard.is_partition() {
             self.prune_chunks(shard, None).await?;
@@ -194,7 +197,7 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Deletes the stored chunks that the partition does not list, and returns the others.
+    /// Discards the stored chunks that the partition does not list, and returns the others.
     async fn prune_chunks(
         self,
         shard: ShardId,
@@ -205,9 +208,8 @@ impl Target<'_> {
         let has_had_chunks = partition.is_none_or(|partition| partition.chunks().last_id().is_some());
         if let Some(objects) = self.objects.filter(|_| has_had_chunks) {
             stored = objects.list_chunks(shard).await?;
-            let unlisted: Vec<String> =
-                stored.extract_if(.., |id| listed(*id).is_none()).map(|id| chunk_key(shard, id)).collect();
-            objects.delete(&unlisted).await?;
+            let unlisted = stored.extract_if(.., |id| listed(*id).is_none());
+            self.obsolete.lock().extend(unlisted.map(|id| chunk_key(shard, id)));
         }
         let check = if self.verifies { Chunks::verify } else { Chunks::check };
         for id in files.list(shard).map_err(TransferError::from)? {

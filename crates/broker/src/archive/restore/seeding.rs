@@ -94,8 +94,15 @@ impl Archiver {
         }
         let (source, mut result) = (archive.at(&point), Ok(()));
         let coordinators = Coordinators::replay(source).await?;
-        let target =
-            Target { store, objects: Some(objects), accepts_loss: restore.accepts_loss, verifies: false };
+        // The sweep deletes them.
+        let obsolete = &parking_lot::Mutex::default();
+        let target = Target {
+            store,
+            objects: Some(objects),
+            accepts_loss: restore.accepts_loss,
+            verifies: false,
+            obsolete,
+        };
         for step in missing.chunks(SHARDS_AT_ONCE) {
             let mut seeds = Vec::new();
             for &(shard, number) in step {

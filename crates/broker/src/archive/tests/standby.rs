@@ -7,7 +7,7 @@ use flotilla_store::bucket::{Cause, Fault, Operation};
 use flotilla_store::{Identity, MemoryStore, Store};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Clock, ClusterId, NodeId, ShardId, TopicName};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -128,4 +128,25 @@ async fn a_standby_keeps_the_records_that_the_archive_loses() {
             "{damaged:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_update_deletes_no_remote_chunk_of_the_earlier_restore() {
+    let site = Site::start_with(1, tiered(), |_| {}).await;
+    site.write(10).await;
+    site.await_remote().await;
+    site.flush().await;
+    let (_, standby) = restore_store(&site.bucket, RestoreCluster::default(), 8).await.unwrap();
+    site.broker().delete_topic(&context(), &TopicName::new("orders").unwrap(), None).await.unwrap();
+    site.flush().await;
+    let (bucket, prefix) = (copy_bucket(&site.lose()), standby.identity().cluster.to_string());
+    let copies =
+        || bucket.with_objects(|objects| objects.keys().filter(|key| key.starts_with(&prefix)).count());
+    let (before, has_listed, own) = (copies(), AtomicBool::new(false), prefix.clone());
+    bucket.set_faults(move |_, key| {
+        let fails = has_listed.fetch_or(key.starts_with(&own), Ordering::Relaxed) && key.contains("/packs/");
+        Fault { error: fails.then_some(Cause::Full), ..Fault::default() }
+    });
+    restore_into(&bucket, RestoreCluster::default(), &standby).await.unwrap_err();
+    assert!(before > 0 && copies() == before);
 }

@@ -4,10 +4,12 @@
 //! | --- | --- | --- |
 //! | `restoring` | the new cluster's id | no node starts on the directory, and a restore may delete its content |
 //! | `restored` | the source's id | no node has started on the directory, and a restore of that source may update it |
+//!
+//! An update has a [`savepoint`] instead of `restoring`, so a node can always start on a directory that was once complete.
 
 use crate::identity::files;
 use flotilla_broker::store::aside::Replaceable;
-use flotilla_broker::store::{Expected, Identity};
+use flotilla_broker::store::{Expected, Identity, savepoint};
 use flotilla_types::ClusterId;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -18,8 +20,18 @@ const SOURCE_FILE: &str = "restored";
 /// The files that an empty directory may have.
 const IGNORED: [&str; 6] = ["lock", "lost+found", FILE, "restoring.new", SOURCE_FILE, "restored.new"];
 
-pub(in crate::node) fn check_finished(data_dir: &Path) -> Result<(), String> {
-    if !data_dir.join(FILE).exists() {
+/// Discards an interrupted update. Fails if the first restore is incomplete.
+pub(in crate::node) fn prepare_start(data_dir: &Path) -> Result<(), String> {
+    if data_dir.join(SOURCE_FILE).exists()
+        && savepoint::roll_back(data_dir).map_err(|error| error.to_string())?
+    {
+        tracing::warn!("the last update of this standby was interrupted; starting from the previous restore");
+    }
+    check_finished(data_dir)
+}
+
+fn check_finished(data_dir: &Path) -> Result<(), String> {
+    if !data_dir.join(FILE).exists() && !savepoint::is_pending(data_dir).unwrap_or(false) {
         return Ok(());
     }
     Err(format!(
@@ -28,7 +40,7 @@ pub(in crate::node) fn check_finished(data_dir: &Path) -> Result<(), String> {
     ))
 }
 
-/// Call this when the node has locked the directory, because a restore may have marked it since [`check_finished`].
+/// Call this when the node has locked the directory, because a restore may have marked it since [`prepare_start`].
 pub(in crate::node) fn end_standby(data_dir: &Path) -> Result<(), String> {
     check_finished(data_dir)?;
     if data_dir.join(SOURCE_FILE).exists() { files::remove(&data_dir.join(SOURCE_FILE)) } else { Ok(()) }
@@ -79,18 +91,16 @@ pub(super) fn begin(expected: &Expected, source: ClusterId) -> Result<(), String
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         removed.map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
     }
-    mark(data_dir, expected.cluster)?;
+    files::write(&data_dir.join(FILE), &format!("{}\n", expected.cluster))?;
     files::write(&data_dir.join(SOURCE_FILE), &format!("{source}\n"))
-}
-
-/// Prevents the start of a node until [`finish`].
-pub(super) fn mark(data_dir: &Path, cluster: ClusterId) -> Result<(), String> {
-    files::write(&data_dir.join(FILE), &format!("{cluster}\n"))
 }
 
 /// The store must be closed.
 pub(super) fn finish(data_dir: &Path) -> Result<(), String> {
-    files::remove(&data_dir.join(FILE))
+    match interrupted(data_dir) {
+        Some(_) => files::remove(&data_dir.join(FILE)),
+        None => savepoint::commit(data_dir).map_err(|error| error.to_string()),
+    }
 }
 
 fn content(data_dir: &Path) -> Result<Vec<PathBuf>, String> {
@@ -147,6 +157,16 @@ mod tests {
             earlier(&path).map(|(source, store)| (source, store.cluster)),
             Some((source, second.cluster))
         );
+        for is_committed in [false, true] {
+            savepoint::create(&path).unwrap();
+            fs::write(path.join("db/update"), "").unwrap();
+            assert!(end_standby(&path).is_err());
+            if is_committed {
+                finish(&path).unwrap();
+            }
+            prepare_start(&path).unwrap();
+            assert_eq!(path.join("db/update").exists(), is_committed);
+        }
         end_standby(&path).unwrap();
         assert!(earlier(&path).is_none());
     }
