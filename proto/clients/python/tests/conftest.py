@@ -20,7 +20,7 @@ def environment(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
-    monkeypatch.setattr(dispatcher, "time", clock := LeaseClock())
+    monkeypatch.setattr(dispatcher, "_clock", clock := LeaseClock())
     return clock
 
 

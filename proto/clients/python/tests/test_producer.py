@@ -150,7 +150,7 @@ def test_records_share_requests_and_survive_a_timed_out_wait(node: FakeNode, cli
 
 def test_a_system_suspend_ends_the_retries(node: FakeNode, client: fc.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     clocks = SimpleNamespace(monotonic=time.monotonic, time=lambda: 3600 * len(node.requests["Produce"]))
-    monkeypatch.setattr(sender, "time", clocks)
+    monkeypatch.setattr(sender, "_clock", clocks)
     node.script["Produce"].append(LOST)
     assert outcome(client.producer().send("t", "v")) == "unknown"
     assert stamps(node) == [(1, 0, 0)]

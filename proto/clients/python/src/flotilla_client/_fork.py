@@ -2,9 +2,10 @@
 
 import gc
 import threading
-import time
 from contextlib import suppress
 from pathlib import Path
+
+from . import _clock
 
 # After the last client has closed, the I/O thread can still hold its calls for a moment.
 _SHUTDOWN_INTERVALS = (0.001, 0.01, 0.05, 0.2, 0.5, 1)
@@ -16,7 +17,7 @@ def await_grpc_shutdown() -> None:
         if not is_grpc_running():
             return
         gc.collect()
-        time.sleep(interval)
+        _clock.sleep(interval)
 
 
 def is_grpc_running() -> bool:

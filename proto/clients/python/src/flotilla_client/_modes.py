@@ -8,13 +8,13 @@ import asyncio
 import inspect
 import queue
 import threading
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
-from . import _check, _runtime
+from . import _check, _clock, _runtime
 
 T = TypeVar("T")
 Condition = Callable[[], object]
@@ -48,10 +48,10 @@ class Signal:
 class Mode(ABC):
     async def until(self, signal: Signal, condition: Condition, timeout: float | None = None) -> bool:
         """Waits for a condition whose changes `signal` announces. Returns False after the timeout."""
-        deadline = None if timeout is None else time.monotonic() + timeout
+        deadline = None if timeout is None else _clock.monotonic() + timeout
         while not condition():
             _runtime.check_fork()
-            left = None if deadline is None else deadline - time.monotonic()
+            left = None if deadline is None else deadline - _clock.monotonic()
             if left is not None and left <= 0:
                 return False
             await self._wait(signal, condition, left)
@@ -147,9 +147,9 @@ class Async(Mode):
         return await result if inspect.isawaitable(result) else result
 
     async def checkpoint(self) -> None:
-        if time.monotonic() >= self._yield_at:
+        if _clock.monotonic() >= self._yield_at:
             await asyncio.sleep(0)
-            self._yield_at = time.monotonic() + _TIME_SLICE
+            self._yield_at = _clock.monotonic() + _TIME_SLICE
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         return asyncio.create_task(coroutine)
@@ -164,7 +164,7 @@ class Async(Mode):
                 with suppress(RuntimeError):  # The application has closed its loop.
                     loop.call_soon_threadsafe(woken.set)
 
-        timer = None if timeout is None else loop.call_later(timeout, woken.set)
+        timer = None if timeout is None else self._start_timer(timeout, wake)
         signal.waiters[wake] = True
         try:
             if not condition():
@@ -173,6 +173,14 @@ class Async(Mode):
             signal.waiters.pop(wake, None)
             if timer:
                 timer.cancel()
+
+    def _start_timer(self, timeout: float, wake: Callable[[], None]) -> asyncio.TimerHandle | Future[None]:
+        if self is IO or not _clock.is_patched():
+            return asyncio.get_running_loop().call_later(timeout, wake)
+        # The timers of the application's loop may be frozen.
+        timer = asyncio.run_coroutine_threadsafe(asyncio.sleep(timeout), _runtime.loop())
+        timer.add_done_callback(lambda _: wake())
+        return timer
 
 
 class _SignalChecks:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar, TypeVarTuple
 
-from . import _fork
+from . import _clock, _fork
 from ._errors import ClosedError, UnsupportedError
 
 T = TypeVar("T")
@@ -44,6 +44,7 @@ def check_fork() -> None:
 
 def add_client(client: object) -> None:
     global _has_connected
+    _clock.check_running()
     loop()
     _has_connected = True
     clients.add(client)
@@ -69,6 +70,8 @@ def loop() -> asyncio.AbstractEventLoop:
         with _lock:
             if _loop is None:
                 created = asyncio.new_event_loop()
+                if isinstance(created, asyncio.BaseEventLoop):  # uvloop reads its clock in C.
+                    created.time = _clock.monotonic  # type: ignore[method-assign]
                 threading.Thread(target=created.run_forever, name="flotilla-io", daemon=True).start()
                 _loop = created
     return _loop

@@ -5,13 +5,12 @@ import functools
 import os
 import sys
 import threading
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, TypeVarTuple
 
-from . import _exit, _runtime
+from . import _clock, _exit, _runtime
 from ._errors import ClosedError
 from ._modes import BLOCKING, Mode, Signal, complete
 from ._net.retry import RANDOM
@@ -190,10 +189,10 @@ def _close_at_exit() -> None:
 
 
 def _flush_before_termination() -> None:
-    deadline = time.monotonic() + CLOSE_TIMEOUT
+    deadline = _clock.monotonic() + CLOSE_TIMEOUT
     for session in list(_open_sessions()):
         for batch in session.outcomes.pending.copy():
-            if not complete(BLOCKING.until(batch.finished, batch.is_done, deadline - time.monotonic())):
+            if not complete(BLOCKING.until(batch.finished, batch.is_done, deadline - _clock.monotonic())):
                 log.error("the process was terminated before the records for %s were acknowledged", batch.target)
 
 

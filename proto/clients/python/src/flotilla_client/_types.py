@@ -1,14 +1,13 @@
 """The values that the application sends and receives."""
 
 import math
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal, NamedTuple
 
-from . import _tracing
+from . import _clock, _tracing
 
 Data = bytes | bytearray | memoryview | str
 Duration = float | timedelta
@@ -106,7 +105,7 @@ class Job(Record):
     @property
     def lease_lost(self) -> bool:
         """Whether another worker may have received the record. A long-running handler should check this and return."""
-        return time.monotonic() >= self._expires
+        return _clock.monotonic() >= self._expires
 
 
 Jobs = Job | Iterable[Job]

@@ -15,7 +15,6 @@ import re
 import shutil
 import subprocess
 import tempfile
-import time
 import urllib.request
 from collections.abc import Mapping
 from contextlib import suppress
@@ -23,7 +22,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Self
 
-from . import _check
+from . import _check, _clock
 from ._errors import FlotillaError, NotFoundError, UnavailableError
 from ._types import Duration
 
@@ -133,12 +132,12 @@ class DevServer:
                 )
             except OSError as error:
                 raise UnavailableError(f"cannot run {self._program}: {error.strerror}") from None
-        deadline = time.monotonic() + self._timeout
-        while (code := process.poll()) is None and time.monotonic() < deadline:
+        deadline = _clock.monotonic() + self._timeout
+        while (code := process.poll()) is None and _clock.monotonic() < deadline:
             addresses = dict(re.findall(r"^ +(clients|http) +(\S+)\n", log.read_text("utf-8", "replace"), re.MULTILINE))
             if len(addresses) == 2 and _is_ready(addresses["http"]):
                 return str(addresses["clients"])
-            time.sleep(_POLL_INTERVAL)
+            _clock.sleep(_POLL_INTERVAL)
         defect = f"was not ready within the timeout of {self._timeout} s" if code is None else f"exited with code {code}"
         lines = log.read_text("utf-8", "replace").splitlines()[-_LOG_LINES:]
         raise UnavailableError("\n".join([f"{self._program} {defect}", *lines]))

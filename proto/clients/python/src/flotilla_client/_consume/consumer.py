@@ -2,11 +2,10 @@
 
 import asyncio
 import math
-import time
 from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 
-from .. import _check, _runtime, _topics
+from .. import _check, _clock, _runtime, _topics
 from .._errors import FencedError, FlotillaError, NotFoundError, UnavailableError
 from .._modes import IO
 from .._net import routes
@@ -150,7 +149,7 @@ class ConsumerCore(Poller):
                     self._note_uncommitted(records)
             return records
         finally:
-            member.polled_at = time.monotonic()
+            member.polled_at = _clock.monotonic()
 
     def _note_uncommitted(self, records: list[Record]) -> None:
         for record in records:

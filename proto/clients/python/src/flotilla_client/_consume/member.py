@@ -2,12 +2,11 @@
 
 import asyncio
 import math
-import time
 import uuid
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from .. import _check
+from .. import _check, _clock
 from .._errors import FlotillaError, UnsupportedError
 from .._modes import IO, Signal
 from .._net.retry import ATTEMPT_TIMEOUT, Backoff
@@ -33,7 +32,7 @@ class Membership:
     owned: dict[TopicPartition, pb.Assignment.Entry] = field(default_factory=dict)
 
     def has_ended(self) -> bool:
-        return time.monotonic() >= self.expires
+        return _clock.monotonic() >= self.expires
 
 
 def entries(assignment: pb.Assignment) -> dict[TopicPartition, pb.Assignment.Entry]:
@@ -51,7 +50,7 @@ class Member:
         self.id = str(uuid.uuid4())
         self.current = Membership()
         # When the application's last poll returned, or infinity during a poll.
-        self.polled_at = time.monotonic()
+        self.polled_at = _clock.monotonic()
         self.polling = Signal()
         self.last_error: FlotillaError | None = None
         self._transport = transport
@@ -110,7 +109,7 @@ class Member:
                 if error.action == "REJOIN":
                     self.fence(self.current, error.message)
                 elif error.reason == "UNRELEASED_INSTANCE_ID":
-                    now = time.monotonic()
+                    now = _clock.monotonic()
                     instance_deadline = min(instance_deadline, now + int(error.metadata.get("timeout_ms", 0)) / 1000 + 1)
                     if now >= instance_deadline:
                         raise
@@ -128,7 +127,7 @@ class Member:
                     await self._transport.call_any("Groups/Heartbeat", request, pb.HeartbeatResponse)
 
     def _is_stalled(self) -> bool:
-        return self._was_assigned and time.monotonic() - self.polled_at > self._max_poll_interval
+        return self._was_assigned and _clock.monotonic() - self.polled_at > self._max_poll_interval
 
     def _interrupt(self) -> None:
         """Replaces the heartbeat in flight with one that has the member's whole state."""
@@ -165,7 +164,7 @@ class Member:
             if self._filter:
                 request.filter.expression = self._filter
         self._sends_owned = self._sends_subscription = False
-        sent, transport = time.monotonic(), self._transport
+        sent, transport = _clock.monotonic(), self._transport
         timeout = wait + _RESPONSE_TIMEOUT if membership.epoch else ATTEMPT_TIMEOUT
         response = await transport.call(transport.preferred, "Groups/Heartbeat", request, pb.HeartbeatResponse, timeout)
         if membership.has_ended():
@@ -177,7 +176,7 @@ class Member:
         membership.expires = sent + response.session_timeout.ToMilliseconds() / 1000
         self._interval = max(_INTERVAL_MIN, response.heartbeat_interval.ToMilliseconds() / 1000)
         self._changed.notify()
-        await asyncio.sleep(sent + wait - time.monotonic())
+        await asyncio.sleep(sent + wait - _clock.monotonic())
 
     def _assign(self, membership: Membership, assignment: pb.Assignment) -> None:
         if self._filter and not assignment.filter.expression and not self._was_assigned:

@@ -1,8 +1,6 @@
 """The poll loop that the reader and the group consumer share."""
 
-import time
-
-from .. import _check, _runtime
+from .. import _check, _clock, _runtime
 from .._errors import ClosedError
 from .._runtime import Tasks
 from .._session import Resource, Session
@@ -35,7 +33,7 @@ class Poller(Resource):
     async def _poll(self, timeout: float | None, limit: int) -> list[Record]:
         """Never waits after it has taken records, so a cancellation loses none."""
         mode, buffer = self.session.mode, self._buffer
-        deadline = None if timeout is None else time.monotonic() + timeout
+        deadline = None if timeout is None else _clock.monotonic() + timeout
         await mode.checkpoint()
         while True:
             await self.open()
@@ -49,7 +47,7 @@ class Poller(Resource):
                 return []
             else:
                 self._mark_processed()
-                if not await mode.until(buffer.changed, self._is_ready, deadline and deadline - time.monotonic()):
+                if not await mode.until(buffer.changed, self._is_ready, deadline and deadline - _clock.monotonic()):
                     return []
 
     def at_end(self) -> bool:

@@ -4,11 +4,14 @@ gRPC stops its threads once none of its objects is referenced, and only then can
 therefore also keep the objects out of tracebacks, which the application or a cancelled task may retain.
 """
 
+import asyncio
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TypeVar
 
 import grpc
 
+from .. import _clock
 from .._errors import ClosedError
 
 T = TypeVar("T")
@@ -43,7 +46,14 @@ class Channel:
         return self._channel is not None and self._channel.get_state() == grpc.ChannelConnectivity.READY
 
     async def call(self, method: str, request: bytes, timeout: float, metadata: Metadata) -> bytes:
-        return await _detach(self._stub(method)(request, timeout=timeout, metadata=metadata))
+        if not _clock.is_patched():
+            return await _detach(self._stub(method)(request, timeout=timeout, metadata=metadata))
+        # gRPC would add the timeout to the fake time, and compare that deadline with the real time.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                return await _detach(self._stub(method)(request, metadata=metadata))
+        empty = grpc.aio.Metadata()
+        raise grpc.aio.AioRpcError(grpc.StatusCode.DEADLINE_EXCEEDED, empty, empty, "Deadline Exceeded")
 
     def stream(self, method: str, metadata: Metadata) -> "Call":
         return Call(self._open().stream_stream(f"/flotilla.v1.{method}")(metadata=metadata))

@@ -3,10 +3,10 @@
 import os
 import re
 import ssl
-import time
 
 import grpc
 
+from .. import _clock
 from .._errors import InvalidArgumentError
 from .._runtime import log
 from .files import FilePath, read_text
@@ -22,12 +22,12 @@ class Token:
         self._value = _read_token(file) if file is not None else None if text is None else _parse("token", text)
         # A pipe can be read only once.
         self._file = os.path.abspath(file) if file and os.path.isfile(file) else None
-        self._loaded = time.monotonic()
+        self._loaded = _clock.monotonic()
         self._has_warned = False
 
     def get(self, *, reload: bool = False) -> str | None:
-        if self._file and (reload or time.monotonic() >= self._loaded + _RELOAD_INTERVAL):
-            self._loaded = time.monotonic()
+        if self._file and (reload or _clock.monotonic() >= self._loaded + _RELOAD_INTERVAL):
+            self._loaded = _clock.monotonic()
             try:
                 self._value, self._has_warned = _read_token(self._file), False
             except InvalidArgumentError as error:

@@ -3,8 +3,8 @@
 import asyncio
 import math
 import random
-import time
 
+from .. import _clock
 from .._errors import FlotillaError
 from .._runtime import log
 
@@ -19,7 +19,7 @@ RANDOM = random.Random()
 
 class Backoff:
     def __init__(self, operation: str, timeout: float = math.inf) -> None:
-        self.deadline = time.monotonic() + timeout
+        self.deadline = _clock.monotonic() + timeout
         self._operation = operation
         self.reset()
 
@@ -28,7 +28,7 @@ class Backoff:
         self._warn_at: float | None = None
 
     def attempt_timeout(self, limit: float = ATTEMPT_TIMEOUT) -> float:
-        return max(0.001, min(limit, self.deadline - time.monotonic()))
+        return max(0.001, min(limit, self.deadline - _clock.monotonic()))
 
     async def retry(self, error: FlotillaError) -> None:
         """Like `wait`, but raises an error that is not transient."""
@@ -38,7 +38,7 @@ class Backoff:
 
     async def wait(self, error: FlotillaError) -> None:
         """Waits before the next attempt. Raises `error` if no time is left for one."""
-        now = time.monotonic()
+        now = _clock.monotonic()
         self._warn_at = self._warn_at or now + _WARN_AFTER
         if now >= self._warn_at:
             log.warning("%s: still retrying: %s", self._operation, error.message)
@@ -46,5 +46,5 @@ class Backoff:
         delay = max(error.retry_after, self._delay * RANDOM.uniform(0.5, 1))
         self._delay = min(2 * self._delay, _MAX)
         await asyncio.sleep(min(delay, self.deadline - now))
-        if time.monotonic() + _INITIAL >= self.deadline:
+        if _clock.monotonic() + _INITIAL >= self.deadline:
             raise error

@@ -1,11 +1,11 @@
 """The partitions and leaders of the topics in use. Runs on the I/O thread; other threads may read `topics`."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
+from .. import _clock
 from .._errors import FlotillaError, InvalidArgumentError, NotFoundError, PermissionDeniedError, UnavailableError
 from .._modes import IO, Signal
 from .._proto import cluster_pb2 as pb
@@ -105,7 +105,7 @@ class Routes:
     async def lookup(self, topic: str, partition: int = 0, *, fresh: bool = False) -> list[Leader]:
         """Returns a topic's leaders. Raises NotFoundError unless it has this partition."""
         backoff = Backoff(f"look up topic {topic}", self._transport.settings.timeout)
-        missing_at = time.monotonic() + UNKNOWN_TOPIC_WAIT
+        missing_at = _clock.monotonic() + UNKNOWN_TOPIC_WAIT
         while fresh or partition >= len(self.topics.get(topic, ())):
             try:
                 is_current, fresh = await self._refresh([topic]), False
@@ -116,7 +116,7 @@ class Routes:
                 defect = (
                     f"has no partition {partition}, expected 0 to {count - 1}" if count else "does not exist; create it first"
                 )
-                action = "RETRY" if time.monotonic() < missing_at else "FAIL"
+                action = "RETRY" if _clock.monotonic() < missing_at else "FAIL"
                 raise NotFoundError(f"topic {topic} {defect}", reason="UNKNOWN_TOPIC_OR_PARTITION", action=action)
             except FlotillaError as error:
                 error.outcome_unknown = False

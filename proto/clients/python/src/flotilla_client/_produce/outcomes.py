@@ -3,10 +3,10 @@
 Commits, acknowledgements and the exit code depend on this, so that none of them reports success for a lost result.
 """
 
-import time
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 
+from .. import _clock
 from .._errors import FlotillaError, UnavailableError
 from .._modes import IO, Mode
 from .batch import Batch, tick
@@ -77,11 +77,11 @@ class CommitBarrier:
     async def wait(self, timeout: float | None) -> None:
         """Waits for the records that were sent so far. Runs on the I/O thread."""
         consumed = {topic for barrier in self._outcomes.barriers.copy() for topic in barrier._topics}
-        started = time.monotonic()
+        started = _clock.monotonic()
         for batch in self._outcomes.pending.copy():
             is_consumed = batch.target.topic in consumed
             limit = CONSUMED_TOPIC_WAIT if is_consumed else timeout
-            left = None if limit is None else started + limit - time.monotonic()
+            left = None if limit is None else started + limit - _clock.monotonic()
             if not await IO.until(batch.finished, batch.is_done, left) and not is_consumed:
                 message = f"offsets were not committed, because records for {batch.target} are not stored after {limit} s"
                 raise UnavailableError(message, reason="REQUEST_TIMED_OUT", action="RETRY")

@@ -2,12 +2,11 @@
 
 import asyncio
 import threading
-import time
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
 
-from .. import _check, _codec, _runtime, _topics
+from .. import _check, _clock, _codec, _runtime, _topics
 from .._errors import ClosedError, FlotillaError, InvalidArgumentError
 from .._modes import Signal
 from .._net.retry import RANDOM
@@ -128,7 +127,7 @@ class ProducerCore(Resource):
         if expected_offset is not None:
             _check.integer("expected_offset", expected_offset, 0)
         await self.ready(topic, _check.integer("partition", partition, 0, 9999), max(record.content for record in prepared))
-        batch = Batch(TopicPartition(topic, partition), prepared[0].timestamp, time.monotonic() + self._timeout)
+        batch = Batch(TopicPartition(topic, partition), prepared[0].timestamp, _clock.monotonic() + self._timeout)
         batch.atomic, batch.sealed, batch.expected_offset = True, True, expected_offset
         for record in prepared:
             batch.add(record)
@@ -206,7 +205,7 @@ class ProducerCore(Resource):
         partition = self._partitions.get((topic, index))
         if partition and partition.batches and self._fits(partition.batches[-1], record):
             return partition.batches[-1]
-        batch = Batch(TopicPartition(topic, index), record.timestamp, time.monotonic() + self._timeout)
+        batch = Batch(TopicPartition(topic, index), record.timestamp, _clock.monotonic() + self._timeout)
         self._enqueue(batch)
         return batch
 
@@ -216,7 +215,7 @@ class ProducerCore(Resource):
             and batch.size + record.size <= self._partitions[batch.target].sender.batch_bytes
             and len(batch.records) < RECORDS_MAX
             # A record shares its batch's deadline, so it must not join one that has waited for long.
-            and batch.deadline - time.monotonic() > 0.9 * self._timeout
+            and batch.deadline - _clock.monotonic() > 0.9 * self._timeout
         )
 
     def _enqueue(self, batch: Batch) -> None:
@@ -270,7 +269,7 @@ class ProducerCore(Resource):
         topic = batch.target.topic
         if topic not in self._times_checked and any(r.deliver_at_ms or r.expire_at_ms for r in batch.records):
             self._times_checked.add(topic)
-            seconds = max(record.deliver_at_ms for record in batch.records) / 1000 - time.time()
+            seconds = max(record.deliver_at_ms for record in batch.records) / 1000 - _clock.time()
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._timeout / 4):
                     await _topics.check_usage(self.session, topic, delay_ms=1000 * max(0, round(seconds)))

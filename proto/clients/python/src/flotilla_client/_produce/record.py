@@ -1,10 +1,9 @@
 """Validates a new record and converts it to its message, in the application's thread."""
 
 import math
-import time
 from collections.abc import Mapping, Sequence
 
-from .. import _check, _tracing
+from .. import _check, _clock, _tracing
 from .._errors import InvalidArgumentError
 from .._proto import records_pb2 as pb
 from .._types import ROUTING_KEY, Data, Duration, Headers, NewRecord
@@ -41,7 +40,7 @@ class Prepared:
         timestamp_ms: int | None,
     ) -> None:
         self.wire = wire = pb.Record()
-        self.timestamp = now = time.time_ns() // 1_000_000
+        self.timestamp = now = int(1000 * _clock.time())
         self.hash_key: bytes | None = None
         self.trace: _tracing.Carrier | None = None
         self.size = _RECORD_OVERHEAD

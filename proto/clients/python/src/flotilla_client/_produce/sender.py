@@ -5,10 +5,9 @@ One batch is in flight at a time, so a failure never affects the sequence number
 
 import asyncio
 import math
-import time
 from collections.abc import Sequence
 
-from .. import _codec, _tracing
+from .. import _clock, _codec, _tracing
 from .._errors import ClosedError, FlotillaError, NotFoundError, UnavailableError
 from .._net import status
 from .._net.retry import Backoff
@@ -108,16 +107,16 @@ class Sender:
             request.transactional_id, request.batch.transactional = transaction.transactional_id, True
         if context := _tracing.current():
             request.traceparent, request.tracestate = context["traceparent"], context.get("tracestate", "")
-        backoff = Backoff(f"produce to {self._target}", batch.deadline - time.monotonic())
+        backoff = Backoff(f"produce to {self._target}", batch.deadline - _clock.monotonic())
         # The monotonic clock stops while the system is suspended, so the wall clock also limits the retries.
         wall_deadline = math.inf
         while True:
             if self._shared.failure:
                 raise self._shared.failure
-            started, wall_started = time.monotonic(), time.time()
+            started, wall_started = _clock.monotonic(), _clock.time()
             try:
                 await self._prepare(backoff.deadline)
-                if time.time() >= wall_deadline:
+                if _clock.time() >= wall_deadline:
                     message = f"{self._target} did not respond while a retry could still be deduplicated"
                     raise UnavailableError(message, reason="REQUEST_TIMED_OUT", action="FAIL")
                 return await self._attempt(batch, part, request, backoff.attempt_timeout())
@@ -137,10 +136,10 @@ class Sender:
     async def _prepare(self, deadline: float) -> None:
         """Waits for the quota, the route and a producer ID."""
         try:
-            if (left := deadline - time.monotonic()) <= 0:
+            if (left := deadline - _clock.monotonic()) <= 0:
                 raise TimeoutError
             async with asyncio.timeout(left):
-                if (throttle := self._shared.throttled_until - time.monotonic()) > 0:
+                if (throttle := self._shared.throttled_until - _clock.monotonic()) > 0:
                     await asyncio.sleep(throttle)
                 if self._needs_id:
                     identity = await self._shared.identity(other_than=self._id)
@@ -173,7 +172,7 @@ class Sender:
                 self._uncertain = was_uncertain or error.outcome_unknown
                 raise
             if response.throttle_time_ms:
-                self._shared.throttled_until = time.monotonic() + response.throttle_time_ms / 1000
+                self._shared.throttled_until = _clock.monotonic() + response.throttle_time_ms / 1000
             if response.HasField("error"):
                 self._uncertain = was_uncertain or response.error.outcome_unknown
                 return self._split(batch, part, response)

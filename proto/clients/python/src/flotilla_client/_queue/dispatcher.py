@@ -3,13 +3,12 @@
 import asyncio
 import math
 import threading
-import time
 import uuid
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 
-from .. import _check, _topics
+from .. import _check, _clock, _topics
 from .._errors import FlotillaError
 from .._modes import IO, Signal
 from .._options import LeaseOptions
@@ -78,7 +77,7 @@ class Dispatcher(ABC):
 
     @staticmethod
     def _now() -> float:
-        return time.monotonic()
+        return _clock.monotonic()
 
     # The remaining methods run on the I/O thread.
 
@@ -182,7 +181,7 @@ class Dispatcher(ABC):
 
     async def _run_maintenance(self) -> None:
         while True:
-            now = time.monotonic()
+            now = _clock.monotonic()
             self._release_prefetched(now)
             self._maintain(now)
             for lease in self._running.copy().values() if self.extends_leases else ():

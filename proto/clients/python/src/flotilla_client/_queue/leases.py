@@ -1,11 +1,10 @@
 """The leases of one partition, and the settlements that wait to be sent."""
 
 import math
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 
-from .. import _check, _codec
+from .. import _check, _clock, _codec
 from .._errors import FencedError, FlotillaError, InvalidArgumentError
 from .._modes import Signal
 from .._net import status
@@ -122,7 +121,7 @@ class Leases:
             self.sendable.notify()
 
     def add(self, deliveries: pb.Deliveries) -> list[Lease]:
-        now = time.monotonic()
+        now = _clock.monotonic()
         leases = [Lease(self, delivery, now) for delivery in deliveries.deliveries]
         self.held.update((lease.id, lease) for lease in leases)
         return leases
@@ -130,7 +129,7 @@ class Leases:
     def next_request(self) -> pb.ReceiveRequest | None:
         request = pb.ReceiveRequest(settle=pb.SettleRequest(group_id=self.group))
         add = request.settle.settlements.add
-        self.sent_at = time.monotonic()
+        self.sent_at = _clock.monotonic()
         for _ in range(min(len(self.outbox), _SETTLEMENTS_PER_REQUEST)):
             lease, settlement = entry = self.outbox.popleft()
             if settlement is _EXTEND and (lease.outcome or lease.is_revoked or lease.has_ended):

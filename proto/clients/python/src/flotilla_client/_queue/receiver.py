@@ -1,9 +1,8 @@
 """Receives batches of jobs, which the application settles explicitly."""
 
-import time
 from collections.abc import Iterable
 
-from .. import _check, _runtime
+from .. import _check, _clock, _runtime
 from .._errors import FencedError, UnavailableError
 from .._modes import IO
 from .._options import ReceiverOptions
@@ -70,13 +69,13 @@ class ReceiverCore(Resource):
         await self.open()
         if self._is_receiving:
             raise RuntimeError("the receiver is already in a call of receive; create one receiver for each thread or task")
-        deadline = None if seconds is None else time.monotonic() + max(seconds, _WAIT_MIN)
+        deadline = None if seconds is None else _clock.monotonic() + max(seconds, _WAIT_MIN)
         self._is_receiving = True
         try:
             while True:
                 self._check_running()
                 inbox.request(max_jobs)
-                left = deadline and deadline - time.monotonic()
+                left = deadline and deadline - _clock.monotonic()
                 if not await mode.until(inbox.available, lambda: inbox.ready or inbox.is_stalled or inbox.is_stopping, left):
                     return []
                 await mode.until(inbox.available, lambda: len(inbox.ready) >= max_jobs, _LINGER)
@@ -154,9 +153,9 @@ class ReceiverCore(Resource):
         for _, lease in jobs:
             if lease and lease in claimed:
                 lease.table.settle(lease, outcome)
-        deadline = time.monotonic() + self.session.transport.settings.timeout
+        deadline = _clock.monotonic() + self.session.transport.settings.timeout
         for lease in claimed:
-            if not await IO.until(lease.table.extended, lease.has_result, deadline - time.monotonic()):
+            if not await IO.until(lease.table.extended, lease.has_result, deadline - _clock.monotonic()):
                 raise _no_response(lease)
         for job, lease in jobs:
             if not lease or lease not in claimed:
@@ -177,12 +176,12 @@ class ReceiverCore(Resource):
 
     async def _await_extensions(self, leases: list[Lease]) -> list[Lease]:
         """Returns the leases that had no response in time."""
-        started = time.monotonic()
+        started = _clock.monotonic()
         for lease in leases:
             lease.table.extend(lease)
 
         async def responded(lease: Lease) -> bool:
-            left = started + self.session.transport.settings.timeout - time.monotonic()
+            left = started + self.session.transport.settings.timeout - _clock.monotonic()
             return await IO.until(
                 lease.table.extended, lambda: lease.extended_at >= started or lease.is_revoked or lease.is_claimed, left
             )

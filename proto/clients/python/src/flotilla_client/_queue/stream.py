@@ -1,13 +1,13 @@
 """The Receive stream of one partition, which follows its leader. Runs on the I/O thread."""
 
 import asyncio
-import time
 from collections.abc import Callable
 from contextlib import suppress
 
 import grpc
 from google.protobuf.message import Message
 
+from .. import _clock
 from .._errors import FlotillaError, UnavailableError, UnsupportedError
 from .._modes import IO
 from .._net.channel import Call
@@ -56,7 +56,7 @@ class Stream:
         topic_id = ""
         try:
             while True:
-                started = time.monotonic()
+                started = _clock.monotonic()
                 try:
                     async with self._session.routes.leader(self.leases.source) as leader:
                         if topic_id != leader.topic_id:
@@ -66,7 +66,7 @@ class Stream:
                             await self._exchange(call)
                 except FlotillaError as error:
                     self.is_withdrawing = False
-                    if time.monotonic() > started + 2 * ATTEMPT_TIMEOUT:
+                    if _clock.monotonic() > started + 2 * ATTEMPT_TIMEOUT:
                         self._backoff.reset()  # The stream was healthy, but idle.
                     await (self._backoff.wait if error.action == "REJOIN" else self._backoff.retry)(error)
         finally:
@@ -108,7 +108,7 @@ class Stream:
                 self._unsent_credit = 0
                 await send(call, pb.ReceiveRequest(credit=Credit(records=records)))
             await IO.until(leases.sendable, self._can_write, ATTEMPT_TIMEOUT)
-            is_responsive = not leases.in_flight or time.monotonic() < leases.sent_at + ATTEMPT_TIMEOUT
+            is_responsive = not leases.in_flight or _clock.monotonic() < leases.sent_at + ATTEMPT_TIMEOUT
         raise UnavailableError(f"the leader of {leases.source} did not respond", action="RETRY")
 
     def _can_write(self) -> bool:

@@ -1,13 +1,12 @@
 """Runs handlers and shuts them down, on the application's side."""
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from contextvars import ContextVar
 
-from .. import _check, _runtime
+from .. import _check, _clock, _runtime
 from .._errors import FlotillaError
 from .._modes import Condition, Mode, Signal
 from .._options import WorkerOptions
@@ -112,7 +111,9 @@ class WorkerCore(Resource):
         finally:
             try:
                 if running := [task for task in self._tasks if task.cancel()]:
-                    await asyncio.wait(running, timeout=_CANCEL_TIMEOUT)
+                    for task in running:
+                        task.add_done_callback(lambda _: self._changed.notify())
+                    await self._mode.until(self._changed, lambda: all(task.done() for task in running), _CANCEL_TIMEOUT)
                 await self._end_processes()
             finally:
                 await self._close_dispatcher(self._mode)
@@ -233,7 +234,7 @@ class WorkerCore(Resource):
                 process.kill()
 
     async def _process(self, lease: Lease, slot: object) -> None:
-        dispatcher, outcome, started = self._dispatcher, UNPROCESSED, time.perf_counter()
+        dispatcher, outcome, started = self._dispatcher, UNPROCESSED, _clock.perf_counter()
         try:
             if not lease.is_confirmed:
                 lease.table.extend(lease)
@@ -254,7 +255,7 @@ class WorkerCore(Resource):
                 else:
                     outcome = await handle(self._mode, self._handler, lease.job)
         finally:
-            dispatcher.finish(lease, outcome, time.perf_counter() - started)
+            dispatcher.finish(lease, outcome, _clock.perf_counter() - started)
 
     def _on_timeout(self, slot: object) -> None:
         self._abandoned.add(slot)
@@ -275,7 +276,7 @@ class WorkerCore(Resource):
         self.stop()
 
     def _on_sigterm(self) -> None:
-        now = time.monotonic()
+        now = _clock.monotonic()
         self._signalled_at = self._signalled_at or now
         self._is_aborted = now > self._signalled_at + _SIGNAL_DEBOUNCE
         self.stop()
