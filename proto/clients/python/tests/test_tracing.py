@@ -1,18 +1,167 @@
-"""A trace continues from the producer's caller to the handler."""
+"""The caller's context travels from every way to write a record to every way to process it."""
 
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from apis import Api, done, each_api, entered
 from fake import FakeNode
-from opentelemetry import trace
+from opentelemetry import baggage, context, propagate, trace
+from opentelemetry.context import Context
+from opentelemetry.propagators.composite import CompositePropagator
+from opentelemetry.propagators.textmap import TextMapPropagator
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.sdk.trace.sampling import ALWAYS_ON, ParentBased
 
 import flotilla_client as fc
+from flotilla_client.testing import DevServer
 
 
-def test_send_and_process_are_children_of_the_callers_span(node: FakeNode, client: fc.Client) -> None:
-    provider, exporter = TracerProvider(), InMemorySpanExporter()
+class Custom(CompositePropagator):
+    def inject(self, carrier: Any, *_: Any, **__: Any) -> None:
+        carrier["tenant"] = context.get_value("tenant")
+
+    def extract(self, carrier: Any, context: Context | None = None, getter: Any = None) -> Context:
+        return Context(context or {}, tenant=carrier["tenant"])
+
+
+class Failing(Custom):
+    def inject(self, carrier: Any, *_: Any, **__: Any) -> None:
+        raise ValueError
+
+
+def caller(flags: int) -> Context:
+    span = trace.SpanContext(1, 2, False, trace.TraceFlags(flags), trace.TraceState([("v", "1")]))
+    return trace.set_span_in_context(trace.NonRecordingSpan(span), Context(BAGGAGE, tenant="acme"))
+
+
+BAGGAGE = baggage.set_baggage("user", "ann")
+LARGE_BAGGAGE = baggage.set_baggage("id", Random(0).randbytes(1000).hex(), caller(1))
+STANDARD = propagate.get_global_textmap()
+TRACE = ["traceparent", "tracestate"]
+ALL = [*TRACE, "baggage"]
+TRACE_BYTES = 79
+CONTINUED = {"parent": 2, "state": "v=1"}
+
+
+@dataclass
+class Case:
+    added: list[str]
+    seen: dict[str, Any]
+    context: Context = field(default_factory=lambda: caller(1))
+    propagator: TextMapPropagator = STANDARD
+    headers: dict[str, str] = field(default_factory=dict)
+    size: int = 1
+    limit: int = 1 << 20
+
+
+CASES = {
+    "whole context": Case(ALL, CONTINUED | {"user": "ann"}),
+    "no context": Case([], {}, Context()),
+    "only baggage": Case(["baggage"], {"user": "ann"}, BAGGAGE),
+    "unsampled": Case(ALL, {"state": "v=1", "user": "ann", "unsampled": True}, caller(0)),
+    "no propagator": Case(TRACE, CONTINUED, propagator=CompositePropagator([])),
+    "custom propagator": Case([*TRACE, "tenant"], CONTINUED | {"tenant": "acme"}, propagator=Custom([])),
+    "failing propagator": Case(TRACE, CONTINUED, propagator=Failing([])),
+    "own baggage": Case(TRACE, CONTINUED | {"user": "bob"}, headers={"baggage": "user=bob"}),
+    "own traceparent": Case([], {"parent": 4}, headers={"traceparent": f"00-{3:032}-{4:016}-01"}),
+    "malformed headers": Case([], {}, headers={"traceparent": "?", "baggage": "%"}),
+    "at the header limit": Case([], {}, headers={f"h{index}": "" for index in range(1000)}),
+    "near the header limit": Case(TRACE, CONTINUED, headers={f"h{index}": "" for index in range(998)}),
+    "at the size limit": Case([], {}, size=1 << 20),
+    "near the size limit": Case(TRACE, CONTINUED, size=(1 << 20) - TRACE_BYTES),
+    "at the topic's limit": Case([], {}, size=1024, limit=1024),
+    "baggage above the topic's limit": Case(TRACE, CONTINUED, LARGE_BAGGAGE, limit=1024),
+}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def exporter() -> InMemorySpanExporter:
+    provider, exporter = TracerProvider(ParentBased(ALWAYS_ON)), InMemorySpanExporter()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     trace.set_tracer_provider(provider)
+    return exporter
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[DevServer]:
+    if not (programs := os.environ.get("FLOTILLA_BIN")):
+        pytest.skip("requires the programs in $FLOTILLA_BIN/plain")
+    with DevServer(Path(programs, "plain/flotilla-server")) as server:
+        yield server
+
+
+def observe(record: fc.Record) -> object:
+    span: Any = trace.get_current_span()
+    seen = {
+        "parent": span.is_recording() and span.parent and span.parent.span_id,
+        "state": span.get_span_context().trace_state.to_header(),
+        "user": baggage.get_baggage("user"),
+        "tenant": context.get_value("tenant"),
+        "unsampled": not span.is_recording() or span.name != f"process {record.topic}",
+    }
+    return [name for name, _ in record.headers], {name: value for name, value in seen.items() if value}
+
+
+@each_api
+@pytest.mark.parametrize("case", CASES.values(), ids=list(CASES))
+def test_the_context_arrives(server: DevServer, monkeypatch: pytest.MonkeyPatch, api: Api, case: Case) -> None:
+    topic, value = uuid4().hex, Random(0).randbytes(case.size)
+    expected = [([*case.headers, *case.added], case.seen)] * 4
+
+    async def write(client: Any) -> None:
+        await done(client.create_topic(topic, partitions=1, max_batch_bytes=case.limit))
+        token = context.attach(case.context)
+        try:
+            async with entered(client.transactional_producer(topic).transaction()) as transaction:
+                for writer in (client.producer(), transaction):
+                    await done(writer.send(topic, value, headers=case.headers))
+                    await done(writer.send_batch(topic, [fc.NewRecord(value, headers=case.headers)], partition=0))
+        finally:
+            context.detach(token)
+
+    async def process(client: Any) -> None:
+        results: list[object] = []
+        reader, consumer = client.reader(topic), client.consumer(topic, group=f"{topic}-consumer")
+        for poll in (reader.poll, consumer.poll, client.receiver(topic, group=f"{topic}-receiver").receive):
+            while len(results) < len(expected):
+                for record in await done(poll()):
+                    with record.process_span():
+                        results.append(observe(record))
+            assert results == expected, poll
+            assert not baggage.get_all()
+            results.clear()
+
+        async def handler(job: fc.Job) -> None:
+            results.append(observe(job))
+            if len(results) == len(expected):
+                worker.stop()
+
+        worker = client.worker(topic, group=topic, handler=api.callback(handler))
+        await done(worker.run())
+        assert results == expected
+
+    monkeypatch.setenv("FLOTILLA_ENDPOINTS", server.endpoint)
+    propagate.set_global_textmap(case.propagator)
+    try:
+        api.run(write)
+        with trace.get_tracer("test").start_as_current_span("unrelated"):
+            api.run(process)
+    finally:
+        propagate.set_global_textmap(STANDARD)
+
+
+def test_send_and_process_are_children_of_the_callers_span(
+    node: FakeNode, client: fc.Client, exporter: InMemorySpanExporter
+) -> None:
+    exporter.clear()
     tracer, producer = trace.get_tracer("test"), client.producer()
     with tracer.start_as_current_span("checkout"):
         producer.send("t", "traced", headers={"correlation-id": "trip-7"}).result()

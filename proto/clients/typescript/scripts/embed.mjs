@@ -30,10 +30,9 @@ const omitUnused = {
 
 const packages = new Set();
 
-async function bundle(entry, plugin) {
+async function bundle(entry, options) {
   const { outputFiles, metafile } = await build({
     entryPoints: [entry],
-    plugins: [plugin],
     bundle: true,
     platform: "node",
     target: "node20",
@@ -41,6 +40,7 @@ async function bundle(entry, plugin) {
     keepNames: true,
     metafile: true,
     write: false,
+    ...options,
   });
   for (const input of Object.keys(metafile.inputs)) packages.add(/^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(input)?.[0]);
   packages.delete(undefined);
@@ -56,7 +56,16 @@ function noticeOf(directory) {
 }
 
 mkdirSync(OUTPUT, { recursive: true });
-writeFileSync(join(OUTPUT, "zstd.js"), await bundle("@bokuweb/zstd-wasm", inlineWasm));
-const thread = await bundle("dist/src/queue/thread-main.js", omitUnused);
+writeFileSync(join(OUTPUT, "zstd.js"), await bundle("@bokuweb/zstd-wasm", { plugins: [inlineWasm] }));
+const thread = await bundle("dist/src/queue/thread-main.js", { plugins: [omitUnused] });
 writeFileSync(join(OUTPUT, "thread.js"), `exports.THREAD_SCRIPT = ${JSON.stringify(thread)};\n`);
+const propagators = await bundle("scripts/propagators.mjs", {
+  external: ["@opentelemetry/api"],
+  mainFields: ["module"],
+});
+// The API is an argument, because an application's bundler would fail on a `require` of a package that is not installed.
+writeFileSync(
+  join(OUTPUT, "propagators.js"),
+  `exports.loadPropagators = (api) => ((module, require) => {\n${propagators}return module.exports;\n})({}, () => api);\n`,
+);
 writeFileSync(join(OUTPUT, "LICENSES.txt"), [...packages].sort().map(noticeOf).join("\n\n"));

@@ -80,7 +80,7 @@ export class ConsumedRecord implements TopicPartitionOffset {
     return toJson(this);
   }
 
-  /** Runs `callback` in a span that continues the record's OpenTelemetry trace. A worker does this for its handler. */
+  /** Runs `callback` in a `process` span, in the record's OpenTelemetry context. A worker does this for its handler. */
   async withSpan<T>(callback: () => T | PromiseLike<T>): Promise<T> {
     check.callback("callback", callback);
     return inProcessSpan(this, this.#group, callback);

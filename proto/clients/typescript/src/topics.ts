@@ -153,6 +153,18 @@ export async function checkUsage(
   logWarnings(session, await response.catch(() => undefined));
 }
 
+/**
+ * Warns if the topic ignores message IDs. Never rejects.
+ * @internal
+ */
+export async function checkDeduplication({ transport, warn }: Session, topic: string): Promise<void> {
+  const response = transport.call(transport.preferred, Admin.method.getTopic, { topic }, USAGE_TIMEOUT_MS);
+  const described = await response.then(fromWire).catch(() => undefined);
+  if (described && !described.dedupWindowMs) {
+    warn(`topic ${topic} has no dedupWindowMs, so message IDs do not prevent duplicates`);
+  }
+}
+
 function logWarnings(session: Session, warnings: Warnings | undefined): void {
   for (const message of warnings?.messages ?? []) session.warn(message);
 }

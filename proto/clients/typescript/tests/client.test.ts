@@ -1,4 +1,4 @@
-// Arguments, settings and tracing.
+// Arguments and settings.
 
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -6,8 +6,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
-import { trace } from "@opentelemetry/api";
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Log } from "../src/codec/batch.js";
 import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
 import { Groups } from "../src/generated/flotilla/v1/groups_pb.js";
@@ -191,36 +189,4 @@ test("a request that could not connect has a known outcome", async (t) => {
     outcomeUnknown: false,
     message: /^[\d.:]+ connect ECONNREFUSED/,
   });
-});
-
-test("a record continues the trace of its sender", async (t) => {
-  const exporter = new InMemorySpanExporter();
-  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
-  const { node, client } = await setUp(t);
-  const producer = client.producer();
-  const caller = trace.getTracer("test").startActiveSpan("caller", (span) => {
-    void producer.send("t", "traced");
-    return span.spanContext();
-  });
-  void producer.send("t", "untraced");
-  const produced = await node.next(Log.method.produce);
-  produced.reply({});
-  await producer.flush();
-  const reader = await client.reader("t");
-  (await node.next(Log.method.fetch)).reply({
-    partitions: [{ batches: [produced.request.batch ?? {}], nextOffset: 2n }],
-  });
-  const traces = (await reader.poll()).map((record) =>
-    record.withSpan(() => trace.getActiveSpan()?.spanContext().traceId),
-  );
-  assert.deepEqual(await Promise.all(traces), [caller.traceId, undefined]);
-  const spans = exporter.getFinishedSpans();
-  assert.deepEqual(
-    spans.map((span) => [span.name, span.parentSpanContext?.spanId]),
-    [
-      ["send t", caller.spanId],
-      ["process t", caller.spanId],
-    ],
-  );
-  assert.equal(produced.request.traceparent, `00-${caller.traceId}-${spans[0]?.spanContext().spanId}-01`);
 });

@@ -26,7 +26,7 @@ import { type ClientOptions, connect } from "../src/index.js";
 import { Condition } from "../src/waiting.js";
 
 // The developer's settings must not reach the tests.
-for (const name of Object.keys(process.env)) if (name.startsWith("FLOTILLA_")) process.env[name] = "";
+for (const name of Object.keys(process.env)) if (/^FLOTILLA_(?!BIN$)/.test(name)) process.env[name] = "";
 
 type Method<I, O> = DescMethod & { input: I; output: O };
 

@@ -98,6 +98,20 @@ test("an invalid record fails alone, and a duplicate by ID does not cover record
   assert.deepEqual([(await known).offset, (await plain).offset], [3n, 9n]);
 });
 
+test("message IDs cause one warning for each topic that is known to ignore them", async (t) => {
+  const { node, client, warnings } = await setUp(t);
+  node.on(produce, (call) => call.reply({}));
+  node.on(Admin.method.getTopic, (call) => {
+    if (call.request.topic === "denied") call.refuse("PERMISSION_DENIED");
+    else call.reply({ config: call.request.topic === "window" ? { dedupWindow: { seconds: 60n } } : {} });
+  });
+  const producer = client.producer();
+  await producer.send("no-ids", "v");
+  for (const topic of ["t", "t", "window", "denied"]) await producer.send(topic, "v", { messageId: "id" });
+  await producer.flush();
+  assert.deepEqual(warnings, ["flotilla: topic t has no dedupWindowMs, so message IDs do not prevent duplicates"]);
+});
+
 test("a batch follows a leader hint, and leaves a replaced leader that does not respond", async (t) => {
   const { node, client } = await setUp(t);
   const other = await FakeNode.start(t);

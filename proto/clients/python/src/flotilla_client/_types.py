@@ -91,7 +91,7 @@ class Record:
         return None if value is None else value.decode(errors="replace")
 
     def process_span(self) -> AbstractContextManager[None]:
-        """Continues the record's OpenTelemetry trace, if any, in a `with` block. A worker does this for its handler."""
+        """Runs a `with` block in a span, in the record's OpenTelemetry context. A worker does this for its handler."""
         return _tracing.process_span(self.topic, self.partition, self.offset, self._group, self.headers)
 
 

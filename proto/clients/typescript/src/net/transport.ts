@@ -22,7 +22,7 @@ import {
   UnavailableError,
 } from "../errors.js";
 import { Cluster } from "../generated/flotilla/v1/cluster_pb.js";
-import { activeContext, inject } from "../tracing.js";
+import { traceHeaders } from "../tracing.js";
 import { deferred, now, onAbort, sharedController } from "../waiting.js";
 import { Addresses, type NodeAddress } from "./addresses.js";
 import { readToken } from "./credentials.js";
@@ -258,8 +258,10 @@ export class Transport {
     if (clusterId) headers.set(CLUSTER_ID, clusterId);
     if (forward) headers.set(FORWARD, "true");
     // Background calls inherit an unrelated context, and a produce request has its context in the message.
-    const { traceparent } = inject(method.parent.name === "Admin" ? activeContext() : undefined);
-    if (traceparent) headers.set("traceparent", traceparent);
+    if (method.parent.name === "Admin") {
+      // gRPC throws on other characters, which a `TraceState` of the application may contain.
+      for (const [name, value] of Object.entries(traceHeaders())) if (/^[ -~]+$/.test(value)) headers.set(name, value);
+    }
     return headers;
   }
 

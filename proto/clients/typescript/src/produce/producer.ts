@@ -14,13 +14,13 @@ import type {
 } from "../options.js";
 import type { Data, Receipt } from "../records.js";
 import type { Session } from "../session.js";
-import { checkUsage } from "../topics.js";
+import { checkDeduplication, checkUsage } from "../topics.js";
 import type { Scope } from "../transactions/scope.js";
 import { Condition, now, sharedController } from "../waiting.js";
 import { Delivery, type Outcome } from "./delivery.js";
 import { Failures } from "./outcomes.js";
 import { checkPartitioner, type Partitioner, partitionFor } from "./partitioner.js";
-import { checkValue, prepare, type Prepared, RECORD_RULES } from "./record.js";
+import { checkValue, dropInjected, prepare, type Prepared, RECORD_RULES } from "./record.js";
 import { BATCH_MAX_RECORDS, DEADLINE_SPREAD_MS, type Entry, Sender, type Shared } from "./sender.js";
 
 const BATCH_MAX_BYTES = 8 << 20;
@@ -67,8 +67,8 @@ export class Producer {
   readonly #pending = new Map<number, Delivery>();
   /** The failures whose promises were ignored. */
   readonly #failures = new Failures();
-  /** The requests for warnings about delivery and expiry times, by topic. */
-  readonly #timeChecks: Map<string, Promise<void>>;
+  /** The requests for warnings, by `times/TOPIC` or `ids/TOPIC`. */
+  readonly #checks: Map<string, Promise<void>>;
   #calls = 0;
   #pendingBytes = 0;
   #warnedAt = -Infinity;
@@ -77,7 +77,7 @@ export class Producer {
   /** @internal Each transaction has its own producer, which inherits the quota and warnings of the previous one. */
   constructor(session: Session, options: ProducerOptions, scope?: Scope, previous?: Producer) {
     check.options(options, PRODUCER_RULES);
-    this.#timeChecks = previous ? previous.#timeChecks : new Map<string, Promise<void>>();
+    this.#checks = previous ? previous.#checks : new Map<string, Promise<void>>();
     this.#session = session;
     this.#partitioner = options.partitioner;
     this.#bufferBytes = options.bufferBytes ?? 32 << 20;
@@ -139,7 +139,7 @@ export class Producer {
   async flush(options: CallOptions = {}): Promise<void> {
     const last = this.#calls;
     await this.#until(() => (this.#pending.keys().next().value ?? Infinity) > last, options);
-    if (this.#timeChecks.size > 0) await Promise.all(this.#timeChecks.values());
+    if (this.#checks.size > 0) await Promise.all(this.#checks.values());
     const error = this.#failures.report();
     this.#unregisterIfIdle();
     if (error) throw error;
@@ -173,9 +173,14 @@ export class Producer {
 
   #checkTimes(topic: string, records: Prepared[]): void {
     const timed = records.find(({ wire }) => wire.deliverAtMs ?? wire.expireAtMs);
-    if (!timed || this.#timeChecks.has(topic)) return;
+    if (!timed || this.#checks.has(`times/${topic}`)) return;
     const seconds = Math.max(0, Math.round((Number(timed.wire.deliverAtMs ?? 0) - Date.now()) / 1000));
-    this.#timeChecks.set(topic, checkUsage(this.#session, topic, { delayMs: 1000 * seconds }));
+    this.#checks.set(`times/${topic}`, checkUsage(this.#session, topic, { delayMs: 1000 * seconds }));
+  }
+
+  #checkIds(topic: string, records: Prepared[]): void {
+    if (!records.some(({ wire }) => wire.messageId) || this.#checks.has(`ids/${topic}`)) return;
+    this.#checks.set(`ids/${topic}`, checkDeduplication(this.#session, topic));
   }
 
   #enqueue(
@@ -187,12 +192,14 @@ export class Producer {
     this.#session.transport.signal.throwIfAborted();
     const size = records.reduce((sum, record) => sum + record.size, 0);
     if (size > BODY_MAX_BYTES) {
+      if (dropInjected(records)) return this.#enqueue(topic, records, placement);
       throw createError(
         "BATCH_TOO_LARGE",
         `the batch has about ${size} bytes and the limit is ${BODY_MAX_BYTES}: split it`,
       );
     }
     this.#checkTimes(topic, records);
+    this.#checkIds(topic, records);
     const delivery = new Delivery(topic);
     const number = ++this.#calls;
     this.#pending.set(number, delivery);

@@ -27,6 +27,8 @@ export interface Prepared {
   /** An upper bound for the encoded size. */
   size: number;
   context?: tracing.Context;
+  /** The index at which each group of injected headers starts. */
+  injected: number[];
 }
 
 export const checkValue = check.nullable(check.bytes);
@@ -64,12 +66,14 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
     );
   }
 
-  const hasOwnContext = headers.some(([name]) => name === "traceparent");
-  const context = hasOwnContext ? tracing.extract(headers) : tracing.activeContext();
-  if (context && !hasOwnContext) {
+  const { parent: context, groups = [] } = tracing.outgoing(headers);
+  const injected = [];
+  for (const group of groups) {
+    const traced = [...headers, ...group.map(([name, text]): Header => [name, Buffer.from(text)])];
     // Tracing must not push a valid record over a limit.
-    const traced = [...headers, ...headersOf({ headers: { ...tracing.inject(context) } })];
-    if (traced.length <= HEADERS_MAX && sizeWith(traced) <= RECORD_MAX_BYTES) headers = traced;
+    if (group.length === 0 || traced.length > HEADERS_MAX || sizeWith(traced) > RECORD_MAX_BYTES) continue;
+    injected.push(headers.length);
+    headers = traced;
   }
 
   const sentAt = Date.now();
@@ -84,7 +88,20 @@ export function prepare(value: Data | null, options: RecordOptions): Prepared {
   });
   const contentBytes = sizeWith(headers);
   const size = contentBytes + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.length;
-  return { wire, timestampMs: options.timestampMs ?? sentAt, contentBytes, size, context };
+  return { wire, timestampMs: options.timestampMs ?? sentAt, contentBytes, size, context, injected };
+}
+
+/** Removes the last group of injected headers from each record. Returns whether there was any. */
+export function dropInjected(records: Prepared[]): boolean {
+  const traced = records.filter(({ injected }) => injected.length > 0);
+  for (const record of traced) {
+    for (const { key, value } of record.wire.headers.splice(record.injected.pop() ?? Infinity)) {
+      const bytes = Buffer.byteLength(key) + value.length;
+      record.contentBytes -= bytes;
+      record.size -= bytes + HEADER_OVERHEAD;
+    }
+  }
+  return traced.length > 0;
 }
 
 export function headersOf({ headers = [], routingKey }: RecordOptions): Header[] {

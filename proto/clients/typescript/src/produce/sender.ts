@@ -16,7 +16,7 @@ import { type Carrier, inSendSpan } from "../tracing.js";
 import type { Scope } from "../transactions/scope.js";
 import { now, sleep } from "../waiting.js";
 import type { Outcome } from "./delivery.js";
-import { type Prepared, RECORD_MAX_BYTES } from "./record.js";
+import { dropInjected, type Prepared, RECORD_MAX_BYTES } from "./record.js";
 
 export const BATCH_MAX_RECORDS = 10_000;
 /** A partition can discard an idle producer's state after five minutes, and would then store a retry again. */
@@ -268,6 +268,7 @@ export class Sender {
   /** Returns the entries that a rejection does not concern, or throws it if it concerns all. */
   #split(entries: Entry[], error: FlotillaError, { recordErrors }: ProduceResponse): Entry[] {
     if (error.reason === "BATCH_TOO_LARGE" && entries.length === 1) {
+      if (!this.#uncertainSince && dropInjected(entries.flatMap(({ records }) => records))) return entries;
       const remedy = `send less at once, or raise maxBatchBytes of topic ${this.target.topic}`;
       throw amend(error, { message: `${error.message}; ${remedy}` });
     }

@@ -48,7 +48,7 @@ class Transport:
         """Sends one attempt."""
         async with self._channel(endpoint) as (channel, metadata):
             if method.startswith(_TRACED):
-                metadata += tuple(_tracing.current().items())
+                metadata += tuple(_tracing.trace_headers().items())
             return response.FromString(await channel.call(method, request.SerializeToString(), timeout, metadata))
 
     async def call_any(self, method: str, request: Message, response: type[M], *, idempotent: bool = True) -> M:

@@ -23,7 +23,9 @@ class Batch:
         self.deadline = deadline
         self.records: list[pb.Record] = []
         self.size = 0
-        self.traces: list[_tracing.Carrier] = []
+        self.traces: list[_tracing.Parent] = []
+        # The records with injected headers, by index.
+        self.injected: dict[int, Prepared] = {}
         self.atomic = False
         self.expected_offset: int | None = None
         # Set under the producer's lock. A sealed batch accepts no records.
@@ -54,6 +56,8 @@ class Batch:
             record.wire.timestamp_delta = record.timestamp - self.timestamp
         if record.trace and len(self.traces) <= _tracing.LINKS_MAX and record.trace not in self.traces:
             self.traces.append(record.trace)
+        if record.injected:
+            self.injected[len(self.records)] = record
         self.records.append(record.wire)
         return len(self.records) - 1
 

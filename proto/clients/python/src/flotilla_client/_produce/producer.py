@@ -17,7 +17,7 @@ from .._types import Data, Duration, NewRecord, Receipt, TopicPartition
 from .batch import RECORDS_MAX, Batch
 from .outcomes import HANDLER_SENDS, PROCESS_FAILURES, Failures
 from .partitioner import hash_function
-from .record import RECORD_MAX, Prepared, prepare
+from .record import RECORD_MAX, Prepared, drop_injected, prepare
 from .sender import Sender, Shared
 
 _SETTINGS_TIMEOUT = 2
@@ -123,6 +123,8 @@ class ProducerCore(Resource):
             raise _check.wrong_type("records", records, "a list of values or NewRecord objects")
         prepared = [prepare(record) for record in records]
         _check.integer("the number of records", len(prepared), 1, RECORDS_MAX)
+        while sum(record.size for record in prepared) > _codec.BODY_MAX and drop_injected(prepared):
+            pass
         size = _check.integer("the batch size in bytes", sum(record.size for record in prepared), 1, _codec.BODY_MAX)
         if expected_offset is not None:
             _check.integer("expected_offset", expected_offset, 0)
@@ -284,7 +286,7 @@ class ProducerCore(Resource):
             if errors:
                 self._note_failures(batch)
             self._unregister_if_idle()
-            batch.records, batch.done = [], True
+            batch.records, batch.injected, batch.done = [], {}, True
             self.session.outcomes.pending.discard(batch)
         batch.finished.notify()
         self._drained.notify()

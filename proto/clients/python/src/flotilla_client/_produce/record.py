@@ -1,7 +1,7 @@
 """Validates a new record and converts it to its message, in the application's thread."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from .. import _check, _clock, _tracing
 from .._errors import InvalidArgumentError
@@ -23,10 +23,10 @@ class Prepared:
     """A valid record.
 
     `content` is the size to which the record limit applies, `size` an upper bound for its encoding, and `trace` its context
-    if that is sampled.
+    if that is sampled. `injected` has the index at which each group of injected headers starts.
     """
 
-    __slots__ = ("content", "hash_key", "size", "timestamp", "trace", "wire")
+    __slots__ = ("content", "hash_key", "injected", "size", "timestamp", "trace", "wire")
 
     def __init__(
         self,
@@ -42,7 +42,8 @@ class Prepared:
         self.wire = wire = pb.Record()
         self.timestamp = now = int(1000 * _clock.time())
         self.hash_key: bytes | None = None
-        self.trace: _tracing.Carrier | None = None
+        self.trace: _tracing.Parent | None = None
+        self.injected: tuple[int, ...] = ()
         self.size = _RECORD_OVERHEAD
         content = 0
         if value is not None:
@@ -63,37 +64,41 @@ class Prepared:
             wire.expire_at_ms = now + math.ceil(1000 * _check.seconds("ttl", ttl, high=_DELAY_MAX))
             if wire.expire_at_ms <= wire.deliver_at_ms:
                 raise _check.invalid("ttl", ttl, f"more than the delay of {delay}, because both start now")
-        context = _tracing.current()
-        if context or headers is not None or routing_key is not None:
-            content += self._add_headers(
-                [] if headers is None else header_pairs(headers), routing_key, context, RECORD_MAX - content
-            )
+        if _tracing.has_context() or headers is not None or routing_key is not None:
+            content += self._add_headers([] if headers is None else header_pairs(headers), routing_key, RECORD_MAX - content)
         if content > _LARGE_RECORD_MAX:
             message = f"the record has {content} bytes, expected at most {_LARGE_RECORD_MAX}; split it, or send a reference"
             raise InvalidArgumentError(message, reason="BATCH_TOO_LARGE")
         self.content = content
         self.size += content
 
-    def _add_headers(
-        self, headers: list[tuple[str, bytes]], routing_key: str | None, context: _tracing.Carrier, room: int
-    ) -> int:
+    def _add_headers(self, headers: list[tuple[str, bytes]], routing_key: str | None, capacity: int) -> int:
         if routing_key is not None:
             headers = [header for header in headers if header[0] != ROUTING_KEY]
             headers.append((ROUTING_KEY, _check.text("routing_key", routing_key).encode()))
         _check.integer("the number of headers", len(headers), 0, _HEADERS_MAX)
-        if "traceparent" in (own := _tracing.from_headers(headers)):
-            context = own
-        elif context:
+        self.trace, groups = _tracing.outgoing(headers)
+        for group in filter(None, groups):
             # Tracing must not push a valid record over a limit.
-            traced = headers + [(name, value.encode()) for name, value in context.items()]
-            if len(traced) <= _HEADERS_MAX and _size(traced) <= room:
+            if len(traced := [*headers, *group]) <= _HEADERS_MAX and _size(traced) <= capacity:
+                self.injected += (len(headers),)
                 headers = traced
-        if context and _tracing.is_sampled(context):
-            self.trace = context
         for name, value in headers:
             self.wire.headers.add(key=name, value=value)
         self.size += _HEADER_OVERHEAD * len(headers)
         return _size(headers)
+
+
+def drop_injected(records: Iterable[Prepared]) -> bool:
+    """Removes the last group of injected headers from each record. Returns whether there was any."""
+    traced = [record for record in records if record.injected]
+    for record in traced:
+        record.injected, start = record.injected[:-1], record.injected[-1]
+        dropped = [(header.key, header.value) for header in record.wire.headers[start:]]
+        del record.wire.headers[start:]
+        record.content -= _size(dropped)
+        record.size -= _size(dropped) + _HEADER_OVERHEAD * len(dropped)
+    return bool(traced)
 
 
 def prepare(record: NewRecord | Data) -> Prepared:

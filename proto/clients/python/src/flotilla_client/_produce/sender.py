@@ -16,6 +16,7 @@ from .._proto.transactions_pb2 import InitProducerRequest, InitProducerResponse,
 from .._session import Session
 from .._types import TopicPartition
 from .batch import Batch
+from .record import drop_injected
 
 # A partition can discard an idle producer's state after five minutes, and would then store a retry again.
 RETRY_WINDOW = 240.0
@@ -105,7 +106,7 @@ class Sender:
             request.batch.schema_id = self._shared.schema_id
         if transaction := self._shared.transaction:
             request.transactional_id, request.batch.transactional = transaction.transactional_id, True
-        if context := _tracing.current():
+        if context := _tracing.trace_headers():
             request.traceparent, request.tracestate = context["traceparent"], context.get("tracestate", "")
         backoff = Backoff(f"produce to {self._target}", batch.deadline - _clock.monotonic())
         # The monotonic clock stops while the system is suspended, so the wall clock also limits the retries.
@@ -192,6 +193,9 @@ class Sender:
         """Returns the records that a rejection does not concern, or raises it if it concerns all."""
         error = status.from_message(response.error)
         if error.reason == "BATCH_TOO_LARGE":
+            is_last_resort = (batch.atomic or len(part) == 1) and not self._uncertain
+            if is_last_resort and drop_injected(batch.injected[index] for index in part if index in batch.injected):
+                return [part]
             error.message += f"; send less at once, or raise max_batch_bytes of topic {self._target.topic}"
         rejected = {part[entry.index]: status.from_message(entry.error) for entry in response.record_errors}
         is_for_ids = rejected and error.reason in ("ALREADY_EXISTS", "INVALID_RECORD") and "subject" not in error.metadata

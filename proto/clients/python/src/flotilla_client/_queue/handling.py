@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from contextlib import nullcontext
 
 from .._modes import Mode, NotAwaitedError
 from .._produce.outcomes import HANDLER_SENDS, HandlerSends
@@ -14,12 +13,10 @@ from .outcomes import Reject, Release, Retry
 
 Handler = Callable[[Job], object]
 
-_NO_SPAN = nullcontext()
-
 
 async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
     try:
-        with job.process_span() if job.headers else _NO_SPAN:
+        with job.process_span():
             try:
                 await _call(mode, handler, job)
             except Release:

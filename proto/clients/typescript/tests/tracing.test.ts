@@ -1,0 +1,165 @@
+// The caller's context travels from every way to write a record to every way to process it, on a real node.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { resolve } from "node:path";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import * as api from "@opentelemetry/api";
+import { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } from "@opentelemetry/core";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { Log } from "../src/codec/batch.js";
+import type { ConsumedRecord } from "../src/index.js";
+import { startServer } from "../src/testing.js";
+import { setUp } from "./fake.js";
+
+const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
+const exporter = new InMemorySpanExporter();
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+
+const TENANT = api.createContextKey("tenant");
+const STANDARD = new CompositePropagator({
+  propagators: [new W3CTraceContextPropagator(), new W3CBaggagePropagator()],
+});
+const CUSTOM: api.TextMapPropagator = {
+  fields: () => ["tenant"],
+  inject: (context, carrier, setter) => setter.set(carrier, "tenant", context.getValue(TENANT) as string),
+  extract: (context, carrier, getter) => context.setValue(TENANT, getter.get(carrier, "tenant")),
+};
+const FAILING = { ...CUSTOM, inject: () => assert.fail(), extract: () => assert.fail() };
+
+const SPAN = {
+  traceId: "a".repeat(32),
+  spanId: "b".repeat(16),
+  traceFlags: 1,
+  traceState: api.createTraceState("v=1"),
+};
+const BAGGAGE = api.propagation.setBaggage(api.ROOT_CONTEXT, api.propagation.createBaggage({ user: { value: "ann" } }));
+const CALLER = api.trace.setSpanContext(BAGGAGE, SPAN).setValue(TENANT, "acme");
+const OTHER = "d".repeat(16);
+const TRACE = ["traceparent", "tracestate"];
+const ALL = [...TRACE, "baggage"];
+const TRACE_BYTES = 79;
+const CONTINUED = { parent: SPAN.spanId, state: "v=1" };
+
+interface Case {
+  context?: api.Context;
+  propagator?: api.TextMapPropagator | null;
+  headers?: Record<string, string>;
+  bytes?: number;
+  limit?: number;
+  added: string[];
+  seen: { parent?: string; state?: string; user?: string; tenant?: string; unsampled?: true };
+}
+
+const filler = (length: number) => Object.fromEntries(Array.from({ length }, (_, index) => [`h${index}`, ""]));
+const CASES: Record<string, Case> = {
+  "whole context": { added: ALL, seen: { ...CONTINUED, user: "ann" } },
+  "no context": { context: api.ROOT_CONTEXT, added: [], seen: {} },
+  "only baggage": { context: BAGGAGE, added: ["baggage"], seen: { user: "ann" } },
+  unsampled: {
+    context: api.trace.setSpanContext(BAGGAGE, { ...SPAN, traceFlags: 0 }),
+    added: ALL,
+    seen: { state: "v=1", user: "ann", unsampled: true },
+  },
+  "no propagator": { propagator: null, added: ALL, seen: { ...CONTINUED, user: "ann" } },
+  "custom propagator": { propagator: CUSTOM, added: [...TRACE, "tenant"], seen: { ...CONTINUED, tenant: "acme" } },
+  "failing propagator": { propagator: FAILING, added: TRACE, seen: CONTINUED },
+  "own baggage": { headers: { baggage: "user=bob" }, added: TRACE, seen: { ...CONTINUED, user: "bob" } },
+  "own traceparent": {
+    headers: { traceparent: `00-${OTHER}${OTHER}-${OTHER}-01` },
+    added: [],
+    seen: { parent: OTHER },
+  },
+  "malformed headers": { headers: { traceparent: "?", baggage: "%=%" }, added: [], seen: {} },
+  "at the header limit": { headers: filler(1000), added: [], seen: {} },
+  "near the header limit": { headers: filler(998), added: TRACE, seen: CONTINUED },
+  "at the size limit": { bytes: 1 << 20, added: [], seen: {} },
+  "near the size limit": { bytes: (1 << 20) - TRACE_BYTES, added: TRACE, seen: CONTINUED },
+  "at the topic's limit": { bytes: 1024, limit: 1024, added: [], seen: {} },
+  "baggage above the topic's limit": {
+    context: api.propagation.setBaggage(
+      CALLER,
+      api.propagation.createBaggage({ id: { value: randomBytes(1500).toString("hex") } }),
+    ),
+    limit: 1024,
+    added: TRACE,
+    seen: CONTINUED,
+  },
+};
+
+function observe(record: ConsumedRecord) {
+  const span = api.trace.getActiveSpan() as api.Span & { name: string; parentSpanContext?: api.SpanContext };
+  const seen = {
+    parent: span.parentSpanContext?.spanId,
+    state: span.spanContext().traceState?.serialize(),
+    user: api.propagation.getActiveBaggage()?.getEntry("user")?.value,
+    tenant: api.context.active().getValue(TENANT),
+    unsampled: span.name !== `process ${record.topic}`,
+  };
+  return [record.headers.map(([name]) => name), Object.fromEntries(Object.entries(seen).filter(([, value]) => value))];
+}
+
+test("the context arrives", { skip }, async (t) => {
+  const server = await startServer({ program: resolve(process.env.FLOTILLA_BIN ?? "", "plain/flotilla-server") });
+  t.after(() => server.stop());
+  const client = await server.connect();
+  await client.createTopic("t", { partitions: 1 });
+  const transactional = await client.transactionalProducer("id");
+  const reader = await client.reader("t");
+  const consumer = await client.consumer("t", { group: "consumer" });
+  const receiver = client.receiver("t", { group: "receiver" });
+  const inSpans = (records: ConsumedRecord[]) => Promise.all(records.map((one) => one.withSpan(() => observe(one))));
+  const ways: Record<string, () => Promise<unknown[]>> = {
+    reader: async () => inSpans(await reader.poll()),
+    consumer: async () => inSpans(await consumer.poll()),
+    async receiver() {
+      const jobs = await receiver.receive();
+      await Promise.all(jobs.map((job) => job.ack()));
+      return inSpans(jobs);
+    },
+    async worker() {
+      const results: unknown[] = [];
+      await client.work("t", { group: "worker", untilEmpty: true, handler: (job) => void results.push(observe(job)) });
+      return results;
+    },
+  };
+
+  for (const [name, row] of Object.entries(CASES)) {
+    const { context = CALLER, propagator = STANDARD, headers = {}, bytes = 1, limit = 1 << 20, added, seen } = row;
+    await t.test(name, async () => {
+      api.propagation.disable();
+      if (propagator) api.propagation.setGlobalPropagator(propagator);
+      await client.updateTopic("t", { maxBatchBytes: limit });
+      const value = randomBytes(bytes);
+      const transaction = await transactional.begin();
+      await api.context.with(context, async () => {
+        for (const writer of [client.producer(), transaction]) {
+          await writer.send("t", value, { headers });
+          await writer.sendBatch("t", [{ value, headers }], { partition: 0 });
+        }
+      });
+      await transaction.commit();
+      const expected = Array<unknown>(4).fill([[...Object.keys(headers), ...added], seen]);
+      for (const [way, next] of Object.entries(ways)) {
+        const results = [];
+        while (results.length < expected.length) results.push(...(await next()));
+        assert.deepEqual({ way, results }, { way, results: expected });
+      }
+    });
+  }
+});
+
+test("a request carries the send span", async (t) => {
+  const { node, client } = await setUp(t);
+  const sent = api.context.with(CALLER, () => client.producer().send("orders", "v"));
+  const produced = await node.next(Log.method.produce);
+  produced.reply({});
+  await sent;
+  const find = () => exporter.getFinishedSpans().find(({ name }) => name === "send orders");
+  while (!find()) await setImmediate();
+  const span = find();
+  assert.equal(span?.parentSpanContext?.spanId, SPAN.spanId);
+  assert.equal(produced.request.traceparent, `00-${SPAN.traceId}-${span.spanContext().spanId}-01`);
+  assert.equal(produced.request.tracestate, "v=1");
+});
