@@ -104,7 +104,7 @@ class Cluster:
     def create_topic(self, partitions: int) -> str:
         topic = f"load-{next(self.topic_numbers)}"
         self.flotilla("topic", "create", topic, "--partitions", partitions, "--replication-factor", len(NODES))
-        wait_until(lambda: all(self._leader_ids(topic)), f"the leaders of {topic}")
+        wait_until(lambda: all(self.leader_ids(topic)), f"the leaders of {topic}")
         return topic
 
     @contextmanager
@@ -114,8 +114,11 @@ class Cluster:
         yield topic
         output_of(self._command("topic", "delete", topic, "--yes"))
 
+    def leader_ids(self, topic: str) -> list[int]:
+        return [state["leader_node_id"] for state in self.flotilla("topic", "describe", topic, "--partitions")]
+
     def load(self, topic: str, producers: int, placement: Placement) -> tools.Load:
-        leaders = [f"{self.addresses[node_id - 1]}/{topic}" for node_id in self._leader_ids(topic)]
+        leaders = [f"{self.addresses[node_id - 1]}/{topic}" for node_id in self.leader_ids(topic)]
         return tools.Load(self.run, "flotilla", producers, leaders, placement)
 
     def metric(self, name: str, label: str = "") -> float:
@@ -156,6 +159,3 @@ class Cluster:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read().decode()
-
-    def _leader_ids(self, topic: str) -> list[int]:
-        return [state["leader_node_id"] for state in self.flotilla("topic", "describe", topic, "--partitions")]

@@ -99,6 +99,11 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
+def bytes_read(pids: Iterable[int]) -> int:
+    """The sum of `rchar`, which includes reads from the page cache."""
+    return sum(int(Path(f"/proc/{pid}/io").read_text().split()[1]) for pid in pids)
+
+
 def thread_nanoseconds(pids: Iterable[int]) -> Counter[str]:
     """The CPU time of the running threads, by name."""
     used: Counter[str] = Counter()
