@@ -36,8 +36,8 @@ from wire import MIB, wait
 
 MEMORY_BYTES = 1024 * MIB
 READERS = int(os.environ.get("FLOTILLA_TEST_READERS", "1000"))
-# Longer than a read waits for memory.
-STALL_SECONDS = float(os.environ.get("FLOTILLA_TEST_SECONDS", "5"))
+# Longer than a stalled client may keep its memory.
+STALL_SECONDS = float(os.environ.get("FLOTILLA_TEST_SECONDS", "12"))
 WRITE_TIMEOUT_SECONDS = 10
 TIMEOUT_SECONDS = 40
 WAIT_MS = 30_000

@@ -63,6 +63,7 @@ mod seeds;
 mod selection;
 mod settings;
 mod streams;
+mod subscribers;
 mod trace;
 mod transactors;
 mod workers;

@@ -127,6 +127,7 @@ impl Member {
             number: 0,
             start_at_end: false,
             filter: None,
+            unacknowledged: None,
         };
         let asked = self.caller.ask_any(|broker| async move {
             broker.heartbeat(&context(), beat).await.map_err(|error| error.describe())

@@ -24,6 +24,8 @@ pub const WITH_LINKS: u64 = WITH_SETTINGS + WITH_WORKERS;
 pub const WITH_ARCHIVE: u64 = WITH_LINKS + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::archive::damage`].
 pub const WITH_DAMAGED_ARCHIVE: u64 = WITH_ARCHIVE + WITH_WORKERS;
+/// Added to a seed, it adds the clients of [`crate::subscribers`].
+pub const WITH_SUBSCRIBERS: u64 = WITH_DAMAGED_ARCHIVE + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -137,6 +139,9 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_SUBSCRIBERS {
+            return Self { retention_bytes: None, transactors: 0, members: 0, readers: 1, ..params };
+        }
         if seed >= WITH_ARCHIVE {
             return params.with_archive();
         }

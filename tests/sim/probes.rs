@@ -81,6 +81,7 @@ async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<
         max_bytes: 1,
     };
     let request = fetch::Request {
+        max_records: None,
         partitions: vec![partition],
         min_bytes: 1,
         max_bytes: 1,

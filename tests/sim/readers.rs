@@ -137,6 +137,7 @@ pub async fn fetch_matching(
                 max_bytes: 0,
             };
             let request = Request {
+                max_records: None,
                 partitions: vec![wanted],
                 min_bytes: 1,
                 max_bytes: 0,

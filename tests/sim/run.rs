@@ -7,6 +7,7 @@ use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
 use crate::params::{
     Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_LINKS, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS,
+    WITH_SUBSCRIBERS,
 };
 use crate::probes::Probe;
 use crate::producers::Producer;
@@ -47,17 +48,12 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     }
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
-    if seed >= WITH_ARCHIVE {
-        return Box::pin(crate::archive::run(params, is_traced)).await;
-    }
-    if seed >= WITH_LINKS {
-        return Box::pin(crate::links::run(params, is_traced)).await;
-    }
-    if seed >= WITH_SETTINGS {
-        return Box::pin(crate::settings::run(params, is_traced)).await;
-    }
-    if seed >= WITH_COMPACTION {
-        return Box::pin(crate::compaction::run(params, is_traced)).await;
+    match seed {
+        WITH_ARCHIVE..WITH_SUBSCRIBERS => return Box::pin(crate::archive::run(params, is_traced)).await,
+        WITH_LINKS..WITH_ARCHIVE => return Box::pin(crate::links::run(params, is_traced)).await,
+        WITH_SETTINGS..WITH_LINKS => return Box::pin(crate::settings::run(params, is_traced)).await,
+        WITH_COMPACTION..WITH_SETTINGS => return Box::pin(crate::compaction::run(params, is_traced)).await,
+        _ => {}
     }
     let trace = Arc::new(Trace::new(is_traced));
     let record = Arc::new(Record::new(trace.clone()));
@@ -83,6 +79,13 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     clients.start_workers(&cluster, &queue, &log, &deliveries);
     if params.processors > 0 {
         clients.start_processors(&cluster, &pipeline);
+    }
+    if seed >= WITH_SUBSCRIBERS {
+        clients.members.spawn(crate::subscribers::run(
+            cluster.clone(),
+            log.clone(),
+            clients.stop_working.subscribe(),
+        ));
     }
     if params.has_kafka {
         clients.start_kafka(&cluster, &pipeline, &transacted);

@@ -2,7 +2,7 @@
 
 use crate::params::{
     WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES,
-    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_WORKERS,
+    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
 };
 use crate::selection::Selection;
 use crate::trace;
@@ -87,6 +87,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_LINKS,
         WITH_ARCHIVE,
         WITH_DAMAGED_ARCHIVE,
+        WITH_SUBSCRIBERS,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

@@ -2,7 +2,7 @@
 
 use crate::params::{
     WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES,
-    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_WORKERS,
+    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
 };
 use crate::{archive, compaction, rounds, settings};
 
@@ -11,7 +11,8 @@ const REGRESSIONS: [u64; 7] =
     [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211, 100_000_000_026];
 
 /// Each family of seeds: its base, the number of its seeds in [`Selection::all`], and how many of those run twice.
-const FAMILIES: [(u64, u64, u64); 11] = [
+const FAMILIES: [(u64, u64, u64); 12] = [
+    (WITH_SUBSCRIBERS, 6, 1),
     (WITH_DAMAGED_ARCHIVE, 4, 1),
     (WITH_ARCHIVE, 4, 1),
     (WITH_COMPACTION, 5, 1),

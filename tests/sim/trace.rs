@@ -174,6 +174,7 @@ const SOMETIMES: &[&str] = &[
     "a replication factor was set",
     "a shard was unavailable until its store returned",
     "a sync failed",
+    "a subscriber reconnected with work in flight",
     "a transaction was aborted by its producer",
     "a transaction was fenced or timed out",
     "a transaction's end was asked twice",

@@ -109,7 +109,8 @@ pub struct Broker {
     pub(crate) archiver: Arc<Archiver>,
     pub(crate) gateway: Arc<Gateway>,
     monitor: Monitor,
-    browser: Browser,
+    browser: Arc<Browser>,
+    known_groups: api::KnownGroups,
     writer: Arc<Writer>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -173,6 +174,7 @@ impl Broker {
             tasks.spawn_on(broker.archiver.clone().run(), on);
             tasks.spawn_on(broker.scheduler.clone().run(), on);
             tasks.spawn_on(broker.shares.clone().run_expiry(), on);
+            tasks.spawn_on(broker.reader.clone().run_cache_expiry(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();
@@ -224,10 +226,17 @@ impl Broker {
         };
         let is_alone = transport.peers().iter().all(|node| *node == info.id);
         let cluster_clock = Arc::new(ClusterClock::new(clock, config.max_clock_skew, is_alone));
-        let peers =
-            Peers::new(info.id, forward, cluster_clock.clone(), config.forward_timeout, metrics.clone());
+        let peers = Peers::new(
+            info.id,
+            forward,
+            cluster_clock.clone(),
+            config.forward_timeout,
+            metrics.clone(),
+            serving.as_ref().ok().map(|serving| serving.host.clone()),
+        );
         let core = Arc::new(Core {
             admission: Admission::new(&config, metrics.clone()),
+            memory: crate::memory::ReadMemory::new(config.read_bytes.get(), metrics.clone()),
             disk: Disk::new(config.disk.clone(), metrics.clone()),
             traffic: TrafficRecorder::new(metrics.clone(), cluster_clock.monotonic()),
             tracer: observer.tracer(),
@@ -282,7 +291,15 @@ impl Broker {
             groups: groups.clone(),
             local: observer.transactions.clone(),
         });
+        let backlogs = Arc::new(BacklogLimiter::new(groups.clone()));
+        let writer = Arc::new(Writer {
+            core: core.clone(),
+            transactions: transactions.clone(),
+            backlogs,
+            schemas: schemas.cache.clone(),
+        });
         let queues = Arc::new(QueueManager {
+            writer: writer.clone(),
             core: core.clone(),
             reader: reader.clone(),
             admin: admin.clone(),
@@ -291,21 +308,15 @@ impl Broker {
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
-        let backlogs = Arc::new(BacklogLimiter::new(groups.clone()));
-        let writer = Arc::new(Writer {
-            core: core.clone(),
-            transactions: transactions.clone(),
-            backlogs,
-            schemas: schemas.cache.clone(),
-        });
         let chunks = Arc::new(ChunkReplicator::new(core.clone()));
         let compactor = Arc::new(Compactor::new(core.clone(), reader.clone(), chunks.clone()));
         let archiver = Arc::new(Archiver::new(reader.clone(), membership.clone()));
         let repairer = Arc::new(Repairer::new(core.clone()));
-        let browser = Browser::new(reader.clone(), schemas.cache.clone());
+        let browser = Arc::new(Browser::new(reader.clone(), schemas.cache.clone()));
         let gateway = Arc::new(Gateway::new(writer.clone(), reader.clone(), queues.clone()));
         let shares = Arc::new(ShareGroups::new(queues.clone()));
-        let scheduler = Arc::new(Scheduler { core: core.clone(), gateway: gateway.clone() });
+        let scheduler =
+            Arc::new(Scheduler { core: core.clone(), gateway: gateway.clone(), browser: browser.clone() });
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
         Self {
             core,
@@ -326,6 +337,7 @@ impl Broker {
             gateway,
             monitor,
             browser,
+            known_groups: api::KnownGroups::default(),
             writer,
             tasks: Mutex::default(),
         }

@@ -49,6 +49,8 @@ pub struct Config {
     pub check_inline_bytes: ByteSize,
     /// Recent batches kept in memory for readers near the end, whole node. Default 128MiB.
     pub tail_bytes: ByteSize,
+    /// The memory of all readers: batches from disk, decoded batches and unsent responses. Default 512MiB.
+    pub read_bytes: ByteSize,
     /// Most bytes of one fetch answer, however many are asked for. Default 8MiB. The first batch is returned even if it is
     /// larger. A request without a number gets at most 3MiB.
     pub fetch_max_bytes: ByteSize,
@@ -257,6 +259,7 @@ impl Default for Config {
             produce_timeout_max: Duration::from_secs(120),
             check_inline_bytes: ByteSize(64 << 10),
             tail_bytes: ByteSize(128 << 20),
+            read_bytes: ByteSize(512 << 20),
             fetch_max_bytes: ByteSize(8 << 20),
             fetch_partition_bytes: ByteSize(1 << 20),
             fetch_wait_max: Duration::from_secs(30),
@@ -361,6 +364,7 @@ impl Config {
         let sizes = [
             ("produce_in_flight_bytes", self.produce_in_flight_bytes.0, 1 << 40),
             ("produce_in_flight_shard_bytes", self.produce_in_flight_shard_bytes.0, 1 << 40),
+            ("read_bytes", self.read_bytes.0, 1 << 40),
             ("fetch_max_bytes", self.fetch_max_bytes.0, 64 << 20),
         ];
         for (key, value, most) in sizes {

@@ -23,7 +23,12 @@ pub struct Context {
     pub trace: Option<Arc<Traced>>,
     /// Whether this node forwards the caller's requests to partition leaders, instead of redirecting the caller.
     pub forwarding: bool,
+    /// The rest of its trace context, such as `tracestate` and `baggage`. Set only for calls that store plain records.
+    pub propagated: Option<Arc<[TraceHeader]>>,
 }
+
+/// A header that carries trace context, and its value.
+pub type TraceHeader = (&'static str, String);
 
 /// A token that a caller has shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,12 +138,20 @@ impl Context {
             carried: None,
             trace: None,
             forwarding: false,
+            propagated: None,
         }
     }
 
     /// For results that no ACL may filter.
     pub(crate) fn administrator() -> Self {
         Self { principal: Principal::Administrator, ..Self::internal() }
+    }
+
+    /// The headers that pass the caller's trace context on to a record, the most important first.
+    pub(crate) fn trace_headers(&self) -> Vec<TraceHeader> {
+        let parent = self.trace.as_ref().map(|call| call.context()).or(self.carried);
+        let parent = parent.map(|parent| (flotilla_types::trace::TRACEPARENT, parent.to_string()));
+        parent.into_iter().chain(self.propagated.iter().flat_map(|headers| headers.iter().cloned())).collect()
     }
 
     /// What is left until the deadline, at most `limit`.

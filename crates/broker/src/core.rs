@@ -66,6 +66,10 @@ use std::sync::atomic::AtomicBool;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
+/// The internal group that tracks a dead-letter topic. It has no workers: its unsettled records are the dead letters
+/// that have not been replayed or purged.
+pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
+
 /// This node, and the cluster it was configured for.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
@@ -104,6 +108,7 @@ pub(crate) struct Core {
     pub(crate) traffic: TrafficRecorder,
     pub(crate) tracer: Tracer,
     pub(crate) admission: Admission,
+    pub(crate) memory: crate::memory::ReadMemory,
     pub(crate) pool: Pool,
     pub(crate) disk: Disk,
     pub(crate) notices: Arc<Notices>,

@@ -4,9 +4,11 @@
 //! waited for, so `min_bytes` costs nothing twice.
 
 mod ahead;
+mod cache;
 pub(crate) mod chunks;
 mod committed;
 mod convert;
+pub(crate) mod decoded;
 mod deliveries;
 mod dense;
 pub(crate) mod divergence;
@@ -16,15 +18,18 @@ pub(crate) mod kafka;
 pub mod kafka_offsets;
 mod lookup;
 pub mod offsets;
+mod pages;
 mod raft_log;
 pub(crate) mod range;
 mod read;
+mod records;
 mod remote;
 mod request;
 mod source;
 pub mod tail;
 mod times;
 mod timestamps;
+mod turns;
 
 pub use error::Error;
 pub use request::{FetchPartition, FetchedPartition, Isolation, Request};
@@ -37,6 +42,7 @@ pub(crate) use raft_log::index_row_from;
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::core::Core;
+use crate::memory::IfFull;
 use crate::telemetry::exemplar::Exemplar;
 use crate::telemetry::metrics;
 use filter::Scan;
@@ -44,8 +50,10 @@ use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{BatchFormat, Monotonic, Offset, Term, limits};
 use futures::future::{join_all, select_all};
-use read::Page;
-use source::{BatchSource, ReadRequest};
+use pages::Limits;
+use parking_lot::Mutex;
+use source::BatchSource;
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +94,8 @@ struct Reading {
     is_downloading: bool,
     /// The format that the client reads.
     format: BatchFormat,
+    /// For each batch that was cut from the middle of a stored one, the base offset of that.
+    stored_offsets: BTreeMap<Offset, Offset>,
 }
 
 /// Where what was read was.
@@ -113,6 +123,8 @@ pub(crate) struct Reader {
     pub ahead: Arc<Ahead>,
     source: Arc<dyn BatchSource>,
     remote: Arc<remote::Downloads>,
+    cache: Mutex<cache::Cache>,
+    turns: Mutex<turns::Turns>,
 }
 
 impl Deref for Reader {
@@ -127,10 +139,12 @@ impl Reader {
     pub fn new(core: Arc<Core>, tail: Arc<Tail>, deliveries: Arc<Deliveries>) -> Self {
         Self {
             remote: remote::Downloads::new(core.config.archive.cache_bytes.0),
+            ahead: Arc::new(Ahead::new(core.memory.clone())),
+            cache: Mutex::new(cache::Cache::new(core.memory.clone())),
+            turns: Mutex::default(),
             core,
             tail,
             deliveries,
-            ahead: Arc::default(),
             source: Arc::new(raft_log::RaftLog),
         }
     }
@@ -154,7 +168,7 @@ impl Reader {
         let begun = self.clock.monotonic();
         let wait = wait.saturating_sub(begun.since(came));
         let asked = if request.max_bytes == 0 { default_max_bytes(&request) } else { request.max_bytes };
-        let max_bytes = asked.min(self.config.fetch_max_bytes.get());
+        let max_bytes = asked.min(self.config.fetch_max_bytes.get()).min(self.memory.response_limit());
         let (mut answers, mut readings) = self.begin_all(&request, format).await;
         if !pause.is_zero() {
             // A caller so far ahead of its quota hears where the partitions are, and comes again.
@@ -162,10 +176,12 @@ impl Reader {
             return answers;
         }
         let mut bytes = 0;
-        // Reading starts at a random partition, so that those with a backlog cannot fill every response.
-        let count = answers.len();
-        let first = if count > 1 { self.random.below(count as u64) as usize } else { 0 };
-        let mut scan = request.filter.clone().map(Scan::new);
+        let (count, first) = (answers.len(), self.first_partition(&request, &readings));
+        let mut limits = Limits {
+            scan: request.filter.clone().map(Scan::new),
+            records: request.max_records,
+            if_full: IfFull::Wait,
+        };
         let mut waited = false;
         let mut waited_for = Duration::ZERO;
         loop {
@@ -180,7 +196,7 @@ impl Reader {
                     continue;
                 }
                 let room = max_bytes.saturating_sub(bytes);
-                match self.read_on(reading, answer, &request, &mut scan, room, bytes == 0).await {
+                match self.read_on(reading, answer, &request, &mut limits, room, bytes == 0).await {
                     Ok(read) => bytes += read,
                     Err(error) => {
                         answer.error = Some(error.describe());
@@ -195,13 +211,9 @@ impl Reader {
             let wait =
                 if is_downloading { wait.max(context.remaining(begun, remote::DOWNLOAD_WAIT)) } else { wait };
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
-            let is_enough = bytes >= request.min_bytes.max(1) || (bytes > 0 && is_full(&answers, &readings));
-            if failed
-                || draining
-                || is_enough
-                || scan.as_ref().is_some_and(Scan::is_exhausted)
-                || left.is_zero()
-            {
+            let is_enough = bytes >= request.min_bytes.max(1)
+                || (bytes > 0 && (is_full(&answers, &readings) || self.memory.is_starved()));
+            if failed || draining || is_enough || limits.is_scan_exhausted() || left.is_zero() {
                 break;
             }
             if !waited {
@@ -213,6 +225,7 @@ impl Reader {
                 biased;
                 () = self.wait_for_news(&mut readings, left) => {}
                 () = self.remote.wait(downloads), if is_downloading => {}
+                () = self.memory.await_starvation(), if bytes > 0 => {}
             }
             waited_for += self.clock.monotonic().since(before);
         }
@@ -224,6 +237,7 @@ impl Reader {
                 answer.error = Some(Error::Downloading { at: asked.offset }.describe());
             }
         }
+        self.record_turns(&request, &answers, &readings);
         let took = self.clock.monotonic().since(begun);
         let exemplar = context.trace.as_ref().map(|call| self.exemplar(call.context().trace));
         self.note_fetch(&answers, bytes, exemplar);
@@ -234,6 +248,22 @@ impl Reader {
         self.metrics.fetch_stage("total", took, exemplar);
         self.tell_fetch(context, (&request, &answers[..], &readings[..]), bytes, (begun, waited_for));
         answers
+    }
+
+    fn first_partition(&self, request: &Request, readings: &[Option<Reading>]) -> usize {
+        let positions = readings.iter().zip(&request.partitions).enumerate();
+        let positions = positions
+            .filter_map(|(index, (reading, of))| Some((index, (reading.as_ref()?.shard.id(), of.offset))));
+        if readings.len() > 1 { self.turns.lock().take_first(positions) } else { 0 }
+    }
+
+    fn record_turns(&self, request: &Request, results: &[FetchedPartition], readings: &[Option<Reading>]) {
+        let Some(mut turns) = (readings.len() > 1).then(|| self.turns.lock()) else { return };
+        for ((of, result), reading) in request.partitions.iter().zip(results).zip(readings) {
+            if let Some(reading) = reading.as_ref().filter(|reading| of.offset < reading.bound) {
+                turns.record((reading.shard.id(), of.offset), result.next_offset == of.offset);
+            }
+        }
     }
 
     pub async fn validate_fetch(
@@ -278,7 +308,7 @@ impl Reader {
         }
         for ((asked, answer), reading) in request.partitions.iter().zip(answers).zip(readings) {
             if let Some(reading) = reading {
-                self.tell_deliveries(asked, answer, reading.shard.id());
+                self.tell_deliveries(asked, answer, reading);
             }
         }
         if let Some(call) = &context.trace {
@@ -355,6 +385,7 @@ impl Reader {
             is_skipping: false,
             is_downloading: false,
             format,
+            stored_offsets: BTreeMap::new(),
         }))
     }
 
@@ -374,132 +405,6 @@ impl Reader {
         let epoch = Some(answer.leader_epoch);
         self.fence(&routes, (&asked.topic, asked.partition), &located.leadership, epoch)?;
         Ok(())
-    }
-
-    /// Adds what there is from `next_offset` on.
-    async fn read_on(
-        &self,
-        reading: &mut Reading,
-        answer: &mut FetchedPartition,
-        request: &Request,
-        scan: &mut Option<Scan>,
-        room: usize,
-        one_fits: bool,
-    ) -> Result<usize, Error> {
-        let now = *reading.progress.borrow_and_update();
-        answer.see(&now);
-        let bound = bound(request.isolation, &now);
-        (reading.bound, reading.is_downloading) = (bound, false);
-        if answer.next_offset < now.log_start {
-            if !answer.batches.is_empty() {
-                return Ok(0); // what was read before the trim is handed out first
-            }
-            return Err(out_of_range(answer.next_offset, &now));
-        }
-        let room = room.min(reading.max_bytes.saturating_sub(reading.bytes));
-        let mut read = 0;
-        for round in 0..committed::ROUNDS_MAX {
-            let (room, one_fits) = (room.saturating_sub(read), one_fits && read == 0);
-            if answer.next_offset >= bound || (room == 0 && !one_fits) {
-                return Ok(read);
-            }
-            if scan.as_ref().is_some_and(Scan::is_exhausted) {
-                reading.is_skipping = true;
-                return Ok(read);
-            }
-            let range =
-                ReadRequest { shard: reading.shard.id(), from: answer.next_offset, bound, room, one_fits };
-            let to_read = match scan {
-                Some(_) if round > 0 => ReadRequest { room: filter::PAGE_BYTES, one_fits: true, ..range },
-                _ => range,
-            };
-            let mut page = match self.read_visible(reading, to_read, request.isolation).await {
-                Err(Error::Downloading { .. }) => {
-                    reading.is_downloading = true;
-                    return Ok(read);
-                }
-                page => page?,
-            };
-            let unfiltered_end = page.end;
-            if page.sealed_end > range.from && chunks::compacted_end(&reading.shard) > range.from {
-                // A pass may have started since `now`, and used later records.
-                answer.see(&reading.progress.borrow());
-                answer.compacted = true;
-            }
-            if let Some(scan) = scan {
-                let (filtered, scanned_bytes) = self.filter_page(page, range, scan).await?;
-                page = filtered;
-                answer.scanned_bytes += scanned_bytes;
-            }
-            if page.has_gaps && request.sparse {
-                answer.sparse = true;
-            } else if page.has_gaps {
-                page = self.make_dense(page, range, request, answer).await?;
-            }
-            if page.end <= answer.next_offset {
-                return Ok(read);
-            }
-            answer.next_offset = page.end;
-            let added: usize = page.batches.iter().map(FetchedBatch::weight).sum();
-            read += added;
-            reading.bytes += added;
-            answer.batches.extend(page.batches);
-            if scan.is_none() && page.end == bound && page.sealed_end >= bound {
-                // The client is notified of a gap at the end without waiting for the next record.
-                return Ok(read.max(1));
-            }
-            // A filtered fetch continues while another page with as many matches would fit.
-            let has_room = scan.is_some() && page.has_gaps && page.end == unfiltered_end && 2 * added <= room;
-            if added > 0 && !has_room {
-                return Ok(read);
-            }
-        }
-        // A long range without visible records: respond now, so that the client's position advances.
-        reading.is_skipping = true;
-        Ok(read.max(1))
-    }
-
-    /// Reads a page in the client's format, without the batches that the isolation level hides.
-    async fn read_visible(
-        &self,
-        reading: &mut Reading,
-        range: ReadRequest,
-        isolation: Isolation,
-    ) -> Result<Page, Error> {
-        let page = self.read_isolated(&reading.shard, range, isolation).await?;
-        reading.sources = (reading.sources.0 | page.sources.0, reading.sources.1 | page.sources.1);
-        if page.has_gaps {
-            let now = *reading.progress.borrow();
-            // The gap may come from a trim during the read, which a fetch must not skip.
-            if range.from < now.log_start {
-                return Err(out_of_range(range.from, &now));
-            }
-        }
-        self.convert(page, range, reading.format).await
-    }
-
-    /// Converts a page with gaps for a client that does not set `sparse`. See [`dense`].
-    async fn make_dense(
-        &self,
-        page: Page,
-        range: ReadRequest,
-        request: &Request,
-        response: &FetchedPartition,
-    ) -> Result<Page, Error> {
-        let split = self.pool.run(move || dense::split(page, range)).await;
-        let mut page = split.map_err(|full| Error::Overloaded(full.0))??;
-        // Clients discard the batches of a response with an error, so those before the gap are returned first.
-        // A client that sends a filter expects gaps.
-        if request.isolation == Isolation::ReadUncommitted
-            && request.filter.is_none()
-            && let Some(gap) = dense::truncate_at_gap(&mut page, range.from)
-            && page.batches.is_empty()
-            && response.batches.is_empty()
-        {
-            let (topic, partition) = (response.topic.clone(), response.partition);
-            return Err(Error::GapUnsupported { topic, partition, at: gap.start, next: gap.end });
-        }
-        Ok(page)
     }
 
     /// Until any partition's watermark or leader moves, the node drains, or `left` has passed.

@@ -24,6 +24,7 @@ pub(crate) use wire::{Message, Wire};
 use crate::context::current;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
+use flotilla_raft::Host;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{Clock, LogIndex, Monotonic, NodeId};
 use futures::FutureExt;
@@ -94,6 +95,8 @@ pub(crate) struct Peers {
     /// Timeout of a request that is not a long poll.
     pub timeout: Duration,
     metrics: Metrics,
+    /// `None` on a quarantined node.
+    host: Option<Arc<Host>>,
     /// When each node last responded to each request with [`Error::Unsupported`].
     rejections: Mutex<BTreeMap<(NodeId, wire::Name<'static>), Monotonic>>,
 }
@@ -105,8 +108,14 @@ impl Peers {
         clock: Arc<dyn Clock>,
         timeout: Duration,
         metrics: Metrics,
+        host: Option<Arc<Host>>,
     ) -> Self {
-        Self { node, forward, clock, timeout, metrics, rejections: Mutex::default() }
+        Self { node, forward, clock, timeout, metrics, host, rejections: Mutex::default() }
+    }
+
+    /// Whether all nodes read byte fields from the payload of a message.
+    fn sends_raw(&self) -> bool {
+        self.host.as_ref().is_some_and(|host| host.level() >= flotilla_types::FeatureLevel::V0_3)
     }
 
     /// The reasons of those nodes that run but stay out of consensus.
@@ -146,7 +155,7 @@ impl Peers {
         timeout: Duration,
         time_left: Duration,
     ) -> impl Future<Output = Result<R::Response, PeerError>> + use<'a, R> {
-        let sent = self.transmit(node, wire::encode_request(request, time_left), timeout);
+        let sent = self.transmit(node, wire::encode_request(request, time_left, self.sends_raw()), timeout);
         sent.map(move |response| self.decode::<R>(node, response))
     }
 

@@ -60,6 +60,8 @@ pub(crate) struct Gateway {
     forwarded_bytes: Arc<Semaphore>,
     identities: send::Identities,
     streams: Arc<receive::Streams>,
+    /// When a subscription last noticed that readers lack memory.
+    pub starved_at: parking_lot::Mutex<Option<flotilla_types::Monotonic>>,
 }
 
 impl ControlComponent for Gateway {
@@ -72,8 +74,8 @@ impl Gateway {
     pub fn new(writer: Arc<Writer>, reader: Arc<Reader>, queues: Arc<QueueManager>) -> Self {
         let core = Arc::clone(&writer.core);
         let forwarded_bytes = Arc::new(Semaphore::new(produce::forwarding_budget(&core.config)));
-        let (identities, streams) = Default::default();
-        Self { core, writer, reader, queues, forwarded_bytes, identities, streams }
+        let (identities, streams, starved_at) = Default::default();
+        Self { core, writer, reader, queues, forwarded_bytes, identities, streams, starved_at }
     }
 
     /// Catches up with the controller before it reports an unknown topic, which another node may have just created.
@@ -87,7 +89,9 @@ impl Gateway {
     fn leader_of(&self, (topic, partition): &Partition) -> Result<NodeId, Failure> {
         let routes = self.core.serving_routes().map_err(|error| error.describe())?;
         let (_, route) = routes.find(topic, *partition, None).map_err(|error| error.describe())?;
-        let leader = self.core.who_leads(route).filter(|node| self.core.is_online(*node));
+        let leader = self.core.who_leads(route).filter(|node| {
+            self.core.is_online(*node) && (self.core.is_alive(*node) || !self.core.is_isolated())
+        });
         leader.ok_or_else(|| unavailable(format!("partition {topic}/{partition} has no reachable leader")))
     }
 

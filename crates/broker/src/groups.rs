@@ -44,7 +44,8 @@ pub use explain::cause;
 pub use request::{
     Assigned, Assignment, CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, FilterRequest, Finding,
     Group, GroupPage, GroupState, Heartbeat, HeartbeatAnswer, Holder, Leave, ListGroups, Member, MemberState,
-    Move, OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, UpdateGroup,
+    Move, OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, Unacknowledged,
+    UpdateGroup,
 };
 
 pub(crate) use error::instead;

@@ -35,6 +35,7 @@ pub mod gateway;
 pub mod groups;
 pub mod health;
 pub mod membership;
+pub mod memory;
 pub mod monitor;
 pub mod produce;
 pub mod queue;

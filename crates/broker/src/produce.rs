@@ -6,6 +6,8 @@
 
 pub(crate) mod backlog_limit;
 mod check;
+mod copy;
+pub(crate) mod dedup;
 mod error;
 mod in_sync;
 mod join;
@@ -89,11 +91,16 @@ impl Writer {
         permit
     }
 
-    /// Rejects a batch that a majority would not accept, which would otherwise wait until its timeout.
-    fn check_replica_space(
+    /// Also rejects a batch that a majority would not accept, which would otherwise wait until its timeout.
+    fn check_writable(
         &self,
+        topic: &TopicRoute,
         voters: &std::collections::BTreeSet<flotilla_types::NodeId>,
     ) -> Result<(), Error> {
+        topic.check_writable().map_err(|failure| Error::ReadOnly(Box::new(failure)))?;
+        if self.disk.state() != DiskState::Normal {
+            return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
+        }
         let mut full = self.serving.as_ref().map(|serving| serving.host.full_peers()).unwrap_or_default();
         full.retain(|node| voters.contains(node));
         match full.first() {
@@ -154,17 +161,13 @@ impl Writer {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &request.topic, request.partition, request.topic_id).await?;
         let (topic, shard, term) = (located.topic, located.shard, located.leadership.term);
-        topic.check_writable().map_err(|failure| Error::ReadOnly(Box::new(failure)))?;
         check::before(&request, topic.resolved.max_batch_bytes)?;
         self.check_node_limit(request.body.len())?;
-        if self.disk.state() != DiskState::Normal {
-            return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
-        }
-        self.check_replica_space(&located.leadership.voters)?;
+        self.check_writable(topic, &located.leadership.voters)?;
         let timeout = self.timeout(context, request.timeout, begun)?;
         let now = || self.clock.monotonic();
         let (bytes, left) = (request.body.len(), timeout.saturating_sub(now().since(begun)));
-        let of_partition = if request.header.is_kafka() {
+        let mut of_partition = if request.header.is_kafka() {
             // The batches that are pipelined behind a rejected one would overtake its retry.
             let reserved = self.admission.reserve_partition(shard.id(), bytes, now);
             tokio::time::timeout(left, reserved).await.map_err(|_| Error::TooLate)?
@@ -243,7 +246,7 @@ impl Writer {
             located.leadership.voters.len(),
             left,
         )?;
-        self.backlogs.admit(topic, request.partition, &shard, &append)?;
+        self.backlogs.admit(topic, request.partition, &shard, &append, &mut of_partition)?;
         let led = LedPartition { shard: shard.id(), term, topic: topic.id, partition: request.partition };
         let prepared = Prepared {
             shard,

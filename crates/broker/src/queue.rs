@@ -42,7 +42,7 @@ pub(crate) mod pull;
 pub(crate) mod read;
 mod receive;
 mod release;
-mod repartition;
+pub(crate) mod repartition;
 mod request;
 mod restoring;
 mod retention;
@@ -102,6 +102,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<seek::SeekPartition>(),
     Handler::of::<cancel::CancelRecords>(),
     Handler::of::<append_once::AppendOnce>(),
+    Handler::of::<repartition::DedupWindow>(),
     Handler::of::<read::ReadRecords>(),
     Handler::of::<dead_letters::list::GetLetters>(),
     Handler::of::<dead_letters::settle::Finish>(),

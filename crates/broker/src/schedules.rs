@@ -13,9 +13,12 @@ use crate::core::control::{ControlComponent, ControllerLeader, Error, Version, f
 use crate::forward::{Component, Handler, RequestError, Retry, Wire, declare_request};
 use crate::gateway::Gateway;
 use crate::produce::{NewRecord, Sent};
+use crate::routes::TopicRoute;
 use flotilla_machine::controller::{
     Command, Controller, Refusal, Schedule, ScheduleDefinition, ScheduleProgress,
 };
+use flotilla_types::Failure;
+use flotilla_types::error::Describe;
 use flotilla_types::schedule::{NAME_HEADER, TIME_HEADER};
 use flotilla_types::text::abbreviate;
 use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName, name};
@@ -113,6 +116,8 @@ pub(crate) struct Scheduler {
     pub core: Arc<Core>,
     /// Produces the records.
     pub gateway: Arc<Gateway>,
+    /// Encodes their values.
+    pub browser: Arc<crate::browse::Browser>,
 }
 
 impl ControlComponent for Scheduler {
@@ -139,7 +144,9 @@ impl Scheduler {
             NewRecord { key: spec.key.clone(), message_id: Some(spec.name.clone()), ..NewRecord::default() };
         let partition = spec.partition.or_else(|| sample.hashed_partition(topic.partitions.len() as u32));
         let (spec, creator) = (ScheduleSpec { partition, ..spec.clone() }, context.principal.to_string());
-        self.gateway.validate_record(&topic, record(&spec, first)).await?;
+        self.gateway
+            .validate_record(&topic, self.encode(context, &topic, record(&spec, first)).await?)
+            .await?;
         if validate_only {
             if self.core.read_controller(|state| state.schedules().contains_key(&spec.name))? {
                 return Err(Error::Rules(Box::new(Refusal::ScheduleExists { name: spec.name })));
@@ -189,9 +196,38 @@ impl Scheduler {
 
     /// Produces the schedule's record as the caller, in addition to its regular runs.
     pub async fn run_now(&self, context: &Context, spec: &ScheduleSpec) -> Result<Sent, Error> {
-        let records = [record(spec, self.core.clock.wall())];
-        let mut sent = self.gateway.send_records(context, &spec.topic, &records).await?;
-        sent.pop().ok_or_else(|| Error::unexpected("a record"))
+        self.store(context, spec, record(spec, self.core.clock.wall())).await
+    }
+
+    #[crate::boxed]
+    async fn store(&self, context: &Context, spec: &ScheduleSpec, record: NewRecord) -> Result<Sent, Error> {
+        let topic = self.gateway.find_topic(&spec.topic).await?;
+        let record = self.encode(context, &topic, record).await?;
+        let parent = context.trace.as_ref().map(|call| call.context());
+        let begun = self.core.tracer.begin(parent, topic.resolved.trace_sample_ratio);
+        self.gateway.send_traced(context, &spec.topic, record, begun).await
+    }
+
+    /// Encodes a JSON value with the topic's schema, as the HTTP API does, unless the topic accepts it unchanged.
+    async fn encode(
+        &self,
+        context: &Context,
+        topic: &TopicRoute,
+        mut record: NewRecord,
+    ) -> Result<NewRecord, Error> {
+        let is_json = |value: &Vec<u8>| serde_json::from_slice::<serde::de::IgnoredAny>(value).is_ok();
+        if let Some(json) =
+            record.value.clone().filter(|value| topic.resolved.schema_subject && is_json(value))
+            && let Err(refused) = self.gateway.validate_record(topic, record.clone()).await
+        {
+            let encoded = self
+                .browser
+                .with_converter(context, &topic.name, move |with| with.encode(&json, None))
+                .await?;
+            let invalid = |message| Error::remote(Failure { message, ..refused.describe() });
+            encoded.ok_or_else(|| refused.clone())?.map_err(invalid)?.apply_to(&mut record);
+        }
+        Ok(record)
     }
 
     fn read(&self, is_selected: impl Fn(&str, &Schedule) -> bool) -> Result<Vec<ScheduleInfo>, Error> {

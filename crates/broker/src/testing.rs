@@ -267,10 +267,26 @@ impl Node {
 
     /// Everything there is in memory goes, so that reads come from the store.
     pub fn forget_tail(&self) {
+        self.broker.reader.clear_cache();
         for shard in self.store.shards().unwrap() {
             self.broker.reader.tail.forget(shard);
         }
     }
+}
+
+/// Creates a topic with one partition on these nodes, and waits until `broker` knows its leader.
+pub async fn create_on(broker: &Broker, topic: CreateTopic, replicas: Vec<NodeId>) {
+    let name = broker.admin.create_topic(&administrator(), topic, Some(&[replicas])).await.unwrap().name;
+    let mut routes = broker.watch_routes();
+    routes
+        .wait_for(|routes| routes.topics.get(&name).is_some_and(|topic| topic.partitions[0].leader.is_some()))
+        .await
+        .unwrap();
+}
+
+/// Takes the memory of ordinary responses, 1 MiB at a time.
+pub fn exhaust_read_memory(broker: &Broker) -> Vec<crate::memory::Reservation> {
+    std::iter::from_fn(|| broker.core.memory.try_reserve(crate::memory::Stage::Response, 1 << 20)).collect()
 }
 
 pub fn context() -> Context {
@@ -318,6 +334,7 @@ pub fn group_heartbeat(group: GroupId, member: &str, member_epoch: u64) -> Heart
         number: 0,
         start_at_end: false,
         filter: None,
+        unacknowledged: None,
     }
 }
 
@@ -339,6 +356,7 @@ pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
         isolation: Isolation::ReadCommitted,
         sparse: true,
         filter: None,
+        max_records: None,
     }
 }
 

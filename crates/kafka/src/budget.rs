@@ -1,4 +1,4 @@
-//! Node-wide limits on the memory of requests and of fetch responses.
+//! The node-wide limit on the memory of requests.
 
 use crate::connection_error::ConnectionError;
 use prometheus_client::metrics::gauge::Gauge;
@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The default of the memory that a node may use for Kafka requests and unsent fetch responses together.
-pub const BUFFER_BYTES: usize = 2 * BUDGET_BYTES;
-pub(crate) const BUDGET_BYTES: usize = 256 << 20;
+/// The default of the memory that a node may use for Kafka requests.
+pub const BUFFER_BYTES: usize = 512 << 20;
 /// Frames up to this size bypass the budget, so that producers cannot block metadata requests and fetches.
 const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// Larger frames first queue for [`LARGE_SHARE_PERCENT`] of the budget, so that the others do not wait behind them.
@@ -18,7 +17,7 @@ const LARGE_SHARE_PERCENT: usize = 80;
 /// While the budget is exhausted, a transfer must be fast enough to finish in this many intervals.
 const INTERVALS_MAX: usize = 10;
 
-/// The memory for one direction of all connections.
+/// The memory for the requests of all connections.
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
     large_share: Arc<Semaphore>,
@@ -46,10 +45,6 @@ impl Budget {
         }
     }
 
-    pub fn available(&self) -> usize {
-        self.bytes.available_permits()
-    }
-
     pub async fn reserve(&self, size: usize) -> Reservation {
         let mut permits = Vec::new();
         for (semaphore, threshold) in
@@ -62,10 +57,6 @@ impl Budget {
         }
         self.reserved.inc_by(size as i64);
         Reservation { permits, reserved: self.reserved.clone(), size }
-    }
-
-    pub fn try_reserve(&self, size: usize) -> Option<Reservation> {
-        futures::FutureExt::now_or_never(tokio::task::coop::unconstrained(self.reserve(size)))
     }
 }
 

@@ -108,7 +108,7 @@ impl Service {
             let (reading, completing, writing) = tokio::join!(
                 connection.read_requests(&mut reader, started, shutdown).inspect(|_| connection.end_waits()),
                 connection.complete_requests(in_flight, completed),
-                write_responses(&mut writer, responses),
+                write_responses(&mut writer, responses, self.broker.read_memory()),
             );
             reading.and(completing).and(writing)
         };
@@ -328,6 +328,7 @@ impl<'a> Connection<'a> {
 async fn write_responses(
     writer: &mut (impl AsyncWrite + Unpin),
     mut responses: mpsc::Receiver<Completed<'_>>,
+    memory: &flotilla_broker::memory::ReadMemory,
 ) -> Result<(), ConnectionError> {
     let mut ready = Vec::new();
     while responses.recv_many(&mut ready, IN_FLIGHT_MAX).await > 0 {
@@ -335,7 +336,7 @@ async fn write_responses(
         for response in &mut ready {
             response.header.frame_response(std::mem::take(&mut response.body), &mut output);
         }
-        frame::write(writer, output).await?;
+        frame::write(writer, output, memory).await?;
         ready.clear();
     }
     Ok(())

@@ -4,6 +4,7 @@ use crate::budget::{Budget, Reservation};
 use crate::connection_error::ConnectionError;
 use crate::output::Output;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flotilla_broker::memory::{ReadMemory, Transfer};
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -55,20 +56,23 @@ pub(crate) async fn disconnected(stream: &mut (impl AsyncBufRead + Unpin)) {
 pub(crate) async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     mut output: Output,
+    memory: &ReadMemory,
 ) -> Result<(), ConnectionError> {
-    let (reservation, progress) = (output.reservation.take(), AtomicUsize::new(0));
+    let (fetched, size, progress) = (output.fetched.take(), output.remaining(), Transfer::default());
+    progress.queue(size);
     let sent = transfer("receive its response", async {
         while output.has_remaining() {
             match stream.write_buf(&mut output).await? {
                 0 => return Err(std::io::Error::from(ErrorKind::WriteZero)),
-                written => progress.fetch_add(written, Ordering::Relaxed),
-            };
+                written => progress.advance(written),
+            }
         }
         stream.flush().await
     });
-    match reservation {
-        Some(reservation) => reservation.unless_slow(RATE_INTERVAL, &progress, sent).await?,
-        None => sent.await,
+    tokio::select! {
+        biased;
+        result = sent => result,
+        () = memory.await_stall(&progress), if fetched.is_some() => Err(ConnectionError::TooSlow(size)),
     }
 }
 

@@ -1,9 +1,11 @@
 //! A buffer of responses that shares record batches instead of copying them.
 
-use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
+use crate::service::Service;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flotilla_broker::memory::Reservation;
 use kafka_protocol::protocol::Encodable;
+use prometheus_client::metrics::gauge::Gauge;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
@@ -20,8 +22,23 @@ pub(crate) struct Output {
     chunk_bytes: usize,
     /// The bytes after the chunks. Fields are appended here.
     pub tail: BytesMut,
-    /// The memory of fetched batches. A connection has at most one unsent fetch response.
-    pub reservation: Option<Reservation>,
+    /// The bytes of the chunks that were not copied.
+    shared_bytes: usize,
+    /// A connection has at most one unsent fetch response.
+    pub fetched: Option<Fetched>,
+}
+
+/// Counts a fetch response until it is sent. Shared batches have their own reservations.
+pub(crate) struct Fetched {
+    _copies: Reservation,
+    bytes: i64,
+    gauge: Gauge,
+}
+
+impl Drop for Fetched {
+    fn drop(&mut self) {
+        self.gauge.dec_by(self.bytes);
+    }
 }
 
 impl Output {
@@ -31,11 +48,20 @@ impl Output {
         Ok(Self { tail, ..Self::default() })
     }
 
+    /// Marks a response with records, which counts against the memory of readers.
+    pub fn with_records(self, service: &Service) -> Self {
+        let copies = service.broker.read_memory().charge(self.remaining() - self.shared_bytes);
+        let (bytes, gauge) = (self.remaining() as i64, service.metrics.response_buffer.clone());
+        gauge.inc_by(bytes);
+        Self { fetched: Some(Fetched { _copies: copies, bytes, gauge }), ..self }
+    }
+
     pub fn push(&mut self, bytes: Bytes) {
         if bytes.len() < SHARE_MIN_BYTES {
             self.tail.extend_from_slice(&bytes);
             return;
         }
+        self.shared_bytes += bytes.len();
         self.chunk_bytes += self.tail.len() + bytes.len();
         if !self.tail.is_empty() {
             self.chunks.push_back(self.tail.split().freeze());
@@ -44,7 +70,7 @@ impl Output {
     }
 
     pub fn append(&mut self, other: Self) {
-        self.reservation = self.reservation.take().or(other.reservation);
+        self.fetched = self.fetched.take().or(other.fetched);
         for chunk in other.chunks {
             self.push(chunk);
         }

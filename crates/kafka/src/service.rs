@@ -21,7 +21,7 @@ pub struct Options {
     pub auto_create_topics: bool,
     /// A connection that sends no request for this long is closed.
     pub idle_timeout: Duration,
-    /// The memory for requests and unsent fetch responses, half for each.
+    /// The memory for the requests of all connections.
     pub buffer_bytes: usize,
     /// The path that is reported as the log directory.
     pub data_dir: String,
@@ -35,7 +35,6 @@ pub struct Service {
     pub(crate) tracer: Tracer,
     pub(crate) metrics: Metrics,
     pub(crate) budget: Budget,
-    pub(crate) fetch_budget: Budget,
     pub(crate) topics: TopicIndex,
     pub(crate) unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
 }
@@ -49,8 +48,7 @@ impl Service {
         tracer: Tracer,
         metrics: Metrics,
     ) -> Self {
-        let budget = Budget::new(options.buffer_bytes / 2, metrics.request_buffer.clone());
-        let fetch_budget = Budget::new(options.buffer_bytes / 2, metrics.response_buffer.clone());
+        let budget = Budget::new(options.buffer_bytes, metrics.request_buffer.clone());
         Self {
             broker,
             options,
@@ -58,7 +56,7 @@ impl Service {
             tracer,
             metrics,
             budget,
-            fetch_budget,
+
             topics: TopicIndex::default(),
             unsupported_series: Mutex::default(),
         }

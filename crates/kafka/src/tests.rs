@@ -57,7 +57,7 @@ async fn service(broker: &Arc<Broker>) -> Service {
     let options = Options {
         auto_create_topics: false,
         idle_timeout: Duration::from_secs(120),
-        buffer_bytes: crate::BUFFER_BYTES,
+        buffer_bytes: crate::BUFFER_BYTES / 2,
         data_dir: "/data".to_owned(),
     };
     Service::new(Arc::clone(broker), options, Arc::new(TestClock::new()), Tracer::off(), Metrics::default())

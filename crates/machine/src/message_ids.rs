@@ -91,6 +91,14 @@ impl MessageIds {
         self.by_offset.first_key_value().is_some_and(|(_, kept)| kept.batch.until < now)
     }
 
+    /// When the window of the last batch with a window of this length ends.
+    pub fn last_window_end(&self, window_ms: i64) -> Option<TimestampMs> {
+        let mut batches = self.by_offset.values().map(|kept| &kept.batch);
+        batches
+            .rfind(|batch| batch.until.saturating_sub(batch.append_time) == window_ms)
+            .map(|batch| batch.until)
+    }
+
     /// Runs before the log start advances from `log_start`. Selects whether the ids of deleted records remain.
     pub(crate) fn before_trim(&mut self, log_start: Offset, keeps_ids: bool, changes: &mut ChangeSet) {
         if keeps_ids && self.start.is_none() {

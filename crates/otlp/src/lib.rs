@@ -26,6 +26,7 @@ mod headers;
 mod http_protobuf;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+pub mod propagation;
 pub mod service;
 pub mod spans;
 mod tasks;

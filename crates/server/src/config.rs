@@ -197,9 +197,9 @@ pub struct Limits {
     /// memory before anything is refused. A connection's window grows from this budget while it limits the client, and
     /// unused windows shrink when the budget runs low. Default 2GiB. At least 64KiB for each of `connections`.
     pub receive_bytes: ByteSize,
-    /// Memory for the requests and unsent fetch responses of Kafka clients, half for each. Default 512MiB.
+    /// Memory for the requests of Kafka clients. Default 512MiB.
     pub kafka_buffer_bytes: ByteSize,
-    /// Memory for the request bodies and downloads of the web port. Default 256MiB.
+    /// Memory for the request bodies and exports of the web port. Default 256MiB.
     pub web_buffer_bytes: ByteSize,
     /// The memory from which the node derives its budget, if it is less than that of the machine or container. Default 0: all
     /// of it.

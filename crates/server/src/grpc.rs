@@ -53,6 +53,7 @@ use flotilla_proto::v1::transactions_server::TransactionsServer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -107,21 +108,49 @@ pub fn routes(
     let mut routes = Routes::default();
     *routes.axum_router_mut() = axum::Router::new().fallback(unknown_method::respond);
     let routes = routes
-        .add_service(LogServer::new(api.clone()).max_decoding_message_size(decode))
-        .add_service(MessagingServer::new(api.clone()).max_decoding_message_size(decode))
-        .add_service(AdminServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))
-        .add_service(ClusterServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))
-        .add_service(GroupsServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
-        .add_service(QueueServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
-        .add_service(SchemasServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
-        .add_service(TransactionsServer::new(api).max_decoding_message_size(GROUP_MESSAGE_BYTES))
-        .add_service(tonic_health::pb::health_server::HealthServer::new(
-            tonic_health::server::HealthService::from_health_reporter(health),
-        ))
-        .add_service(reflection().build_v1()?)
-        .add_service(reflection().build_v1alpha()?);
-    let router = routes.into_axum_router().layer(tower::util::MapResponseLayer::new(fetch_frames::attach));
-    let router = router.layer(axum::middleware::from_fn(send_size::explain));
+        .add_service(LogServer::new(api.clone()).accept_compressed(Gzip).max_decoding_message_size(decode))
+        .add_service(
+            MessagingServer::new(api.clone()).accept_compressed(Gzip).max_decoding_message_size(decode),
+        )
+        .add_service(
+            AdminServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(CONTROL_MESSAGE_BYTES),
+        )
+        .add_service(
+            ClusterServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(CONTROL_MESSAGE_BYTES),
+        )
+        .add_service(
+            GroupsServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
+        )
+        .add_service(
+            QueueServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
+        )
+        .add_service(
+            SchemasServer::new(api.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
+        )
+        .add_service(
+            TransactionsServer::new(api)
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
+        )
+        .add_service(
+            tonic_health::pb::health_server::HealthServer::new(
+                tonic_health::server::HealthService::from_health_reporter(health),
+            )
+            .accept_compressed(Gzip),
+        )
+        .add_service(reflection().build_v1()?.accept_compressed(Gzip))
+        .add_service(reflection().build_v1alpha()?.accept_compressed(Gzip));
+    let router = routes.into_axum_router().layer(axum::middleware::from_fn(send_size::explain));
     let router = match authenticator {
         None => router,
         Some(authenticator) => {

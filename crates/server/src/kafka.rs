@@ -89,6 +89,7 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             carried: None,
             trace: None,
             forwarding: false,
+            propagated: None,
         }
     }
 

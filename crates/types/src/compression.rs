@@ -1,5 +1,9 @@
 //! Compression of batch bodies: LZ4 frames and Zstandard, with a bound on the decompressed size.
 
+mod bound;
+
+pub use bound::decompressed_bound;
+
 use crate::batch::Compression;
 use crate::limits;
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};

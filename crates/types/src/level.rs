@@ -45,8 +45,10 @@ impl FeatureLevel {
     pub const COMPACTION: Self = Self(14);
     /// The additions of release 0.2.0.
     pub const V0_2: Self = Self(15);
+    /// The additions of release 0.3.0.
+    pub const V0_3: Self = Self(16);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::V0_2;
+    pub const LATEST: Self = Self::V0_3;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -84,6 +84,7 @@ mutants! {
     CutWithoutHold = "cut_without_hold": "the nodes record their positions for a restore point at different times",
     ReleaseUnverified = "release_unverified": "records leave the log although their remote chunk was not read back",
     FindingsIgnored = "findings_ignored": "the damage that a verification of the archive finds is not stored",
+    AckIdsRepeat = "ack_ids_repeat": "every subscription numbers its records from the same ID",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

@@ -118,14 +118,17 @@ pub fn time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
     })
 }
 
+/// Whether a time that should be in Unix milliseconds is a date from 2001 on in seconds.
+pub fn is_in_seconds(time: TimestampMs) -> bool {
+    (1_000_000_000..10_000_000_000).contains(&time)
+}
+
 /// Reads Unix milliseconds. A number that only makes sense in another unit is refused: taken for milliseconds, today's
 /// seconds are in January 1970.
 pub fn unix_ms(text: &str) -> Result<TimestampMs, String> {
     let ms: TimestampMs = text.parse().map_err(|_| format!("{text:?} is not Unix milliseconds"))?;
     match ms {
-        1_000_000_000..10_000_000_000 => {
-            Err(format!("{text} is in seconds, expected Unix milliseconds: {text}000"))
-        }
+        _ if is_in_seconds(ms) => Err(format!("{text} is in seconds, expected Unix milliseconds: {text}000")),
         1_000_000_000_000_000.. => {
             Err(format!("{text} is in micro- or nanoseconds, expected Unix milliseconds: {}", &text[..13]))
         }

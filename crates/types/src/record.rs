@@ -90,6 +90,11 @@ pub trait Visit<'a> {
     fn timestamp_delta(&mut self, delta: i64) {
         let _ = delta;
     }
+
+    /// A record has a delivery or expiry time, in the field with this name.
+    fn queue_time(&mut self, index: u32, field: &'static str, time: i64) {
+        let _ = (index, field, time);
+    }
 }
 
 impl<'a, F: FnMut(u32, &'a [u8])> Visit<'a> for F {
@@ -161,7 +166,9 @@ fn check_record<'a>(
             }
             // In Protobuf, the last occurrence of a field wins.
             Field::MessageId(id) => message_id = Some(id),
-            Field::DeliverAt(_) | Field::ExpireAt(_) | Field::Other => {}
+            Field::DeliverAt(time) => visit.queue_time(index, "deliver_at_ms", time),
+            Field::ExpireAt(time) => visit.queue_time(index, "expire_at_ms", time),
+            Field::Other => {}
         }
         if headers > limits::RECORD_MAX_HEADERS {
             return Err(WalkError::TooManyHeaders { index });

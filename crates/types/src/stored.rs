@@ -66,6 +66,16 @@ impl StoredBatch {
         self.body.len() + BatchHeader::ENCODED_LEN + 24
     }
 
+    /// An upper bound on the size of the decompressed body. It is cheap, except for a Kafka batch with gzip.
+    pub fn decompressed_bound(&self) -> usize {
+        match self.header.format() {
+            BatchFormat::Native => compression::decompressed_bound(self.header.compression, &self.body),
+            BatchFormat::Kafka => {
+                kafka::decompressed_bound(&self.body).unwrap_or(crate::limits::BODY_MAX_BYTES)
+            }
+        }
+    }
+
     /// Replaces the content of `plain` with the records as an uncompressed native body. Returns the base of their
     /// timestamp deltas.
     pub fn decode(&self, plain: &mut Vec<u8>) -> Result<TimestampMs, BatchError> {

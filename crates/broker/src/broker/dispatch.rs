@@ -55,7 +55,7 @@ impl Broker {
             let name = span_name.unwrap_or_else(|| default_span_name(name));
             self.record_forward_span(&call, from, name, begun, result.as_ref().err());
         }
-        result
+        result.map(|response| self.core.memory.track(response))
     }
 
     fn decode_forward<'a>(&'a self, request: &'a [u8]) -> Result<(Name<'a>, Decoded<'a>), String> {
@@ -76,7 +76,7 @@ impl Broker {
             .or_else(|| message.route(crate::archive::HANDLERS, &*self.archiver))
             .or_else(|| message.route(compaction::HANDLERS, &*self.compactor))
             .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
-            .or_else(|| message.route(browse::HANDLERS, &self.browser))
+            .or_else(|| message.route(browse::HANDLERS, &*self.browser))
             .or_else(|| message.route(gateway::HANDLERS, &*self.gateway))
             .or_else(|| message.route(events::HANDLERS, self))
             .or_else(|| message.route(relay::HANDLERS, self))

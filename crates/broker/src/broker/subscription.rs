@@ -7,11 +7,12 @@ use crate::access::quotas::Used;
 use crate::broker::Broker;
 use crate::context::Context;
 use crate::fetch::FetchedPartition;
-use crate::gateway::feed::{self, Feed};
+use crate::gateway::feed;
 use crate::gateway::subscribe::ledger::{Commit, Ledger};
 use crate::gateway::{Acks, Subscribe, Subscribed, Update, unavailable, without_redirect};
 use crate::groups::{
     CommitOffsets, FilterRequest, Heartbeat, HeartbeatAnswer, Leave, PartitionFailure, Subscription,
+    Unacknowledged,
 };
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
@@ -27,6 +28,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 const HEARTBEAT_GAP: Duration = Duration::from_millis(50);
 const FETCH_WAIT: Duration = Duration::from_secs(5);
 const FETCH_BYTES: usize = 1 << 20;
+/// The coordinator learns of a record that has been the oldest unacknowledged one for this long, or a quarter of its timeout.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
 /// How long a member that ends retries its last commit.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same on a node that stops, which also limits the wait for the coordinator when the member leaves.
@@ -64,8 +67,7 @@ pub(super) struct Member {
     commit_at: Monotonic,
     commit_failure: Option<Failure>,
     fetch: InFlight<Vec<FetchedPartition>>,
-    /// The last acknowledgement, or the delivery that followed a time without outstanding records.
-    progress_at: Monotonic,
+    fetches: usize,
     closing: Option<Closing>,
 }
 
@@ -85,7 +87,11 @@ impl Member {
             epoch: 0,
             has_joined: false,
             sequence: core.clock.wall().unsigned_abs() * 1000,
-            ledger: Ledger::new(Feed::new(None, request.limits)),
+            ledger: Ledger::new(
+                &request,
+                ack_timeout,
+                core.random.bits() ^ (core.clock.wall().unsigned_abs() << 20),
+            ),
             heartbeat: None,
             heartbeat_at: now,
             session_end: now.plus(core.config.groups.session_timeout),
@@ -95,7 +101,7 @@ impl Member {
             commit_at: now,
             commit_failure: None,
             fetch: None,
-            progress_at: now,
+            fetches: 0,
             closing: None,
             request,
             broker,
@@ -123,15 +129,17 @@ impl Member {
             tokio::select! {
                 _ = draining.wait_for(|draining| *draining) => "the node is stopping",
                 () = core.token_ended(&context) => "the stream's token or certificate is no longer valid",
+                () = core.await_isolation() => "the node cannot reach the rest of the cluster; use another node",
             }
         });
         let result = loop {
-            let wake_at = match self.step() {
+            let can_send = updates.capacity() > 0;
+            let wake_at = match self.step(can_send) {
                 Ok(wake_at) => wake_at,
                 Err(result) => break result,
             };
             let is_open = self.closing.is_none();
-            let has_update = is_open && self.ledger.has_update(self.request.max_unacknowledged);
+            let has_update = is_open && self.ledger.has_update();
             let handled = tokio::select! {
                 biased;
                 why = &mut stopped, if is_open => Err(unavailable(why.to_owned())),
@@ -141,6 +149,12 @@ impl Member {
                 () = updates.closed(), if is_open => self.on_acks(None),
                 results = next(&mut self.fetch) => results.and_then(|results| self.ledger.feed.accept(results, core.clock.monotonic())),
                 Ok(permit) = updates.reserve(), if has_update => self.take_update().map(|update| permit.send(Ok(update))),
+                () = core.memory.await_starvation(), if self.ledger.feed.has_records() || !self.is_memory_scarce() => {
+                    *self.broker.gateway.starved_at.lock() = Some(self.now());
+                    self.ledger.feed.discard();
+                    Ok(())
+                }
+                _ = updates.reserve(), if is_open && !can_send => Ok(()),
                 () = tokio::time::sleep(wake_at.since(core.clock.monotonic())) => Ok(()),
             };
             if let Err(failure) = handled {
@@ -155,8 +169,12 @@ impl Member {
         self.broker.core.clock.monotonic()
     }
 
+    fn is_memory_scarce(&self) -> bool {
+        self.broker.gateway.starved_at.lock().is_some_and(|at| self.now().since(at) < self.ack_timeout)
+    }
+
     /// Checks the deadlines and starts the requests that are due. Returns the next deadline, or the final result.
-    fn step(&mut self) -> Result<Monotonic, Result<(), Failure>> {
+    fn step(&mut self, can_send: bool) -> Result<Monotonic, Result<(), Failure>> {
         let now = self.now();
         if now >= self.session_end {
             let message = "this node has not reached the group's coordinator for a whole session";
@@ -166,16 +184,7 @@ impl Member {
                 .and_then(|closing| closing.failure)
                 .unwrap_or_else(|| unavailable(message.to_owned()))));
         }
-        let ack_deadline = self.progress_at.plus(self.ack_timeout);
-        if let Some((partition, offset)) =
-            self.ledger.oldest().filter(|_| now >= ack_deadline && self.closing.is_none())
-        {
-            let message = format!(
-                "offset {offset} is not acknowledged, and no other record was for {}; acknowledge every record, or raise ack_timeout",
-                duration::format(self.ack_timeout)
-            );
-            self.close(Some(feed::about(partition, Failure::new(Reason::RequestTimedOut, message))));
-        }
+        let ack_deadline = self.check_oldest();
         let was_revoking = self.ledger.revocation_deadline().is_some();
         self.ledger.release_revoked(now);
         let revocation = self.ledger.revocation_deadline();
@@ -202,18 +211,49 @@ impl Member {
         if commit_due.is_some_and(|at| now >= at) {
             self.start_commit();
         }
-        if is_open && self.fetch.is_none() && !self.ledger.feed.is_full() {
+        let pace = self.ledger.adjust_pace(self.is_memory_scarce(), self.ack_timeout / 2, now);
+        let growth = self.ledger.adjust_window(now);
+        let needs_records = can_send && self.ledger.capacity() > 0;
+        if is_open && needs_records && self.fetch.is_none() && !self.ledger.feed.is_full() {
             self.start_fetch();
         }
-        let ack_deadline = (self.ledger.outstanding() > 0).then_some(ack_deadline);
         let deadlines = [
             heartbeat_due,
             commit_due,
             revocation,
+            growth,
+            pace,
             ack_deadline,
             self.closing.as_ref().map(|closing| closing.deadline),
         ];
         Ok(deadlines.into_iter().flatten().filter(|at| *at > now).fold(self.session_end, Monotonic::min))
+    }
+
+    /// Closes the stream if its oldest record has timed out, and otherwise returns when it will.
+    fn check_oldest(&mut self) -> Option<Monotonic> {
+        let now = self.now();
+        let (partition, offset, since) = self.ledger.oldest(now).filter(|_| self.closing.is_none())?;
+        if now.since(since) >= self.ack_timeout {
+            let message = format!(
+                "offset {offset} is not acknowledged after {}; acknowledge every record, or raise ack_timeout",
+                duration::format(self.ack_timeout)
+            );
+            self.close(Some(feed::about(&partition, Failure::new(Reason::RequestTimedOut, message))));
+        }
+        Some(since.plus(self.ack_timeout))
+    }
+
+    /// Ends the member at once if another stream has joined with its ID. Rejoining would fence that one in turn.
+    fn check_fenced(&mut self, failure: &Failure) -> Result<(), Failure> {
+        if failure.reason != Reason::FencedMemberEpoch || self.request.member.is_none() {
+            return Ok(());
+        }
+        let message =
+            format!("another stream has taken over member_id {}; give each consumer its own ID", self.id);
+        let fenced =
+            Failure::new(Reason::FencedMemberEpoch, message).action(Action::Fail).with("member_id", &self.id);
+        (self.epoch, self.closing) = (0, Some(Closing { failure: None, deadline: self.now() }));
+        Err(fenced)
     }
 
     /// Stops delivering. The member still commits what is acknowledged.
@@ -225,7 +265,9 @@ impl Member {
                 *closing = Closing { failure: closing.failure.take().or(failure), deadline: now }
             }
             None => {
-                let timeout = if self.broker.core.is_draining() { STOP_TIMEOUT } else { CLOSE_TIMEOUT };
+                let core = &self.broker.core;
+                let timeout =
+                    if core.is_draining() || core.is_isolated() { STOP_TIMEOUT } else { CLOSE_TIMEOUT };
                 (self.closing, self.commit_at) =
                     (Some(Closing { failure, deadline: now.plus(timeout) }), now);
             }
@@ -237,12 +279,8 @@ impl Member {
             self.close(None);
             return Ok(());
         };
-        for id in ids? {
-            if self.ledger.acknowledge(id)? {
-                self.progress_at = self.now();
-            }
-        }
-        Ok(())
+        let now = self.now();
+        ids?.into_iter().try_for_each(|id| self.ledger.acknowledge(id, now))
     }
 
     fn take_update(&mut self) -> Result<Update, Failure> {
@@ -250,21 +288,25 @@ impl Member {
         let topics =
             self.request.topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str())));
         self.broker.core.permit(&self.context, topics).map_err(|denied| denied.describe())?;
-        if self.ledger.outstanding() == 0 {
-            self.progress_at = self.now();
-        }
-        self.ledger.take_update(self.request.max_unacknowledged)
+        self.ledger.take_update(self.now())
     }
 
     fn start_fetch(&mut self) {
         let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
-        let request = self.ledger.feed.request(self.now(), FETCH_WAIT, FETCH_BYTES);
+        let records = if broker.core.memory.is_starved() {
+            self.ledger.capacity()
+        } else {
+            self.ledger.fetch_records()
+        };
+        self.fetches += 1;
+        let turn = Some(self.fetches);
+        let request = self.ledger.feed.request(self.now(), FETCH_WAIT, records, FETCH_BYTES);
         self.fetch = Some(Box::pin(async move {
             let topics =
                 request.partitions.iter().map(|of| (Operation::Read, Resource::topic(of.topic.as_str())));
             broker.core.permit(&context, topics).map_err(|denied| denied.describe())?;
             broker.core.await_quota(&context.principal, Used::Fetched).await;
-            let results = broker.gateway.poll(&request).await;
+            let results = broker.gateway.poll(&request, turn).await;
             broker.charge_fetch(&context, &results);
             Ok(results)
         }));
@@ -286,13 +328,24 @@ impl Member {
             number: self.sequence,
             start_at_end: self.request.start_at_end,
             filter: Some(FilterRequest::Any),
+            unacknowledged: None,
         }
     }
 
     fn start_heartbeat(&mut self, is_reconciled: bool) {
         let mut heartbeat = self.new_heartbeat();
         let is_complete = std::mem::take(&mut self.must_resubscribe) || self.epoch == 0;
-        heartbeat.max_wait = self.broker.core.config.groups.heartbeat_interval;
+        let (now, core, report_after) =
+            (self.now(), &self.broker.core, REPORT_AFTER.min(self.ack_timeout / 4));
+        heartbeat.max_wait = core.config.groups.heartbeat_interval.min(report_after);
+        let overdue = self.ledger.oldest(now).filter(|(.., since)| now.since(*since) >= report_after);
+        heartbeat.unacknowledged = overdue.map(|(partition, offset, since)| {
+            Box::new(Unacknowledged {
+                partition,
+                offset,
+                since: core.clock.wall() - now.since(since).as_millis() as i64,
+            })
+        });
         heartbeat.subscription = is_complete.then(|| Subscription {
             topics: self.request.topics.clone(),
             // A member stops waiting for acknowledgements after four fifths of it.
@@ -323,6 +376,7 @@ impl Member {
                 return Err(failure);
             }
             Err(failure) => {
+                self.check_fenced(&failure)?;
                 self.must_resubscribe = true;
                 self.heartbeat_at = self.now().plus(HEARTBEAT_GAP);
                 if failure.action != Action::Rejoin {
@@ -375,7 +429,7 @@ impl Member {
     /// A heartbeat resolves an error about the membership, and the commit is then repeated.
     fn on_commit(&mut self, response: Result<Committed, Failure>) -> Result<(), Failure> {
         let failures = match response {
-            Err(failure) => vec![failure],
+            Err(failure) => self.check_fenced(&failure).map(|()| vec![failure])?,
             Ok((commits, failures)) => {
                 let routes = self.broker.routes();
                 for commit @ ((topic, partition), _, offset) in &commits {
@@ -402,6 +456,11 @@ impl Member {
     /// If this fails, the member's session expires.
     async fn leave(&mut self) {
         (self.heartbeat, self.commit, self.fetch) = (None, None, None);
+        self.ledger.feed.discard();
+        // Without an epoch, the request would remove any stream with this ID.
+        if self.epoch == 0 && self.request.member.is_some() {
+            return;
+        }
         let heartbeat = Heartbeat { leave: Some(Leave::Forever), ..self.new_heartbeat() };
         tokio::time::timeout(STOP_TIMEOUT, self.broker.heartbeat(&self.context, heartbeat)).await.ok();
     }

@@ -191,6 +191,15 @@ impl Converter {
     }
 }
 
+impl Encoded {
+    /// Makes this the value of a record.
+    pub fn apply_to(self, record: &mut crate::produce::NewRecord) {
+        record.headers.retain(|(name, _)| name != VALUE_SCHEMA_ID);
+        record.headers.extend(self.header.map(|content| (VALUE_SCHEMA_ID.to_owned(), content)));
+        (record.value, record.schema_id) = (Some(self.value.into()), self.batch_schema_id);
+    }
+}
+
 impl fmt::Display for SchemaName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.subject, self.version)

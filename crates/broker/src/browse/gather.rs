@@ -115,7 +115,14 @@ impl Browser {
             None => Failure::new(Reason::LeaderNotAvailable, "no leader is available"),
             Some(node) if is_silent => timed_out(node),
             Some(node) => match self.send_within(node, request, LEADER_TIMEOUT).await {
-                Ok(page) => return (leader, page),
+                Ok(page) if node == self.info.id => return (leader, page),
+                Ok(mut page) => {
+                    let buffers = page.records.iter_mut().flat_map(super::Record::buffers).collect();
+                    let Err(bytes) = self.memory.adopt(buffers) else { return (leader, page) };
+                    drop(page);
+                    self.memory.await_capacity(bytes).await.ok();
+                    self.memory.exhausted().describe()
+                }
                 Err(error) => leader_failure(node, &error),
             },
         };

@@ -13,7 +13,7 @@ const MESSAGE_ID_FIELD: u64 = 6;
 const RECORD_OVERHEAD: usize = 256;
 const HEADER_OVERHEAD: usize = 24;
 
-/// A record. It does not share memory with its batch.
+/// A record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The partition.
@@ -74,10 +74,15 @@ pub enum RecordState {
 impl Record {
     /// Parses a serialized `flotilla.v1.Record`. The position and the metadata of the batch keep their defaults.
     pub fn parse(bytes: &[u8], base_timestamp: TimestampMs) -> Self {
+        Self::parse_shared(&Bytes::copy_from_slice(bytes), base_timestamp)
+    }
+
+    /// Like [`Self::parse`], but shares the memory of `bytes`, and so keeps its reservation.
+    pub fn parse_shared(bytes: &Bytes, base_timestamp: TimestampMs) -> Self {
         let mut parsed = Self {
             timestamp: base_timestamp,
-            key: record::find_key(bytes).ok().flatten().map(Bytes::copy_from_slice),
-            value: record::find_value(bytes).ok().flatten().map(Bytes::copy_from_slice),
+            key: record::find_key(bytes).ok().flatten().map(|field| bytes.slice_ref(field)),
+            value: record::find_value(bytes).ok().flatten().map(|field| bytes.slice_ref(field)),
             ..Self::default()
         };
         parsed.is_malformed = parsed.read_metadata(bytes).is_err();
@@ -113,6 +118,10 @@ impl Record {
         headers.chain(self.key.as_deref()).chain(self.message_id.as_deref().map(str::as_bytes))
     }
 
+    pub(super) fn buffers(&mut self) -> impl Iterator<Item = &mut Bytes> {
+        self.headers.iter_mut().map(|header| &mut header.value).chain(&mut self.key).chain(&mut self.value)
+    }
+
     /// The size of the attributes and the value.
     pub(crate) fn content_bytes(&self) -> usize {
         self.attributes().chain(self.value.as_deref()).map(<[u8]>::len).sum()
@@ -123,12 +132,12 @@ impl Record {
         self.content_bytes() + RECORD_OVERHEAD + self.headers.len() * HEADER_OVERHEAD
     }
 
-    fn read_metadata(&mut self, bytes: &[u8]) -> Result<(), WalkError> {
+    fn read_metadata(&mut self, bytes: &Bytes) -> Result<(), WalkError> {
         let parts = Parts::read(bytes)?;
         self.timestamp = self.timestamp.wrapping_add(parts.timestamp_delta);
         (self.deliver_at, self.expire_at) = (parts.deliver_at_ms, parts.expire_at_ms);
         for (key, value) in record::headers(bytes)? {
-            self.headers.push(Header { key: key.to_owned(), value: Bytes::copy_from_slice(value) });
+            self.headers.push(Header { key: key.to_owned(), value: bytes.slice_ref(value) });
         }
         let message_id = Cell::new(None);
         record::without(bytes, |field, content| {

@@ -7,6 +7,7 @@ use super::{
 use crate::admin::Error;
 use crate::fetch::range::Slice;
 use crate::forward::{RequestError, Wire, declare_request};
+use crate::memory::{IfFull, Stage};
 use flotilla_filter::Filter;
 use flotilla_types::limits::RESPONSE_MAX_BYTES;
 use flotilla_types::{Clock, Failure, Monotonic, Offset, PartitionId, Reason, record};
@@ -34,7 +35,8 @@ declare_request! {
 
 impl Browser {
     async fn scan(&self, Browse { query, schemas }: Browse) -> Result<Page, Error> {
-        let _permit = self.scans.acquire().await;
+        let permit = tokio::time::timeout(crate::memory::WAIT_MAX, self.scans.acquire()).await;
+        let _permit = permit.map_err(|_| failed(crate::fetch::Error::Overloaded(super::CONCURRENT_SCANS)))?;
         let mut page = Page::default();
         let mut merge = Merge::open(&self.reader, &query, &mut page).await;
         let (filter, pattern) = compile(&query)?;
@@ -51,7 +53,19 @@ impl Browser {
                 break;
             }
             let job = scan.next_job(&mut merge).await;
+            let batches: Vec<_> = job.iter().map(|(_, slice)| slice.batch.clone()).collect();
+            let mut scratch = self.reader.reserve_scratch(&batches, IfFull::Wait).await.map_err(failed)?;
+            drop(batches);
+            let (count, bytes) = (scan.page.records.len(), scan.response_bytes);
             scan = self.run_on_pool(move || scan.run(job)).await?;
+            scratch.resize(scan.response_bytes - bytes);
+            let memory =
+                self.memory.reserve(Stage::Response, scratch.bytes(), IfFull::Wait).await.map_err(failed)?;
+            memory.attach(scan.page.records[count..].iter_mut().flat_map(Record::buffers));
+            if scan.response_bytes >= RESPONSE_MAX_BYTES && scan.page.next.is_none() && !merge.is_finished() {
+                // Otherwise the next batch would be read while this response holds its memory.
+                scan.stop();
+            }
         }
         Ok(scan.finish())
     }

@@ -87,6 +87,8 @@ pub(crate) struct Gate {
     batches: Capacity,
     waiting: Mutex<Waiting>,
     released: Notify,
+    /// The records in flight, in a topic with a `max_backlog`.
+    records: Mutex<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -122,13 +124,30 @@ impl Waiting {
 pub(crate) struct PartitionPermit {
     gate: Arc<Gate>,
     number: u64,
+    records: u64,
     metrics: Metrics,
     _bytes: Share,
     _batch: Share,
 }
 
+impl PartitionPermit {
+    /// Counts the batch's records as in flight, unless `refuse` objects to the number that already are.
+    pub fn count_records<T>(&mut self, records: u32, refuse: impl FnOnce(u64) -> Option<T>) -> Option<T> {
+        let mut in_flight = self.gate.records.lock();
+        let refusal = refuse(*in_flight);
+        if refusal.is_none() {
+            self.records = records.into();
+            *in_flight += self.records;
+        }
+        refusal
+    }
+}
+
 impl Drop for PartitionPermit {
     fn drop(&mut self) {
+        if self.records > 0 {
+            *self.gate.records.lock() -= self.records;
+        }
         self.gate.waiting.lock().numbers.remove(&self.number);
         self.gate.released.notify_waiters();
         self.metrics.produce_in_flight_batches.dec();
@@ -220,7 +239,14 @@ impl Admission {
     ) -> PartitionPermit {
         let number = gate.waiting.lock().add(now);
         self.metrics.produce_in_flight_batches.inc();
-        PartitionPermit { gate, number, metrics: self.metrics.clone(), _bytes: bytes, _batch: batch }
+        PartitionPermit {
+            gate,
+            number,
+            records: 0,
+            metrics: self.metrics.clone(),
+            _bytes: bytes,
+            _batch: batch,
+        }
     }
 
     /// Forgets a partition that left this node.
@@ -244,6 +270,7 @@ impl Admission {
                 batches: Capacity::new(u64::from(self.limits.shard_batches)),
                 waiting: Mutex::default(),
                 released: Notify::new(),
+                records: Mutex::default(),
             })
         });
         gate.clone()

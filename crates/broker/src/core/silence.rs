@@ -12,6 +12,29 @@ use std::time::Duration;
 pub(crate) struct Silences(Mutex<BTreeMap<NodeId, Monotonic>>);
 
 impl Core {
+    /// Whether the node has sent a liveness frame recently.
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.serving.as_ref().is_ok_and(|serving| serving.host.is_alive(node))
+    }
+
+    /// Whether this node reaches neither the controller nor a majority of the nodes, so that clients should use another.
+    pub(crate) fn is_isolated(&self) -> bool {
+        let routes = self.routes();
+        let reached = routes.nodes.keys().filter(|node| self.is_online(**node) && self.is_alive(**node));
+        routes.controller.is_none() && 2 * reached.count() <= routes.nodes.len()
+    }
+
+    pub(crate) async fn await_isolation(&self) {
+        let mut routes = self.watch_routes();
+        loop {
+            routes.wait_for(|routes| routes.controller.is_none()).await.ok();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            if self.is_isolated() {
+                return;
+            }
+        }
+    }
+
     /// The unreachable members, each with the time since the first call that noticed it.
     pub(crate) fn silences(&self) -> BTreeMap<NodeId, Duration> {
         let (routes, now) = (self.routes(), self.clock.monotonic());

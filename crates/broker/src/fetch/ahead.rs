@@ -1,6 +1,7 @@
 //! What a reader of old records will ask for next, read from disk while its last answer is on the way.
 
 use super::source::Stored;
+use crate::memory::{ReadMemory, Reservation, Stage};
 use flotilla_types::{Offset, ShardId};
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -12,19 +13,26 @@ const READS_MAX: usize = 16;
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The number of consecutive reads after which a thread returns to the pool.
 const CHAIN_MAX: usize = 8;
+/// The memory of one read. A larger batch is not read ahead.
+pub(super) const RESERVED_BYTES: usize = 5 << 18;
 
 /// Reads that were begun before anybody asked.
-#[derive(Debug, Default)]
-pub(crate) struct Ahead(Mutex<Vec<Begun>>);
+#[derive(Debug)]
+pub(crate) struct Ahead(Mutex<Vec<Begun>>, ReadMemory);
 
 #[derive(Debug)]
 struct Begun {
     shard: ShardId,
     from: Offset,
     batches: oneshot::Receiver<Stored>,
+    _memory: Reservation,
 }
 
 impl Ahead {
+    pub fn new(memory: ReadMemory) -> Self {
+        Self(Mutex::default(), memory)
+    }
+
     /// Where to send the batches from `from` on. `None`: they are being read, or enough others are.
     pub fn begin(&self, shard: ShardId, from: Offset) -> Option<oneshot::Sender<Stored>> {
         let mut reads = self.0.lock();
@@ -32,7 +40,12 @@ impl Ahead {
             return None;
         }
         let (tell, batches) = oneshot::channel();
-        reads.push(Begun { shard, from, batches });
+        reads.push(Begun {
+            shard,
+            from,
+            batches,
+            _memory: self.1.try_reserve(Stage::Ahead, RESERVED_BYTES)?,
+        });
         Some(tell)
     }
 
@@ -91,9 +104,13 @@ mod tests {
 
     const SHARD: ShardId = ShardId(1024);
 
+    fn new_ahead() -> Ahead {
+        Ahead::new(ReadMemory::new(1 << 30, crate::Metrics::default()))
+    }
+
     #[tokio::test]
     async fn a_read_is_taken_once_and_one_that_failed_is_none() {
-        let ahead = Ahead::default();
+        let ahead = new_ahead();
         assert_eq!(ahead.take(SHARD, Offset(5)).await, None);
         let tell = ahead.begin(SHARD, Offset(5)).unwrap();
         assert!(ahead.begin(SHARD, Offset(5)).is_none(), "it is being read");
@@ -110,7 +127,7 @@ mod tests {
     fn reads_continue_only_while_a_reader_waits() {
         // Pages that the reader waits for, pages in the log, and pages read.
         for (awaited, stored, expected) in [(0, 99, 1), (3, 99, 4), (99, 2, 2), (99, 99, CHAIN_MAX as u64)] {
-            let (ahead, mut taken) = (Ahead::default(), Vec::new());
+            let (ahead, mut taken) = (new_ahead(), Vec::new());
             let last = ahead.run(SHARD, Offset(0), ahead.begin(SHARD, Offset(0)).unwrap(), |from| {
                 if from.get() < awaited {
                     taken.extend(ahead.remove(SHARD, from));
@@ -128,7 +145,7 @@ mod tests {
 
     #[test]
     fn no_more_reads_are_begun_than_may_wait() {
-        let ahead = Ahead::default();
+        let ahead = new_ahead();
         let begun = (0..100).filter_map(|from| ahead.begin(SHARD, Offset(from)));
         assert_eq!(begun.count(), READS_MAX);
         ahead.forget(SHARD, Offset(0));

@@ -50,9 +50,8 @@ impl Reader {
         seek: Seek,
     ) -> Result<(Option<FetchedBatch>, Offset), Error> {
         while from < sealed_end(shard) {
-            let request =
-                ReadRequest { shard: shard.id(), from, bound: Offset(u64::MAX), room: 0, one_fits: true };
-            let mut stored = self.after_download(|| self.read_chunk(shard, request, seek)).await?;
+            let request = ReadRequest::new(shard.id(), from..Offset(u64::MAX), 0);
+            let (mut stored, _memory) = self.after_download(|| self.load(shard, request, Some(seek))).await?;
             if let Some(batch) = stored.batches.pop() {
                 return Ok((Some(batch), from));
             }
@@ -93,7 +92,13 @@ impl Reader {
             };
         }
         let files = self.serving().map_err(RouteError::Quarantined)?.store.chunks();
-        let work = move || collect(files.read(request.shard, &chunk, seek)?, request, chunk.end);
+        let work = move || {
+            let mut reader = files.read(request.shard, &chunk, seek)?;
+            match reader.truncate(request.reserved) {
+                Some((Offset(0), next_weight)) => Ok(Stored { next_weight, ..Stored::default() }),
+                truncated => collect(reader, request, truncated.map_or(chunk.end, |(end, _)| end)),
+            }
+        };
         let result = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
         ensure_running(shard)?;
         match result {

@@ -7,9 +7,11 @@ use super::chunks::ATTEMPTS_MAX;
 use super::read::Page;
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Isolation, Reader};
+use crate::memory::IfFull;
 use flotilla_machine::partitions::Fate;
 use flotilla_raft::Shard;
 use flotilla_types::{BatchFormat, IndexRow, LogIndex, Offset, TimestampMs};
+use std::ops::Range;
 
 /// Reads that may find nothing to give before the reader is told how far it got.
 pub(super) const ROUNDS_MAX: usize = 64;
@@ -17,34 +19,21 @@ pub(super) const ROUNDS_MAX: usize = 64;
 const LOOK_BYTES: usize = 1 << 20;
 
 impl Reader {
-    /// Reads about `room` bytes from `from` on, and at least one batch, and removes those that are not committed.
-    /// The batches are in the native format.
+    /// Reads about `room` bytes of committed batches in `format`, and at least one.
     pub(crate) async fn read_committed(
         &self,
         shard: &Shard,
-        from: Offset,
-        bound: Offset,
-        room: usize,
-    ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
-        self.read_committed_as(shard, (from, bound), room, BatchFormat::Native).await
-    }
-
-    /// Like [`Self::read_committed`], in any format.
-    pub(crate) async fn read_committed_as(
-        &self,
-        shard: &Shard,
-        (from, bound): (Offset, Offset),
+        offsets: Range<Offset>,
         room: usize,
         format: BatchFormat,
-    ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
-        let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
+    ) -> Result<Page, Error> {
+        let request = ReadRequest::new(shard.id(), offsets, room);
         let page =
             self.after_download(|| self.read_isolated(shard, request, Isolation::ReadCommitted)).await?;
-        let page = self.convert(page, request, format).await?;
-        Ok((page.batches, page.end.max(from)))
+        self.convert(page, request, format).await
     }
 
-    /// Like [`Self::read_committed`], but each batch keeps its stored format.
+    /// Like [`Self::read_committed`], in the stored format and for background work, which does not wait for memory.
     pub(crate) async fn read_committed_stored(
         &self,
         shard: &Shard,
@@ -52,7 +41,8 @@ impl Reader {
         bound: Offset,
         room: usize,
     ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
-        let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
+        let request =
+            ReadRequest { if_full: IfFull::Exceed, ..ReadRequest::new(shard.id(), from..bound, room) };
         let Page { batches, end, .. } =
             self.after_download(|| self.read_isolated(shard, request, Isolation::ReadCommitted)).await?;
         Ok((batches, end.max(from)))
@@ -124,7 +114,9 @@ impl Reader {
         }
         let mut next = from.0;
         while next < bound {
-            let (batches, end) = self.read_committed_stored(shard, next, bound, LOOK_BYTES).await?;
+            let request = ReadRequest::new(shard.id(), next..bound, LOOK_BYTES);
+            let Page { batches, end, .. } =
+                self.after_download(|| self.read_isolated(shard, request, Isolation::ReadCommitted)).await?;
             if let Some(batch) = batches.first() {
                 return Ok(Some((batch.base_offset.max(from.0), batch.append_time)));
             }

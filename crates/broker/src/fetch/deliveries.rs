@@ -85,7 +85,7 @@ pub(super) fn contexts(
 ) -> Vec<(Offset, TraceContext, Option<String>)> {
     let mut plain = Vec::new();
     let body: &[u8] = match (batch.header.format(), batch.header.compression) {
-        _ if batch.body.len() > BODY_MAX_BYTES => &[],
+        _ if batch.body.len() > BODY_MAX_BYTES || batch.decompressed_bound() > 4 * BODY_MAX_BYTES => &[],
         (BatchFormat::Native, Compression::None) => &batch.body,
         // A body that does not decode is rejected on produce.
         _ => match batch.decode(&mut plain) {
@@ -116,7 +116,12 @@ pub(super) fn contexts(
 
 impl Reader {
     /// Makes the `deliver` spans of what is handed out.
-    pub(crate) fn tell_deliveries(&self, asked: &FetchPartition, answer: &FetchedPartition, shard: ShardId) {
+    pub(super) fn tell_deliveries(
+        &self,
+        asked: &FetchPartition,
+        answer: &FetchedPartition,
+        reading: &super::Reading,
+    ) {
         let deliveries = &self.deliveries;
         if deliveries.is_empty() || answer.batches.is_empty() {
             return;
@@ -124,7 +129,8 @@ impl Reader {
         let now = self.clock.monotonic();
         let mut left = SPANS_MAX;
         for batch in &answer.batches {
-            let Some(noted) = deliveries.find(shard, batch.base_offset) else { continue };
+            let stored_offset = *reading.stored_offsets.get(&batch.base_offset).unwrap_or(&batch.base_offset);
+            let Some(noted) = deliveries.find(reading.shard.id(), stored_offset) else { continue };
             for (offset, above, correlation_id) in
                 contexts(batch, &noted, asked.offset).into_iter().take(left)
             {

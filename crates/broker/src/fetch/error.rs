@@ -55,6 +55,17 @@ pub enum Error {
     /// More reads wait than the pool allows.
     #[error("too many pending disk reads: {0} waiting")]
     Overloaded(usize),
+    /// Other readers use the memory.
+    #[error(transparent)]
+    Memory(#[from] crate::memory::Exhausted),
+    /// A batch with a valid checksum cannot be decoded, so no replica can.
+    #[error("the batch at offset {at} is corrupt: {why}")]
+    Undecodable {
+        /// Its base offset.
+        at: Offset,
+        /// The decoder's error.
+        why: String,
+    },
     /// The disk did not give back what was written.
     #[error("shard {shard} cannot be read at {at}: {why}")]
     Corrupt {
@@ -102,6 +113,10 @@ impl Describe for Error {
         match self {
             Self::Denied(denied) => denied.describe(),
             Self::Route(error) => error.describe(),
+            Self::Memory(error) => error.describe(),
+            Self::Undecodable { .. } => {
+                Failure::new(Reason::StorageFailure, message).action(flotilla_types::Action::Fail)
+            }
             Self::OutOfRange { log_start, high_watermark, .. } => {
                 Failure::new(Reason::OffsetOutOfRange, message)
                     .with("log_start_offset", log_start)

@@ -29,7 +29,9 @@ impl BatchSource for RaftLog {
             rows = store.index_range(shard, start, ROWS_MAX)?;
             next_weight = clip(&mut rows, request);
         }
-        let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(Stored::default()) };
+        let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
+            return Ok(Stored { next_weight, ..Stored::default() });
+        };
         let mut entries = entries(store, shard, first.log_index, last.log_index)?;
         let corrupt = |at: Offset, why: &str| Error::Corrupt { shard, at, why: why.to_owned() };
         let mut batches = Vec::with_capacity(rows.len());

@@ -5,6 +5,7 @@
 
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Isolation, Reader};
+use crate::memory::Reservation;
 use flotilla_raft::Shard;
 use flotilla_types::Offset;
 use std::ops::Range;
@@ -32,6 +33,8 @@ pub(crate) struct Slice {
     pub offsets: Range<Offset>,
     /// Whether the isolation level hides it.
     pub is_hidden: bool,
+    /// Of a large batch. The caller bounds the others, because it holds them during further reads.
+    _memory: Option<Arc<Reservation>>,
 }
 
 impl RangeReader {
@@ -50,7 +53,7 @@ impl RangeReader {
             (true, 1) => (Offset(end.get() - 1), visible_end, 1),
             (true, count) => (Offset(end.get().saturating_sub(count)).max(start), end, self.max_bytes),
         };
-        let request = ReadRequest { shard: self.shard.id(), from, bound, room, one_fits: true };
+        let request = ReadRequest::new(self.shard.id(), from..bound, room);
         let mut page = reader.after_download(|| reader.read(&self.shard, request)).await?;
         if self.shard.progress().log_start > from {
             return Ok(Vec::new());
@@ -71,7 +74,8 @@ impl RangeReader {
             let base = batch.base_offset;
             batch.append_time = reader.effective_time(request.shard, base, batch.append_time);
             let is_hidden = page.batches.binary_search_by_key(&base, |kept| kept.base_offset).is_err();
-            Slice { offsets: base.max(start)..batch.end_offset().min(end), batch, is_hidden }
+            let memory = page.memory.iter().find(|memory| reader.memory.is_large(memory.bytes())).cloned();
+            Slice { offsets: base.max(start)..batch.end_offset().min(end), batch, is_hidden, _memory: memory }
         };
         let slices = batches.into_iter().map(slice).filter(|slice| !slice.offsets.is_empty());
         Ok(if self.is_backward { slices.rev().collect() } else { slices.collect() })

@@ -1,14 +1,16 @@
 //! Reads a partition's batches: sealed ones from chunks, and the others from the tail cache or else from the log.
 
-use super::ahead::WAIT_MAX;
+use super::ahead::{RESERVED_BYTES, WAIT_MAX};
 use super::chunks::sealed_end;
 use super::source::{ReadRequest, Stored, ensure_running};
 use super::{Error, FetchedBatch, Reader};
+use crate::memory::{Reservation, Stage};
 use crate::telemetry::metrics::SourceLabel;
 use flotilla_raft::Shard;
 use flotilla_store::ReadError;
 use flotilla_types::chunk::Seek;
-use flotilla_types::{Offset, ShardId};
+use flotilla_types::{Offset, ShardId, limits};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long one read waits for repairs of damaged entries. After that the client retries.
@@ -18,8 +20,10 @@ const REPAIRS_MAX: usize = 16;
 
 /// Readers that take so much at a time read on: the next answer is read ahead of them.
 const AHEAD_FROM: usize = 512 << 10;
-/// Most bytes that are read ahead for one reader. A batch comes even if it is larger.
+/// Most bytes that are read ahead for one reader.
 const AHEAD_MOST: usize = 1 << 20;
+/// A read reserves this much beyond its limit, for a first batch or a chunk's block that exceeds it.
+const MARGIN_BYTES: usize = 256 << 10;
 
 /// The batches of an offset range.
 #[derive(Debug, Default)]
@@ -34,6 +38,8 @@ pub(crate) struct Page {
     pub sealed_end: Offset,
     /// Whether the tail cache was read, and whether the disk was.
     pub sources: (bool, bool),
+    /// The memory of the batches, until a response reserves its own.
+    pub memory: Vec<Arc<Reservation>>,
 }
 
 impl Page {
@@ -76,29 +82,29 @@ impl Reader {
             }
             self.count_read("store");
             page.sources.1 = true;
-            let rest = ReadRequest { from: next, room: left, one_fits, ..request };
-            let stored = if is_sealed {
-                match self.read_chunk(shard, rest, Seek::Offset(next)).await {
-                    // The records before a chunk that is unreadable or not downloaded yet are returned first.
-                    Err(_) if next > from => break,
-                    result => result?,
-                }
-            } else {
-                let result = self.read_stored(shard, rest).await;
+            let if_full = request.if_full.after(!page.batches.is_empty());
+            let rest = ReadRequest { from: next, room: left, one_fits, if_full, ..request };
+            let result = self.load(shard, rest, is_sealed.then_some(Seek::Offset(next))).await;
+            if !is_sealed {
                 sealed_below = sealed_end(shard);
                 if next < sealed_below {
                     // A seal has overtaken the read, which may have missed purged entries.
                     continue;
                 }
-                result?
+            }
+            let (stored, memory) = match result {
+                // The records before a chunk that is unreadable or not downloaded yet are returned first.
+                Err(error) if next > from && (is_sealed || matches!(error, Error::Memory(_))) => break,
+                result => result?,
             };
+            page.memory.push(Arc::new(memory));
             // The log start is read after the batches, so it covers every purge that the read can have seen.
             if let Some(at) = stored.undeclared_gap(next.max(shard.progress().log_start)) {
                 let lost = Error::Corrupt { shard: id, at, why: "the index has a gap".to_owned() };
                 self.corrupt_read(id, Some(&lost));
                 return Err(lost);
             }
-            left = left.saturating_sub(stored.batches.iter().map(FetchedBatch::weight).sum());
+            left = left.saturating_sub(weight(&stored.batches));
             page.extend(stored.batches);
             page.skip_to(stored.sparse_end.min(bound));
             if is_sealed {
@@ -115,7 +121,33 @@ impl Reader {
                 break;
             }
         }
+        self.metrics.fetch_loaded_bytes.inc_by(weight(&page.batches) as u64);
         Ok(page)
+    }
+
+    /// Reserves memory and reads from the chunks if there is a `seek`, or else from the log. If the first batch is larger
+    /// than expected, the index shows that, and the read is repeated.
+    #[crate::boxed]
+    pub(super) async fn load(
+        &self,
+        shard: &Shard,
+        mut request: ReadRequest,
+        seek: Option<Seek>,
+    ) -> Result<(Stored, Reservation), Error> {
+        request.reserved = request.room.saturating_add(MARGIN_BYTES).min(limits::BATCH_MAX_BYTES);
+        loop {
+            let mut memory = self.memory.reserve(Stage::Stored, request.reserved, request.if_full).await?;
+            let stored = match seek {
+                Some(seek) => self.read_chunk(shard, request, seek).await?,
+                None => self.read_stored(shard, request).await?,
+            };
+            let is_too_large = (request.reserved + 1..usize::MAX).contains(&stored.next_weight);
+            if !(request.one_fits && stored.batches.is_empty() && is_too_large) {
+                memory.resize(weight(&stored.batches));
+                return Ok((stored, memory));
+            }
+            request.reserved = stored.next_weight;
+        }
     }
 
     async fn read_stored(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
@@ -166,7 +198,8 @@ impl Reader {
         let Some(sender) = self.ahead.begin(shard, from) else { return };
         let (core, ahead, store) = (self.core.clone(), self.ahead.clone(), serving.store.clone());
         let (source, tail, reads) = (self.source.clone(), self.tail.clone(), self.ahead.clone());
-        let request = ReadRequest { room: room.min(AHEAD_MOST), one_fits: true, ..request };
+        let request =
+            ReadRequest { room: room.min(AHEAD_MOST), one_fits: true, reserved: RESERVED_BYTES, ..request };
         let read = move |from| {
             if from > request.from && tail.read(shard, from, bound, 0, false).is_some() {
                 return None;
@@ -196,4 +229,8 @@ impl Reader {
     fn count_read(&self, source: &'static str) {
         self.metrics.fetch_reads.get_or_create(&SourceLabel { source }).inc();
     }
+}
+
+pub(super) fn weight(batches: &[FetchedBatch]) -> usize {
+    batches.iter().map(FetchedBatch::weight).sum()
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A long poll over some partitions.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// What to read. The order gives no priority.
+    /// What to read, in this order, unless an earlier fetch has passed over one of them.
     pub partitions: Vec<FetchPartition>,
     /// Answer as soon as there are this many bytes, or as many as fit; 0 and 1 = anything.
     pub min_bytes: usize,
@@ -24,6 +24,8 @@ pub struct Request {
     pub sparse: bool,
     /// Selects the records to return. The size limits apply to the selected records.
     pub filter: Option<Filter>,
+    /// If set, the leader returns about this many committed records, cut from their batches, without compression or checksums.
+    pub max_records: Option<usize>,
 }
 
 /// One partition of a fetch.

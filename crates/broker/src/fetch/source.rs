@@ -3,6 +3,7 @@
 
 use super::Error;
 use super::tail::FetchedBatch;
+use crate::memory::IfFull;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::{Offset, ShardId};
@@ -24,6 +25,9 @@ pub(crate) struct ReadRequest {
     pub room: usize,
     /// Whether the first batch is returned even if it exceeds `room`.
     pub one_fits: bool,
+    pub if_full: IfFull,
+    /// The reserved memory. It also limits the first batch.
+    pub reserved: usize,
 }
 
 /// The result of one read from a [`BatchSource`] or a chunk.
@@ -39,13 +43,26 @@ pub(crate) struct Stored {
 }
 
 impl ReadRequest {
+    /// A read of at least one batch that waits for memory.
+    pub const fn new(shard: ShardId, offsets: std::ops::Range<Offset>, room: usize) -> Self {
+        Self {
+            shard,
+            from: offsets.start,
+            bound: offsets.end,
+            room,
+            one_fits: true,
+            if_full: IfFull::Wait,
+            reserved: usize::MAX,
+        }
+    }
+
     /// Given the end and the weight of each batch, returns how many are within the limits, and the weight of the next
     /// one if it does not fit.
     pub fn fitting(self, batches: impl Iterator<Item = (Offset, usize)>) -> (usize, usize) {
         let (mut bytes, mut kept) = (0, 0);
         for (_, weight) in batches.take_while(|(end, _)| *end <= self.bound) {
             bytes += weight;
-            if bytes > self.room && !(self.one_fits && kept == 0) {
+            if bytes > self.reserved || (bytes > self.room && !(self.one_fits && kept == 0)) {
                 return (kept, weight);
             }
             kept += 1;

@@ -4,9 +4,6 @@
 //! The oldest batch of the node is evicted first, but never before the store can read it. Bodies are shared, not copied.
 //! Locks are held briefly, and never across an `await`.
 
-mod converted;
-
-pub(crate) use converted::Converted;
 pub use flotilla_types::StoredBatch as FetchedBatch;
 
 use crate::telemetry::metrics::Metrics;
@@ -15,9 +12,6 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
-
-/// Converted batches may take this fraction of the limit, in addition to it.
-const CONVERTED_DIVISOR: usize = 4;
 
 /// Recent batches of all partitions of a node.
 #[derive(Debug)]
@@ -28,7 +22,6 @@ pub struct Tail {
     order: Mutex<Order>,
     bytes: AtomicUsize,
     limit: usize,
-    pub(crate) converted: Converted,
     metrics: Metrics,
 }
 
@@ -74,7 +67,6 @@ impl Tail {
             order: Mutex::new(Order { shards: VecDeque::new(), arrivals: receiver }),
             bytes: AtomicUsize::new(0),
             limit,
-            converted: Converted::new(limit / CONVERTED_DIVISOR),
             metrics,
         }
     }

@@ -181,8 +181,9 @@ async fn what_was_read_before_a_trim_is_handed_out() {
         .begin_reading(&asked, &mut answer, flotilla_types::BatchFormat::Native)
         .await
         .expect("it is led here");
+    let mut limits = Limits { scan: None, records: None, if_full: crate::memory::IfFull::Wait };
     let mut read_on = async |one_fits| {
-        reader.read_on(&mut reading, &mut answer, &request, &mut None, 1 << 20, one_fits).await.unwrap()
+        reader.read_on(&mut reading, &mut answer, &request, &mut limits, 1 << 20, one_fits).await.unwrap()
     };
     assert!(read_on(true).await > 0);
     node.produce(batch(&topic, &["c", "d"], None)).await.unwrap();

@@ -7,6 +7,7 @@
 
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader, chunks, index_row_from};
+use crate::memory::IfFull;
 use flotilla_raft::Shard;
 use flotilla_store::{ReadError, Store};
 use flotilla_types::chunk::Seek;
@@ -87,16 +88,16 @@ impl Reader {
                 return Ok(search);
             }
             let page = self
-                .after_download(|| {
-                    self.read(shard, ReadRequest { shard: id, from, bound, room: PAGE_BYTES, one_fits: true })
-                })
+                .after_download(|| self.read(shard, ReadRequest::new(id, from..bound, PAGE_BYTES)))
                 .await?;
             next = page.end;
             if next.max(shard.progress().log_start) <= from {
                 return Err(Error::Unconfirmed);
             }
+            let scratch = self.reserve_scratch(&page.batches, IfFull::Wait).await?;
             let work = move || {
                 let scanned = search.scan(&page.batches, from);
+                drop((page, scratch));
                 scanned.map_err(|error| Error::Corrupt { shard: id, at: from, why: error.to_string() })
             };
             search = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??;

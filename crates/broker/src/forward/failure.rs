@@ -38,7 +38,8 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 39] = [
+const KEYS: [&str; 40] = [
+    "max_message_ids",
     "field",
     "resource",
     "topic_id",

@@ -29,7 +29,7 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     /// Restores the field of [`Request::payload`].
-    fn set_payload(&mut self, _payload: &[u8]) {}
+    fn set_payload(&mut self, _payload: bytes::Bytes) {}
 
     /// Overrides the name of the receiver's span, which is otherwise derived from the wire name.
     fn span_name(&self, _component: &Self::Component) -> Option<String> {
@@ -153,8 +153,8 @@ macro_rules! declare_request {
                     &self.$payload
                 }
 
-                fn set_payload(&mut self, payload: &[u8]) {
-                    self.$payload = bytes::Bytes::copy_from_slice(payload);
+                fn set_payload(&mut self, payload: bytes::Bytes) {
+                    self.$payload = payload;
                 }
             )?
 

@@ -10,11 +10,12 @@
 //! | `Transaction` | `{"Transaction":[{"End":…},milliseconds left]}` | `{"Ok":{"Transaction":{"Producer":…}}}` |
 //! | `Queue` | `{"Queue":{"Take":…}}` | `{"Ok":{"Taken":…}}` |
 //!
-//! A request may end with a tab, which compact JSON never contains, and a payload of raw bytes.
+//! A message may end with a tab, which compact JSON never contains, and a payload of raw bytes. That is the declared payload
+//! of a request or, from feature level 16, the larger byte fields of any message.
 
 use super::error::OUTCOME_UNKNOWN_PREFIX;
 use super::failure::FailureDto;
-use super::{Error, PeerError, Request};
+use super::{Error, PeerError, Request, as_text};
 use bytes::Bytes;
 use flotilla_types::{Failure, Reason};
 use serde::de::DeserializeOwned;
@@ -90,8 +91,7 @@ pub(crate) struct Message<'a> {
 
 impl<'a> Message<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, String> {
-        let mut parts = bytes.splitn(2, |byte| *byte == PAYLOAD_SEPARATOR);
-        let (json, payload) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let (json, payload) = split_payload(bytes);
         let (outer, body) = split_tag(json_of(json)?)?;
         let (envelope, (tag, body), millis) = match outer {
             GROUP | QUEUE => (Some(outer), split_tag(body)?, 0),
@@ -106,28 +106,45 @@ impl<'a> Message<'a> {
     }
 
     pub fn decode<R: Request>(&self) -> Result<R, String> {
-        let mut request: R = decode(self.body)?;
-        request.set_payload(self.payload);
+        let payload = Bytes::copy_from_slice(self.payload);
+        let mut request: R = as_text::with_payload(payload.clone(), || decode(self.body))?;
+        request.set_payload(payload);
         Ok(request)
     }
 }
 
-pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration) -> Bytes {
+pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration, is_raw: bool) -> Bytes {
     let (payload, request) = (request.payload(), Tagged(R::WIRE.name.tag, request));
-    let json = match R::WIRE.name.envelope {
-        None => encode(&request),
-        Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
-        Some(envelope) => encode(&Tagged(envelope, &request)),
-    };
-    if payload.is_empty() { json } else { [&json[..], &[PAYLOAD_SEPARATOR], payload].concat().into() }
+    let (json, fields) =
+        as_text::collect_payload(is_raw && payload.is_empty(), || match R::WIRE.name.envelope {
+            None => encode(&request),
+            Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
+            Some(envelope) => encode(&Tagged(envelope, &request)),
+        });
+    append_payload(json, payload, &fields)
 }
 
-pub(crate) fn encode_response<R: Request>(response: &R::Response) -> Bytes {
+pub(crate) fn encode_response<R: Request>(response: &R::Response, is_raw: bool) -> Bytes {
     let response = Tagged(R::WIRE.response, response);
-    match R::WIRE.response_envelope() {
+    let (json, fields) = as_text::collect_payload(is_raw, || match R::WIRE.response_envelope() {
         None => encode(&Tagged("Ok", &response)),
         Some(envelope) => encode(&Tagged("Ok", &Tagged(envelope, &response))),
+    });
+    append_payload(json, &[], &fields)
+}
+
+fn append_payload(json: Bytes, declared: &[u8], fields: &[Bytes]) -> Bytes {
+    if declared.is_empty() && fields.is_empty() {
+        return json;
     }
+    let mut parts = vec![&json[..], &[PAYLOAD_SEPARATOR], declared];
+    parts.extend(fields.iter().map(|field| &field[..]));
+    parts.concat().into()
+}
+
+fn split_payload(bytes: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = bytes.splitn(2, |byte| *byte == PAYLOAD_SEPARATOR);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
 
 pub(crate) fn encode_failure(failure: &Failure) -> Bytes {
@@ -139,8 +156,11 @@ pub(crate) fn unreadable_request(why: &str) -> Failure {
     Failure::new(Reason::InvalidArgument, format!("{UNREADABLE_REQUEST}: {why}"))
 }
 
-pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, PeerError> {
-    decode(response_json(R::WIRE, bytes)?).map_err(|why| PeerError::Failed(undecodable_response(&why)))
+pub(crate) fn decode_response<R: Request>(bytes: &Bytes) -> Result<R::Response, PeerError> {
+    let (json, payload) = split_payload(bytes);
+    let json = response_json(R::WIRE, json)?;
+    as_text::with_payload(bytes.slice_ref(payload), || decode(json))
+        .map_err(|why| PeerError::Failed(undecodable_response(&why)))
 }
 
 /// The JSON of a successful response, without its tags.

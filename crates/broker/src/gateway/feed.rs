@@ -4,7 +4,8 @@ use super::Partition;
 use crate::browse::Record;
 use crate::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
 use flotilla_filter::Filter;
-use flotilla_types::record::{self, Located};
+use flotilla_types::error::Describe;
+use flotilla_types::record::Located;
 use flotilla_types::{
     Action, Failure, Monotonic, Offset, PartitionId, Reason, Term, TimestampMs, TopicId, TopicName, limits,
 };
@@ -73,9 +74,9 @@ struct Buffered {
     end: Position,
 }
 
-/// The first buffered batch after decompression.
+/// The first buffered batch. Only that of an older leader needs decompression.
 struct Decoded {
-    body: Vec<u8>,
+    body: bytes::Bytes,
     base_timestamp: TimestampMs,
     /// The records that have not been taken.
     records: VecDeque<Located>,
@@ -142,6 +143,10 @@ impl Feed {
         !self.buffer.is_empty()
     }
 
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.iter().map(|buffered| buffered.batch.weight()).sum()
+    }
+
     /// Whether the next response has no capacity for further results.
     pub fn is_full(&self) -> bool {
         self.has_records() || self.skipped.len() >= SKIPPED_MAX
@@ -154,7 +159,13 @@ impl Feed {
     }
 
     /// The next fetch, once the buffer is empty. It has no partitions while all of them back off.
-    pub fn request(&self, now: Monotonic, max_wait: Duration, max_bytes: usize) -> fetch::Request {
+    pub fn request(
+        &self,
+        now: Monotonic,
+        max_wait: Duration,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> fetch::Request {
         let is_ready =
             |source: &Source| source.failure.as_ref().is_none_or(|(_, at)| now.since(*at) >= BACKOFF);
         let ready = self.sources.iter().filter(|(_, source)| is_ready(source));
@@ -171,7 +182,16 @@ impl Feed {
             .collect();
         let max_wait = if partitions.len() < self.sources.len() { max_wait.min(BACKOFF) } else { max_wait };
         let (isolation, filter) = (Isolation::ReadCommitted, self.filter.clone());
-        fetch::Request { partitions, min_bytes: 1, max_bytes, max_wait, isolation, sparse: true, filter }
+        fetch::Request {
+            partitions,
+            min_bytes: 1,
+            max_bytes,
+            max_wait,
+            isolation,
+            sparse: true,
+            filter,
+            max_records: Some(max_records),
+        }
     }
 
     /// Buffers the results of the last request, ordered by append time. Fails if a retry would not help.
@@ -259,7 +279,7 @@ impl Feed {
                 if taken.records.len() >= max_records {
                     return Ok(());
                 }
-                let record = Record::parse(&head.body[bytes], head.base_timestamp).in_batch(
+                let record = Record::parse_shared(&head.body.slice(bytes), head.base_timestamp).in_batch(
                     batch,
                     partition.1,
                     offset,
@@ -285,16 +305,8 @@ impl Feed {
 }
 
 fn decode(batch: &FetchedBatch, from: Offset) -> Result<Decoded, Failure> {
-    let corrupt = |error: &dyn std::fmt::Display| {
-        Failure::new(
-            Reason::StorageFailure,
-            format!("the batch at offset {} is corrupt: {error}", batch.base_offset),
-        )
-    };
-    let mut body = Vec::new();
-    let base_timestamp = batch.decode(&mut body).map_err(|error| corrupt(&error))?;
-    let mut records =
-        record::locate(&body, batch.base_offset, batch.last_offset_delta).map_err(|error| corrupt(&error))?;
+    let corrupt = |why| fetch::Error::Undecodable { at: batch.base_offset, why }.describe();
+    let (body, base_timestamp, mut records) = fetch::decoded::decode(batch).map_err(corrupt)?;
     records.retain(|record| record.offset >= from);
     Ok(Decoded { body, base_timestamp, records: records.into() })
 }
@@ -312,6 +324,11 @@ fn too_large(offset: Offset, bytes: usize, max_bytes: usize) -> Failure {
 }
 
 pub(crate) fn about((topic, partition): &Partition, failure: Failure) -> Failure {
-    let message = format!("partition {topic}/{partition}: {}", failure.message);
+    let name = format!("partition {topic}/{partition}");
+    let message = if failure.message.starts_with(&name) {
+        failure.message
+    } else {
+        format!("{name}: {}", failure.message)
+    };
     Failure { message, ..failure }.with("partition", partition)
 }

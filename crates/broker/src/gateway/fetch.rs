@@ -7,7 +7,9 @@ use crate::context::{Context, current};
 use crate::fetch::offsets::{self, Found, Query};
 use crate::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
 use crate::forward::{Wire, declare_request};
+use crate::memory::TOTAL_WAIT_MAX;
 use flotilla_filter::Filter;
+use flotilla_types::error::Describe;
 use flotilla_types::{Failure, NodeId, Term, limits};
 use futures::future::{join_all, select_all};
 use serde::{Deserialize, Serialize};
@@ -34,6 +36,9 @@ declare_request! {
         filter: Option<String>,
         /// Returns only watermarks and errors.
         validate_only: bool,
+        /// An older leader ignores it, and returns whole batches.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        max_records: Option<usize>,
     }
     wire: Wire::new("Fetch", "Fetched"),
     handle: |request, gateway: &Gateway| -> Vec<FetchedPartition> { gateway.fetch_here(request).await }
@@ -54,22 +59,69 @@ declare_request! {
 /// Some of a request's partitions, by their indexes, and their leader.
 type Part = (NodeId, Vec<usize>);
 
+/// A leader's share of a fetch.
+#[derive(Clone, Copy)]
+struct Share {
+    max_bytes: usize,
+    max_records: Option<usize>,
+    max_wait: Duration,
+}
+
+/// A leader's results, by their indexes in the request.
+struct Response {
+    results: Vec<(usize, FetchedPartition)>,
+    /// The size of the batches that this node had no memory for.
+    dropped_bytes: usize,
+}
+
 impl Gateway {
-    /// Like [`fetch::Reader::fetch`], for any number of partitions on any nodes.
+    /// Like [`fetch::Reader::fetch`], for any number of partitions on any nodes. With `max_records`, it omits the other leaders
+    /// if one has enough records.
     pub async fn fetch(&self, context: &Context, request: &fetch::Request) -> Vec<FetchedPartition> {
+        self.fetch_in_turn(context, request, None).await
+    }
+
+    /// Consecutive values of `turn` start with each leader in turn. Without one, the first leader is random.
+    pub(super) async fn fetch_in_turn(
+        &self,
+        context: &Context,
+        request: &fetch::Request,
+        turn: Option<usize>,
+    ) -> Vec<FetchedPartition> {
         let (core, started) = (&self.core, self.core.clock.monotonic());
         let wait = context.remaining(started, request.max_wait.min(core.config.fetch_wait_max));
         let time_left = || wait.saturating_sub(core.clock.monotonic().since(started));
         if !core.await_quota_for(&context.principal, Used::Fetched, wait).await.is_zero() {
             return self.validate_fetch(request).await;
         }
-        let (parts, mut results) = self.plan_fetch(request);
-        let fetch = |part, wait| self.fetch_part(request, part, parts.len(), Some(wait));
-        let has_failed = results.iter().any(|result| result.error.is_some());
-        if parts.len() > 1 || has_failed {
-            // Without this round, the fastest leader would starve the others.
-            let responses = join_all(parts.iter().map(|part| fetch(part, Duration::ZERO))).await;
-            self.merge(request, responses, &mut results);
+        let (mut parts, mut results) = self.plan_fetch(request);
+        if parts.len() > 1 {
+            let first = turn
+                .map_or_else(|| core.random.below(parts.len() as u64) as usize, |turn| turn % parts.len());
+            parts.rotate_left(first);
+        }
+        let Some((first, others)) = parts.split_first() else { return results };
+        let whole = Share {
+            max_bytes: self.max_bytes(request),
+            max_records: request.max_records,
+            max_wait: Duration::ZERO,
+        };
+        if !others.is_empty() || results.iter().any(|result| result.error.is_some()) {
+            // Without this round, the fastest leader would starve the others. Its first leader is queried alone, so that
+            // the others read no records that the response has no capacity for.
+            let own = if whole.max_records.is_some() { whole } else { whole.divide(parts.len()) };
+            let response = self.fetch_part(request, first, Some(own)).await;
+            let rest = whole.after(&response).map(|rest| rest.divide(others.len()));
+            let has_backlog =
+                response.results.iter().any(|(_, result)| result.next_offset < result.last_stable);
+            if rest.is_none() && has_backlog && whole.max_records.is_some() {
+                results.retain(|result| result.error.is_some());
+                results.extend(response.results.into_iter().map(|(_, result)| result));
+                return results;
+            }
+            let mut responses = vec![response];
+            responses.extend(join_all(others.iter().map(|part| self.fetch_part(request, part, rest))).await);
+            self.merge(request, responses, &mut results).await;
             let has_news = |(from, result): (&FetchPartition, &FetchedPartition)| {
                 result.error.is_some() || result.next_offset != from.offset
             };
@@ -77,18 +129,17 @@ impl Gateway {
                 return results;
             }
         }
-        if !parts.is_empty() {
-            let (first, ..) = select_all(parts.iter().map(|part| Box::pin(fetch(part, time_left())))).await;
-            self.merge(request, vec![first], &mut results);
-        }
+        let share = Some(Share { max_wait: time_left(), ..whole });
+        let response =
+            select_all(parts.iter().map(|part| Box::pin(self.fetch_part(request, part, share)))).await.0;
+        self.merge(request, vec![response], &mut results).await;
         results
     }
 
     pub async fn validate_fetch(&self, request: &fetch::Request) -> Vec<FetchedPartition> {
         let (parts, mut results) = self.plan_fetch(request);
-        let responses =
-            join_all(parts.iter().map(|part| self.fetch_part(request, part, parts.len(), None))).await;
-        self.merge(request, responses, &mut results);
+        let responses = join_all(parts.iter().map(|part| self.fetch_part(request, part, None))).await;
+        self.merge(request, responses, &mut results).await;
         results
     }
 
@@ -152,27 +203,28 @@ impl Gateway {
         (parts, results)
     }
 
-    /// `parts` requests share the size limit. Without `wait`, the leader only validates the request.
+    /// Without a `share`, the leader only validates the request.
     async fn fetch_part(
         &self,
         request: &fetch::Request,
         (node, indexes): &Part,
-        parts: usize,
-        wait: Option<Duration>,
-    ) -> Vec<(usize, FetchedPartition)> {
+        share: Option<Share>,
+    ) -> Response {
+        let max_wait = share.map_or(Duration::ZERO, |share| share.max_wait);
         let first = &request.partitions[indexes[0]];
         let forwarded = ForwardFetch {
             partitions: indexes.iter().map(|index| request.partitions[*index].clone()).collect(),
             min_bytes: request.min_bytes,
-            max_bytes: (self.max_bytes(request) / parts).max(1),
-            max_wait: wait.unwrap_or_default(),
+            max_bytes: share.map_or(1, |share| share.max_bytes),
+            max_wait,
             isolation: request.isolation,
             sparse: request.sparse,
             filter: request.filter.as_ref().map(|filter| filter.as_str().to_owned()),
-            validate_only: wait.is_none(),
+            validate_only: share.is_none(),
+            max_records: share.and_then(|share| share.max_records),
         };
-        match self
-            .query_leader(*node, &(first.topic.clone(), first.partition), forwarded, wait.unwrap_or_default())
+        let mut results: Vec<_> = match self
+            .query_leader(*node, &(first.topic.clone(), first.partition), forwarded, max_wait)
             .await
         {
             Ok(results) => indexes.iter().copied().zip(results).collect(),
@@ -183,29 +235,36 @@ impl Gateway {
                 };
                 indexes.iter().map(|index| (*index, failed(*index))).collect()
             }
+        };
+        let bodies =
+            results.iter_mut().flat_map(|(_, result)| &mut result.batches).map(|batch| &mut batch.body);
+        let adopted =
+            if *node == self.core.info.id { Ok(()) } else { self.core.memory.adopt(bodies.collect()) };
+        if adopted.is_err() {
+            for (index, result) in results.iter_mut().filter(|(_, result)| !result.batches.is_empty()) {
+                (result.batches, result.next_offset) = (Vec::new(), request.partitions[*index].offset);
+            }
         }
+        Response { results, dropped_bytes: adopted.err().unwrap_or(0) }
     }
 
     fn max_bytes(&self, request: &fetch::Request) -> usize {
         let requested =
             if request.max_bytes == 0 { fetch::default_max_bytes(request) } else { request.max_bytes };
-        requested.min(self.core.config.fetch_max_bytes.get())
+        requested.min(self.core.config.fetch_max_bytes.get()).min(self.core.memory.response_limit())
     }
 
     /// Each leader may exceed its share by one batch, so the batches that would make the total too large are left for the
-    /// next fetch.
-    fn merge(
+    /// next fetch. If all batches were dropped, it waits until the next fetch has memory.
+    async fn merge(
         &self,
         request: &fetch::Request,
-        mut responses: Vec<Vec<(usize, FetchedPartition)>>,
+        responses: Vec<Response>,
         results: &mut [FetchedPartition],
     ) {
-        if responses.len() > 1 {
-            let first = self.core.random.below(responses.len() as u64);
-            responses.rotate_left(first as usize);
-        }
+        let dropped_bytes = responses.iter().map(|response| response.dropped_bytes).max().unwrap_or(0);
         let (limit, mut total) = (self.max_bytes(request).max(limits::RESPONSE_MAX_BYTES), 0);
-        for (index, mut result) in responses.into_iter().flatten() {
+        for (index, mut result) in responses.into_iter().flat_map(|response| response.results) {
             let bytes: usize = result.batches.iter().map(FetchedBatch::weight).sum();
             if bytes > 0 && total > 0 && total + bytes > limit {
                 (result.batches, result.next_offset) = (Vec::new(), request.partitions[index].offset);
@@ -213,6 +272,13 @@ impl Gateway {
                 total += bytes;
             }
             results[index] = result;
+        }
+        if total == 0
+            && let Err(exhausted) = self.core.memory.await_capacity(dropped_bytes).await
+        {
+            for result in results.iter_mut().filter(|result| result.next_offset < result.high_watermark) {
+                result.error.get_or_insert_with(|| exhausted.describe());
+            }
         }
     }
 
@@ -226,14 +292,41 @@ impl Gateway {
             sparse,
             filter,
             validate_only,
+            max_records,
         } = request;
         let filter = filter.as_deref().map(Filter::parse).transpose().map_err(failed)?;
-        let request =
-            fetch::Request { partitions, min_bytes, max_bytes, max_wait, isolation, sparse, filter };
+        let request = fetch::Request {
+            partitions,
+            min_bytes,
+            max_bytes,
+            max_wait,
+            isolation,
+            sparse,
+            filter,
+            max_records,
+        };
         let context = Context { trace: current(), ..Context::administrator() };
         if validate_only {
             return self.reader.validate_fetch(&context, request).await.map_err(failed);
         }
-        self.reader.fetch(&context, request).await.map_err(failed)
+        let fetch = self.reader.fetch(&context, request);
+        self.core.memory.limit_wait(max_wait + TOTAL_WAIT_MAX, fetch).await.map_err(failed)?.map_err(failed)
+    }
+}
+
+impl Share {
+    fn divide(self, leaders: usize) -> Self {
+        let part = |amount: usize| amount.div_ceil(leaders.max(1));
+        Self { max_bytes: part(self.max_bytes), max_records: self.max_records.map(part), ..self }
+    }
+
+    /// What a response leaves for the other leaders, if anything.
+    fn after(mut self, response: &Response) -> Option<Self> {
+        for batch in response.results.iter().flat_map(|(_, result)| &result.batches) {
+            self.max_bytes = self.max_bytes.saturating_sub(batch.weight());
+            self.max_records =
+                self.max_records.map(|left| left.saturating_sub(batch.header.record_count as usize));
+        }
+        (self.max_bytes > 0 && self.max_records != Some(0)).then_some(self)
     }
 }

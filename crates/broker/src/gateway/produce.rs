@@ -220,7 +220,9 @@ impl Gateway {
 
     /// Appends a batch that another node has authorized to a partition that this node leads.
     pub(crate) async fn append_authorized(&self, request: produce::Request) -> Result<Answer, Rejected> {
-        let permit = self.writer.admit(request.body.len(), request.timeout).await?;
+        // The forwarded requests of this node, which may include this one, can hold the rest of the budget.
+        let bytes = request.body.len().min(forwarding_budget(&self.core.config));
+        let permit = self.writer.admit(bytes, request.timeout).await?;
         let mut pending = self.writer.produce(&Context::administrator(), request, permit).await;
         let trace = pending.take_trace();
         let result = pending.await.map_err(Rejected::from);

@@ -16,9 +16,6 @@ use flotilla_types::{Failure, Offset, PartitionId, Reason, TopicName, limits};
 use std::time::Duration;
 
 const DEFAULT_RECORDS: usize = 100;
-/// A fetch requests this many bytes for each record that is still wanted, and at least [`FETCH_MIN_BYTES`].
-const FETCH_BYTES_PER_RECORD: usize = 1024;
-const FETCH_MIN_BYTES: usize = 64 << 10;
 /// How long a read without records waits for partitions that have no leader.
 const ELECTION_TIME: Duration = Duration::from_secs(5);
 /// How long a read continues to search a backlog, unless it may wait longer.
@@ -118,23 +115,33 @@ impl Gateway {
         let (core, started) = (&self.core, self.core.clock.monotonic());
         let available = context.remaining(started, Duration::MAX).saturating_sub(DEADLINE_MARGIN);
         let max_wait = max_wait.min(core.config.fetch_wait_max);
+        let max_bytes = limits::RESPONSE_MAX_BYTES.min(core.memory.response_limit());
         let (mut taken, mut scanned_bytes, mut wait) = (Taken::default(), 0, Duration::ZERO);
         loop {
-            let max_bytes = ((max_records - taken.records.len()) * FETCH_BYTES_PER_RECORD)
-                .clamp(FETCH_MIN_BYTES, limits::RESPONSE_MAX_BYTES);
-            let results = self.poll(&feed.request(core.clock.monotonic(), wait, max_bytes)).await;
+            let (records, bytes) = (max_records - taken.records.len(), max_bytes - taken.bytes);
+            let results = self.poll(&feed.request(core.clock.monotonic(), wait, records, bytes), None).await;
             scanned_bytes += results.iter().map(|result| result.scanned_bytes).sum::<usize>();
             feed.accept(results, core.clock.monotonic())?;
             feed.take(&mut taken, max_records)?;
             let has_news = !taken.records.is_empty() || !feed.skipped.is_empty();
             let limit = match (feed.is_drained(), has_news) {
-                _ if feed.is_full() || taken.records.len() == max_records || core.is_draining() => {
+                _ if feed.is_full()
+                    || taken.records.len() == max_records
+                    || taken.bytes >= max_bytes
+                    || core.is_draining() =>
+                {
                     Duration::ZERO
                 }
                 (true, true) => Duration::ZERO,
                 (false, true) => SCAN_TIME,
                 (false, false) => max_wait.max(SCAN_TIME),
-                (true, false) if feed.failures().next().is_some() => max_wait.max(ELECTION_TIME),
+                (true, false) if feed.failures().next().is_some() => {
+                    if core.is_isolated() {
+                        Duration::ZERO
+                    } else {
+                        max_wait.max(ELECTION_TIME)
+                    }
+                }
                 (true, false) => max_wait,
             };
             let time_left = limit.min(available).saturating_sub(core.clock.monotonic().since(started));
@@ -148,11 +155,11 @@ impl Gateway {
     }
 
     /// Runs a request of a [`Feed`]. The caller applies the ACLs and the quota.
-    pub async fn poll(&self, request: &fetch::Request) -> Vec<FetchedPartition> {
+    pub async fn poll(&self, request: &fetch::Request, turn: Option<usize>) -> Vec<FetchedPartition> {
         if request.partitions.is_empty() {
             tokio::time::sleep(request.max_wait).await;
         }
-        self.fetch(&Context::administrator(), request).await
+        self.fetch_in_turn(&Context::administrator(), request, turn).await
     }
 
     fn parse_cursor(

@@ -319,7 +319,19 @@ impl RemoteStream {
             reset_idle: self.must_reset_idle.send_replace(false),
         };
         let (gateway, node, partition) = (Arc::clone(&self.gateway), self.node, self.partitions[0].clone());
-        let response = async move { gateway.query_leader(node, &partition, request, POLL_WAIT).await };
+        let (group, mut task) = (self.group.clone(), tokio::task::JoinSet::new());
+        // A task, because a response that is not polled would hold memory outside the budget.
+        let poll = async move {
+            Ok(match gateway.query_leader(node, &partition, request, POLL_WAIT).await? {
+                Some(EventDto::Records(deliveries)) => {
+                    gateway.queues.adopt_deliveries(&group, deliveries).await.ok().map(EventDto::Records)
+                }
+                other => other,
+            })
+        };
+        task.spawn_on(poll, &self.gateway.core.runtime);
+        let stopping = || Err(unavailable("the node is stopping".to_owned()));
+        let response = async move { task.join_next().await.and_then(Result::ok).unwrap_or_else(stopping) };
         PollState { response: Some(Box::pin(response)), number, has_room, is_interrupted: false }
     }
 

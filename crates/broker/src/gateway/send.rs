@@ -8,11 +8,12 @@ pub(super) use identities::Identities;
 use super::{DEADLINE_MARGIN, Gateway, Rejected, failed, without_redirect};
 use crate::access::quotas::Used;
 use crate::admin::Error;
-use crate::context::Context;
+use crate::context::{Context, Traced, traced};
 use crate::forward::RequestError;
 use crate::produce::{self, NewRecord, Sent};
 use crate::routes::TopicRoute;
-use flotilla_types::trace::Carried;
+use flotilla_types::error::Describe;
+use flotilla_types::trace::{Begun, Carried, SpanKind};
 use flotilla_types::{Failure, Monotonic, Offset, PartitionId, Reason, TopicName};
 use futures::StreamExt;
 use plan::Plan;
@@ -31,6 +32,7 @@ type Stored = (usize, Offset, bool);
 
 impl Gateway {
     /// Returns one result per record. An invalid request stores nothing.
+    #[crate::boxed]
     pub async fn send_records(
         &self,
         context: &Context,
@@ -39,7 +41,7 @@ impl Gateway {
     ) -> Result<Vec<Sent>, Error> {
         let (core, topic) = (&self.core, self.find_topic(name).await?);
         let trace = context.trace.as_ref().map(|call| call.context());
-        let plan = Plan::new(self, &topic, records, trace)?;
+        let plan = Plan::new(self, &topic, records, &context.trace_headers())?;
         core.require_quota(&context.principal, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
         core.charge(&context.principal, Used::Produced, plan.bytes() as u64);
         let now = core.clock.monotonic();
@@ -84,10 +86,41 @@ impl Gateway {
         Ok(results.into_values().collect())
     }
 
+    /// Stores a record that originates in the cluster. If it is sampled, a `send` span is its creation context.
+    pub async fn send_traced(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        record: NewRecord,
+        begun: Option<Begun>,
+    ) -> Result<Sent, Error> {
+        let (core, started) = (&self.core, self.core.clock.monotonic());
+        let (trace, records) = (begun.map(Traced::new), [record]);
+        let context = Context { trace: trace.clone(), ..context.clone() };
+        let result = traced(trace, self.send_records(&context, name, &records)).await.map(|sent| sent[0]);
+        if let Some(begun) = begun {
+            let span = core
+                .span(
+                    format!("send {name}"),
+                    SpanKind::Producer,
+                    begun.place,
+                    (started, core.clock.monotonic()),
+                )
+                .with("messaging.destination.name", name.to_string());
+            core.tracer.record(match result.as_ref().map_err(Error::describe) {
+                Ok(sent) => span
+                    .with("messaging.destination.partition.id", sent.partition.to_string())
+                    .with("messaging.flotilla.offset", sent.offset.get()),
+                Err(failure) => span.failed(failure.reason.name(), failure.message),
+            });
+        }
+        result
+    }
+
     /// Checks a record as its leader would, without storing it.
     pub(crate) async fn validate_record(&self, topic: &TopicRoute, record: NewRecord) -> Result<(), Error> {
         let records = [record];
-        let plan = Plan::new(self, topic, &records, None)?;
+        let plan = Plan::new(self, topic, &records, &[])?;
         for partition in plan.batches.keys() {
             let checked = self.writer.validate(plan.request(*partition, &[0]), topic).await;
             checked.map_err(|error| Error::remote(describe(error.into(), &[0])))?;
@@ -100,7 +133,7 @@ impl Gateway {
         let settings = &plan.topic.resolved;
         let has_bounds = plan.topic.kafka.max_before_ms.or(plan.topic.kafka.max_after_ms).is_some();
         let has_rules = settings.schema_subject || settings.cleanup.is_compacted() || has_bounds;
-        if !has_rules || plan.batches.values().map(Vec::len).sum::<usize>() == 1 {
+        if !(has_rules || plan.has_queue_times()) || plan.batches.values().map(Vec::len).sum::<usize>() == 1 {
             return Ok(());
         }
         for (partition, batches) in &plan.batches {

@@ -1,6 +1,7 @@
 //! A request to consume in a group, for a caller that only acknowledges records. `ledger` decides what is committed.
 
 pub(crate) mod ledger;
+mod window;
 
 use super::feed::{ReadLimits, Skipped};
 use super::{Gateway, Partition, count_or};
@@ -36,9 +37,9 @@ pub struct Subscribe {
     pub start_at_end: bool,
     /// The filter that the group must have. `None` accepts any.
     pub filter: Option<Filter>,
-    /// 0 selects the default.
+    /// 0 selects a limit that follows the rate of acknowledgements.
     pub max_unacknowledged: usize,
-    /// How long records may be outstanding without any acknowledgement.
+    /// How long one record may be the oldest that is not acknowledged.
     pub ack_timeout: Option<Duration>,
     /// What the caller accepts.
     pub limits: ReadLimits,
@@ -62,9 +63,9 @@ pub struct Update {
 }
 
 impl Gateway {
-    /// Validates a request, and applies its defaults. Returns the timeout for acknowledgements.
-    pub async fn admit_subscription(&self, request: &mut Subscribe) -> Result<Duration, Error> {
-        request.max_unacknowledged = count_or(
+    /// Validates a request. Returns the timeout for acknowledgements.
+    pub async fn admit_subscription(&self, request: &Subscribe) -> Result<Duration, Error> {
+        count_or(
             "max_unacknowledged",
             request.max_unacknowledged,
             DEFAULT_UNACKNOWLEDGED,

@@ -1,12 +1,13 @@
 //! Requests to nodes that do not lead the partitions, on a cluster of three.
 
+mod console;
 mod forwarding;
 mod read;
 mod send;
 mod subscribe;
 
 use super::*;
-use crate::admin::{CreateTopic, Trim};
+use crate::admin::{CreateTopic, Trim, UpdateTopic};
 use crate::broker::Broker;
 use crate::browse::Record;
 use crate::produce::{NewRecord, Sent};
@@ -90,6 +91,20 @@ async fn read_all(broker: &Broker) -> Vec<Record> {
     })
     .await;
     records
+}
+
+async fn grow(broker: &Broker, partition_count: u32) -> Result<(), Failure> {
+    let grow = UpdateTopic {
+        name: orders(),
+        id: None,
+        fields: vec!["partition_count".to_owned()],
+        config: TopicSettings::default(),
+        labels: Default::default(),
+        partition_count,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    broker.update_topic(&context(), grow).await.map(drop).map_err(|error| error.describe())
 }
 
 async fn trim(broker: &Broker, before: u64) {

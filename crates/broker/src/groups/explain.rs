@@ -4,6 +4,7 @@ use super::blockers::Blocker;
 use super::classic::{consumer, view};
 use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
+use super::memory::MemberKey;
 use super::routing::Coordinator;
 use super::{Error, Finding, GroupCoordinator};
 use crate::context::Context;
@@ -33,6 +34,8 @@ pub mod cause {
     pub const NO_LEADER: &str = "NO_LEADER";
     /// The partition has records that its owner does not consume: nothing was committed for a while.
     pub const NOT_POLLING: &str = "NOT_POLLING";
+    /// A subscription has not acknowledged its oldest record.
+    pub const UNACKNOWLEDGED: &str = "UNACKNOWLEDGED";
     /// A transaction is open: records after its first, or offsets that it stored, wait for its end.
     pub const OPEN_TRANSACTION: &str = "OPEN_TRANSACTION";
     /// A queue group delivers at its rate limit.
@@ -89,6 +92,19 @@ pub(crate) fn records_are(count: u64) -> String {
 impl GroupCoordinator {
     pub async fn explain_group(&self, context: &Context, group: GroupId) -> Result<Vec<Finding>, Error> {
         self.counted_group(self.call_for(context, ExplainGroup { group }).await)
+    }
+
+    fn unacknowledged_finding(&self, key: &MemberKey) -> Option<Finding> {
+        let super::Unacknowledged { partition, offset, since } = *self.local.memory.unacknowledged(key)?;
+        Some(Finding {
+            partition: Some(partition),
+            cause: cause::UNACKNOWLEDGED.to_owned(),
+            detail: format!(
+                "member {} has not acknowledged offset {offset}, so no later offset is committed",
+                key.member
+            ),
+            since: Some(since),
+        })
     }
 
     async fn explain_here(&self, id: &GroupId) -> Result<Vec<Finding>, Error> {
@@ -188,6 +204,11 @@ impl GroupCoordinator {
             Some((looked, stands))
         })?;
         let (Looked { mut findings, owned }, stands) = looked.ok_or_else(|| Error::NotFound(id.clone()))?;
+        let owners: std::collections::BTreeSet<_> =
+            stands.iter().filter_map(|stand| stand.owner.clone()).collect();
+        findings.extend(owners.into_iter().filter_map(|member| {
+            self.unacknowledged_finding(&MemberKey { shard: shard.id(), group: id.clone(), member })
+        }));
         let placed: Vec<_> = stands.iter().map(|stand| (stand.shard, stand.leader)).collect();
         let (blockers, positions) =
             futures::future::join(self.blockers(&placed), self.positions(&stands, Timed::Yes)).await;

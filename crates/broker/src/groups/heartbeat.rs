@@ -290,7 +290,7 @@ impl GroupCoordinator {
         if self.local.memory.heard(key, (heartbeat.call, &heartbeat.peer), now, session) {
             self.local.nudge();
         }
-        self.local.memory.note_filter_support(key, heartbeat.filter.is_some());
+        self.local.memory.record_heartbeat(key, heartbeat);
     }
 
     /// The answer that brings an assignment, remembered as told.

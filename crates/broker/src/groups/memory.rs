@@ -218,8 +218,19 @@ impl Memory {
         }
     }
 
-    pub fn note_filter_support(&self, key: &MemberKey, is_supported: bool) {
-        self.with(key, |seen| seen.supports_filter = Some(is_supported));
+    /// Keeps what a heartbeat reports about its member. The numbers of a member that joins start again.
+    pub fn record_heartbeat(&self, key: &MemberKey, heartbeat: &super::Heartbeat) {
+        self.with(key, |seen| {
+            seen.supports_filter = Some(heartbeat.filter.is_some());
+            seen.unacknowledged.clone_from(&heartbeat.unacknowledged);
+            if heartbeat.member_epoch == 0 {
+                seen.number = seen.number.min(heartbeat.number);
+            }
+        });
+    }
+
+    pub fn unacknowledged(&self, key: &MemberKey) -> Option<Box<super::Unacknowledged>> {
+        self.with(key, |seen| seen.unacknowledged.clone()).flatten()
     }
 
     /// Whether the member's client applies filters. `None` until its first heartbeat in this term.

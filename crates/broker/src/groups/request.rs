@@ -5,7 +5,9 @@ mod offsets;
 mod seek;
 mod view;
 
-pub use heartbeat::{Assigned, Assignment, FilterRequest, Heartbeat, HeartbeatAnswer, Leave, Subscription};
+pub use heartbeat::{
+    Assigned, Assignment, FilterRequest, Heartbeat, HeartbeatAnswer, Leave, Subscription, Unacknowledged,
+};
 pub use offsets::{
     CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, Holder, OffsetCommit, PartitionFailure,
 };

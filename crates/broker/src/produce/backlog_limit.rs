@@ -4,10 +4,11 @@
 //! background, so a produce request never waits for a coordinator. Followers poll too, so that a new leader enforces the
 //! limit at once. A node without a replica of such a topic does not poll.
 
+use crate::core::LETTERS_GROUP;
+use crate::core::admission::PartitionPermit;
 use crate::groups::GroupCoordinator;
 use crate::groups::slowest::Slowest;
 use crate::produce::Error;
-use crate::queue::LETTERS_GROUP;
 use crate::routes::{Routes, TopicRoute};
 use crate::telemetry::metrics::GroupPartitionLabels;
 use flotilla_machine::Append;
@@ -54,16 +55,20 @@ impl BacklogLimiter {
         Self { groups, offsets: RwLock::default(), rejected: Notify::new() }
     }
 
-    /// Rejects a batch if a group's backlog has reached the topic's limit.
+    /// Rejects a batch if a group's backlog has reached the topic's limit, including the batches in flight.
     pub fn admit(
         &self,
         topic: &TopicRoute,
         partition: PartitionId,
         shard: &Shard,
         append: &Append,
+        permit: &mut PartitionPermit,
     ) -> Result<(), Error> {
         let Some(limit) = topic.resolved.max_backlog else { return Ok(()) };
-        let Some((backlog, group)) = self.excess(topic, partition, shard) else { return Ok(()) };
+        let excess = permit.count_records(append.batch.record_count, |in_flight| {
+            self.excess(topic, partition, shard, in_flight)
+        });
+        let Some((backlog, group)) = excess else { return Ok(()) };
         if shard.read(|state| state.partition().is_some_and(|state| is_exempt(state, append))) {
             return Ok(());
         }
@@ -73,7 +78,13 @@ impl BacklogLimiter {
     }
 
     /// The largest backlog and its group, if it has reached the limit.
-    fn excess(&self, topic: &TopicRoute, partition: PartitionId, shard: &Shard) -> Option<(u64, GroupId)> {
+    fn excess(
+        &self,
+        topic: &TopicRoute,
+        partition: PartitionId,
+        shard: &Shard,
+        in_flight: u64,
+    ) -> Option<(u64, GroupId)> {
         let limit = topic.resolved.max_backlog?;
         let (now, offsets) = (self.groups.clock.monotonic(), self.offsets.read());
         let recent = offsets.values().filter(|polled| now.since(polled.at) <= OFFSETS_MAX_AGE);
@@ -82,12 +93,12 @@ impl BacklogLimiter {
             let state = state.partition()?;
             // Only records that a group can read count, so it can always get below the limit.
             let (start, end) = (state.log_start(), state.last_stable_offset());
-            let behind = |offset: Offset| end.get().saturating_sub(offset.max(start).get());
+            let behind = |offset: Offset| end.get().saturating_sub(offset.max(start).get()) + in_flight;
             let queues = state
                 .queues()
                 .iter()
                 .filter(|(group, queue)| behind(queue.start()) >= limit && group.as_str() != LETTERS_GROUP)
-                .map(|(group, queue)| (queue.open_between(start, end), group));
+                .map(|(group, queue)| (queue.open_between(start, end) + in_flight, group));
             let (backlog, group) = consumers.map(|of| (behind(of.offset), &of.group)).chain(queues).max()?;
             (backlog >= limit).then(|| (backlog, group.clone()))
         })
@@ -149,7 +160,7 @@ impl BacklogLimiter {
     fn report(&self, local: &[(&TopicRoute, PartitionId, ShardId)], before: &Throttling) -> Throttling {
         let (now, mut throttling) = (self.groups.clock.monotonic(), Throttling::new());
         let series = local.iter().filter_map(|(topic, partition, shard)| {
-            let (backlog, group) = self.excess(topic, *partition, &*self.groups.led(*shard)?)?;
+            let (backlog, group) = self.excess(topic, *partition, &*self.groups.led(*shard)?, 0)?;
             let key = (*shard, group.clone());
             let unmoved = before.get(&key).filter(|(earlier, _)| backlog >= *earlier);
             throttling.insert(key, (backlog, unmoved.map_or(now, |(_, since)| *since)));

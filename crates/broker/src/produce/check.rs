@@ -6,9 +6,11 @@
 use super::schema::{InvalidRecords, Validator};
 use super::{Error, Request};
 use bytes::Bytes;
+use flotilla_types::position::is_in_seconds;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
 use flotilla_types::{BatchHeader, Compression, Mutant, TimestampMs, compression, limits, planted, record};
+use flotilla_types::{Failure, Reason};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 /// Keeps the hashes of bodies apart from those of message ids.
@@ -59,6 +61,7 @@ pub(crate) struct Checked {
 struct Found {
     rules: Rules,
     keyless: Vec<u32>,
+    in_seconds: Vec<super::RecordError>,
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
     malformed: u32,
@@ -77,6 +80,14 @@ impl record::Visit<'_> for Found {
         // A Kafka batch has no limit on its record count.
         if self.rules.require_keys && self.keyless.len() < limits::BATCH_MAX_RECORDS as usize {
             self.keyless.push(index);
+        }
+    }
+
+    fn queue_time(&mut self, index: u32, field: &'static str, time: i64) {
+        if is_in_seconds(time) && self.in_seconds.last().is_none_or(|last| last.index != index) {
+            let message = format!("{field} {time} is in seconds, expected Unix milliseconds: {time}000");
+            self.in_seconds
+                .push(super::RecordError { index, failure: Failure::new(Reason::InvalidArgument, message) });
         }
     }
 
@@ -144,6 +155,9 @@ pub(crate) fn check(request: &Request, rules: Rules, validator: Option<Validator
         &scratch
     };
     record::walk_within(plain, header.record_count, max_record_bytes, &mut found)?;
+    if !found.in_seconds.is_empty() {
+        return Err(Error::TimeUnit(found.in_seconds));
+    }
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
     let Found { mut message_ids, creation, malformed, timestamp_deltas, keyless, .. } = found;
     let (min_delta, max_delta) = timestamp_deltas.unwrap_or_default();

@@ -66,6 +66,9 @@ pub enum Error {
     /// Records failed the topic's schema check.
     #[error("{}", .0.failure.message)]
     Schema(Box<InvalidRecords>),
+    /// Records have a delivery or expiry time in seconds. There is at least one.
+    #[error("record {}: {}", .0[0].index, .0[0].failure.message)]
+    TimeUnit(Vec<RecordError>),
     /// Records for a compacted topic have no key.
     #[error("record {} has no key, but topic {topic} is compacted; set a key on every record", .records.first().unwrap_or(&0))]
     MissingKeys {
@@ -198,6 +201,7 @@ impl Error {
                 .collect(),
             Self::Kafka(error) => error.record_index().map(one).unwrap_or_default(),
             Self::Schema(invalid) => invalid.records.clone(),
+            Self::TimeUnit(records) => records.clone(),
             Self::MissingKeys { records, .. } => {
                 let failure = Failure::new(
                     Reason::InvalidRecord,
@@ -235,6 +239,9 @@ impl Describe for Error {
             Self::Kafka(error) => Failure::new(error.reason(), message),
             Self::Body(error) => body(error, message),
             Self::Schema(invalid) => invalid.failure.clone(),
+            Self::TimeUnit(records) => {
+                Failure::new(Reason::InvalidArgument, message).with("record", records[0].index)
+            }
             Self::MissingKeys { records, .. } => {
                 Failure::new(Reason::InvalidArgument, message).with("record", records.first().unwrap_or(&0))
             }
@@ -251,6 +258,9 @@ impl Describe for Error {
                 Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5))
             }
             Self::TooLate => Failure::new(Reason::RequestTimedOut, message),
+            Self::Refused(refusal @ Refusal::TooManyMessageIds { limit, .. }) => {
+                refusal.describe().with("max_message_ids", limit)
+            }
             Self::Refused(refusal) => refusal.describe(),
             Self::LevelTooLow(error) => error.describe(),
             Self::Request(error) => error.describe(),

@@ -1,5 +1,6 @@
 //! A record that the node encodes itself, for a caller that sends plain records.
 
+use crate::context::TraceHeader;
 use bytes::Bytes;
 use flotilla_filter::key_hash;
 use flotilla_types::record::{self, WalkError, field};
@@ -55,15 +56,17 @@ impl NewRecord {
         Some(TraceContext { sampled: true, ..TraceContext::parse(self.traceparent()?)? })
     }
 
-    /// A validated batch body. `trace` becomes a header, unless the record has its own or would then exceed a limit.
+    /// A validated batch body. A record without its own `traceparent` gets as many of the `trace` headers as its limits allow.
     pub(crate) fn to_body(
         &self,
-        trace: Option<TraceContext>,
+        trace: &[TraceHeader],
         base_timestamp: TimestampMs,
         max_bytes: usize,
+        max_body_bytes: usize,
     ) -> Result<Bytes, WalkError> {
-        let encode = |trace| self.encode(trace, base_timestamp, max_bytes);
-        encode(trace.filter(|_| self.traceparent().is_none())).or_else(|_| encode(None))
+        let encode = |count| self.encode(&trace[..count], base_timestamp, max_bytes);
+        let counts = (1..=trace.len()).rev().filter(|_| self.traceparent().is_none());
+        counts.flat_map(encode).find(|body| body.len() <= max_body_bytes).map_or_else(|| encode(0), Ok)
     }
 
     fn traceparent(&self) -> Option<&[u8]> {
@@ -72,7 +75,7 @@ impl NewRecord {
 
     fn encode(
         &self,
-        trace: Option<TraceContext>,
+        trace: &[TraceHeader],
         base_timestamp: TimestampMs,
         max_bytes: usize,
     ) -> Result<Bytes, WalkError> {
@@ -88,8 +91,9 @@ impl NewRecord {
         for (name, value) in &self.headers {
             record::add_header(&mut fields, name, value);
         }
-        if let Some(trace) = trace {
-            record::add_header(&mut fields, TRACEPARENT, trace.to_string().as_bytes());
+        for (name, value) in trace.iter().filter(|(name, _)| self.headers.iter().all(|(own, _)| own != name))
+        {
+            record::add_header(&mut fields, name, value.as_bytes());
         }
         if let Some(id) = &self.message_id {
             record::add_bytes(&mut fields, MESSAGE_ID_FIELD, id.as_bytes());

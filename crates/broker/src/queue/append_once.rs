@@ -5,23 +5,16 @@
 
 use super::QueueManager;
 use super::error::Error;
-use super::partition::await_applied;
+use super::partition::TopicPartition;
 use super::routing::PartitionLeader;
-use crate::core::disk::DiskState;
 use crate::forward::{RequestError, Retry, Wire, as_text, declare_request};
+use crate::produce::{self, Answer};
 use bytes::Bytes;
 use flotilla_machine::partitions::Refusal;
-use flotilla_machine::{Append, Command, Outcome};
-use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
-use flotilla_types::{BatchHeader, FeatureLevel, ShardId, TimestampMs, record};
+use flotilla_types::{Batch, BatchHeader, ShardId, TimestampMs, record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// For so long a partition remembers what was appended this way, in milliseconds.
-const REMEMBERED_MS: u64 = 24 * 3600 * 1000;
-/// A serialised `Records` has its records in this field.
-const RECORDS: u64 = 1;
 
 /// A record to append once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,11 +53,7 @@ impl QueueManager {
 
     /// Appends records that have the same schema id.
     async fn append_batch_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
-        let (place, shard) = self.led_place(id)?;
-        self.check_writable(id)?;
-        if self.disk.state() != DiskState::Normal {
-            return Err(Error::Unavailable("the disk of its leader is nearly full".to_owned()));
-        }
+        let (place, _) = self.led_place(id)?;
         if self.is_compacted(&place.topic)
             && records.iter().any(|one| matches!(record::find_key(&one.record), Ok(None)))
         {
@@ -72,20 +61,19 @@ impl QueueManager {
         }
         let mut remembers = true;
         while !records.is_empty() {
-            match self.append_all(&shard, &records, remembers).await? {
-                Outcome::Appended { .. } => return Ok(()),
-                Outcome::AppendRefused(Refusal::MessageIdsKnown { known }) => {
+            match self.append_all(&place, &records, remembers).await {
+                Ok(_) => return Ok(()),
+                Err(produce::Error::Refused(Refusal::MessageIdsKnown { known })) => {
                     let known: BTreeSet<u32> = known.into_iter().map(|known| known.record).collect();
                     records =
                         (0..).zip(records).filter(|(n, _)| !known.contains(n)).map(|(_, r)| r).collect();
                 }
-                Outcome::AppendRefused(Refusal::TooManyMessageIds { limit, .. }) if remembers => {
+                Err(produce::Error::Refused(Refusal::TooManyMessageIds { limit, .. })) if remembers => {
                     // To wait would hold up the queue for hours. A crash in this very moment may double a record.
                     tracing::warn!(topic = %place.topic, limit, "deduplication limit reached; appending records without deduplication");
                     remembers = false;
                 }
-                Outcome::AppendRefused(refusal) => return Err(Error::remote(refusal.describe())),
-                _ => return Err(Error::unexpected("an append")),
+                Err(error) => return Err(Error::remote(error.describe())),
             }
         }
         Ok(())
@@ -93,33 +81,28 @@ impl QueueManager {
 
     async fn append_all(
         &self,
-        shard: &Shard,
+        place: &TopicPartition,
         records: &[UniqueRecord],
         remembers: bool,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Answer, produce::Error> {
         let base_timestamp = records.iter().map(|one| one.timestamp).min().unwrap_or(0).max(1);
         let mut body = Vec::new();
         for UniqueRecord { timestamp, record, .. } in records {
             let mut dated = record.to_vec();
             let delta = timestamp.saturating_sub(base_timestamp);
             record::add_number(&mut dated, record::field::TIMESTAMP_DELTA, delta);
-            record::add_bytes(&mut body, RECORDS, &dated);
+            record::add_bytes(&mut body, record::RECORDS_FIELD, &dated);
         }
         let schema_id = records.first().and_then(|one| one.schema_id);
         let header = BatchHeader { base_timestamp, schema_id, ..BatchHeader::new(records.len() as u32) };
-        let max_timestamp = records.iter().map(|one| one.timestamp).max();
-        let append = Append {
-            append_time: self.clock.wall(),
-            expected_offset: None,
-            batch: header.with_checksum(&body),
-            body_bytes: body.len() as u32,
-            message_ids: (0..).zip(records).filter(|_| remembers).map(|(n, one)| (n, one.id)).collect(),
-            dedup_window_ms: remembers.then_some(REMEMBERED_MS),
-            joins: None,
-            max_timestamp: max_timestamp.filter(|_| self.has_level(FeatureLevel::KAFKA)),
-            any_sequence: false,
+        let batch = Batch { header: header.with_checksum(&body), body: body.into() };
+        let request = produce::Request {
+            topic_id: Some(place.topic_id),
+            timeout: self.config.forward_timeout,
+            ..produce::Request::new(place.topic.clone(), place.partition, batch)
         };
-        let proposal = shard.propose(Command::Append(append), body.into());
-        await_applied(proposal, self.config.forward_timeout).await
+        let ids = records.iter().filter(|_| remembers).map(|one| one.id).collect();
+        let max_timestamp = records.iter().map(|one| one.timestamp).max().unwrap_or(0);
+        std::sync::Arc::clone(&self.writer).append_copy(request, ids, max_timestamp).await
     }
 }

@@ -2,7 +2,6 @@
 //! into its lease table, which alone can determine the blocked and the urgent records. Neither read proposes anything for ordinary records.
 
 use super::QueueManager;
-use super::batch::BatchCache;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
@@ -153,7 +152,7 @@ impl QueueManager {
         let bound = queue.version().end;
         let cursor = queue.table.lock().cursor();
         let records = queue.table.lock().records();
-        self.scan_ahead(&queue, &mut BatchCache::default(), (Side::Stable, usize::MAX)).await?;
+        self.scan_ahead(&queue, (Side::Stable, usize::MAX)).await?;
         let table = queue.table.lock();
         *room = room.saturating_sub(table.records().saturating_sub(records));
         Ok(cursor < table.cursor() && table.cursor() < bound)

@@ -2,24 +2,28 @@
 //! bound of the delivered offsets before it sends a record for the first time.
 
 use super::QueueManager;
-use super::batch::{BatchCache, DecodedBatch, LogRecord};
+use super::batch::{DecodedBatch, LogRecord};
 use super::error::Error;
 use super::partition::{QueuePartition, Version, read_queue};
 use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
+use crate::fetch;
+use crate::memory::{IfFull, TOTAL_WAIT_MAX};
 use flotilla_machine::queue::{Cause, DEAD_MAX, End, Queue, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext, correlation_of};
 use flotilla_types::{GroupId, LogIndex, Offset, ShardId, TimestampMs};
-use std::collections::{BTreeMap, BTreeSet};
+use futures::future::{BoxFuture, FutureExt};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of records that one proposal reclaims from the workers of an earlier leader.
 const RECLAIM_BATCH_MAX: usize = 1_000;
-/// A delivery ends once the batches of its records have this size. Records share the memory of their batch, and those of
-/// different tenants can be far apart.
-const LOADED_MAX_BYTES: usize = 16 << 20;
+/// A delivery ends once it has loaded batches for this long. Those of different tenants can be far apart.
+const LOAD_TIME: Duration = Duration::from_millis(50);
+/// How long a worker waits for the deliveries to others while the node lacks memory.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
 /// A delivery stops waiting for dead letters to be stored once none was for this long.
 const DEAD_LETTER_STALL: Duration = Duration::from_secs(2);
 
@@ -77,8 +81,32 @@ impl QueueManager {
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Vec<Delivery>, Error> {
-        let mut cache = queue.delivery_lock.lock().await;
-        self.check_led(queue)?;
+        self.with_delivery_lock(queue, self.deliver_locked(queue, request).boxed()).await
+    }
+
+    /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
+    async fn with_delivery_lock<T>(
+        &self,
+        queue: &QueuePartition,
+        work: BoxFuture<'_, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let locked = async {
+            let _delivering = self
+                .memory
+                .limit_wait(LOCK_WAIT, queue.delivery_lock.lock())
+                .await
+                .map_err(fetch::Error::from)?;
+            self.check_led(queue)?;
+            work.await
+        };
+        self.memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
+    }
+
+    async fn deliver_locked(
+        &self,
+        queue: &Arc<QueuePartition>,
+        request: &AcquireRequest,
+    ) -> Result<Vec<Delivery>, Error> {
         let is_replaced = |number| !queue.table.lock().is_latest(request.holder, number);
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
@@ -89,7 +117,7 @@ impl QueueManager {
         }
         queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = self.prepare(queue, &mut cache, (side, wanted)).await?;
+        let version = self.prepare(queue, (side, wanted)).await?;
         let records = self.permitted(queue, &self.acquire(queue, request).0).await;
         let now = queue.now();
         let (acquire, expires) = self.acquire(queue, &AcquireRequest { records, ..*request });
@@ -103,8 +131,7 @@ impl QueueManager {
         if let Some(last) = unsent.offsets.iter().max() {
             queue.reach(*last).await?;
         }
-        let (deliveries, sampled) =
-            self.deliveries(queue, &mut cache, (&picked.records, expires), request).await?;
+        let (deliveries, sampled) = self.deliveries(queue, (&picked.records, expires), request).await?;
         if deliveries.is_empty() {
             self.check_led(queue)?;
         } else {
@@ -123,15 +150,16 @@ impl QueueManager {
 
     /// Whether a worker would get a record now.
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
-        let mut cache = queue.delivery_lock.lock().await;
-        self.check_led(queue)?;
-        if !queue.admit_poll(side) || self.is_restoring(queue) {
-            return Ok(false);
-        }
-        let version = self.prepare(queue, &mut cache, (side, 1)).await?;
-        queue.note_empty(version);
-        let now = queue.now();
-        Ok(queue.table.lock().has_ready(side, now))
+        let check = async {
+            if !queue.admit_poll(side) || self.is_restoring(queue) {
+                return Ok(false);
+            }
+            let version = self.prepare(queue, (side, 1)).await?;
+            queue.note_empty(version);
+            let now = queue.now();
+            Ok(queue.table.lock().has_ready(side, now))
+        };
+        self.with_delivery_lock(queue, check.boxed()).await
     }
 
     /// Orders partitions that this node leads by the priority of their next record, if the group has priorities.
@@ -158,12 +186,7 @@ impl QueueManager {
     }
 
     /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
-    async fn prepare(
-        &self,
-        queue: &Arc<QueuePartition>,
-        cache: &mut BatchCache,
-        wanted: (Side, usize),
-    ) -> Result<Version, Error> {
+    async fn prepare(&self, queue: &Arc<QueuePartition>, wanted: (Side, usize)) -> Result<Version, Error> {
         queue.forget_removed();
         queue.advance_time();
         let is_ranked = queue.table.lock().is_ranked();
@@ -171,7 +194,7 @@ impl QueueManager {
             queue.reclaim_doubtful(wanted.1).await?;
         }
         let version = queue.version();
-        self.scan_ahead(queue, cache, wanted).await?;
+        self.scan_ahead(queue, wanted).await?;
         queue.check_ranges()?;
         // Only the scan shows which records of a ranked table are next.
         if is_ranked {
@@ -193,42 +216,50 @@ impl QueueManager {
     async fn deliveries(
         &self,
         queue: &Arc<QueuePartition>,
-        cache: &mut BatchCache,
         (records, lease_expires): (&[Assignment], TimestampMs),
         request: &AcquireRequest,
     ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut sampled = Vec::new();
-        let (mut bytes, mut loaded_bytes) = (0, 0);
-        let mut loaded: BTreeMap<Offset, Arc<DecodedBatch>> = BTreeMap::new();
+        let (mut bytes, started) = (0, self.clock.monotonic());
+        let max_bytes = request.bytes.min(self.memory.response_limit());
+        let mut last: Option<Arc<DecodedBatch>> = None;
         for Assignment { offset, since, failures, returns, confirm_start, trace, .. } in
             records.iter().copied()
         {
-            let mut batch = loaded.range(..=offset).next_back().map(|(_, batch)| Arc::clone(batch));
-            if batch.as_ref().is_none_or(|batch| batch.end <= offset) {
-                if loaded_bytes >= LOADED_MAX_BYTES {
+            let is_first = request.allow_oversized && deliveries.is_empty();
+            let if_full = IfFull::Wait.after(!is_first);
+            last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
+            if last.is_none() {
+                if !is_first && self.clock.monotonic().since(started) >= LOAD_TIME {
                     break;
                 }
-                batch = self.batch_of(&queue.shard, cache, offset).await?;
-                if let Some(batch) = &batch {
-                    loaded_bytes += batch.size();
-                    loaded.insert(batch.base_offset, Arc::clone(batch));
-                }
+                last = match self.batch_of(&queue.shard, offset, if_full).await {
+                    Err(error) if error.lacks_memory() && !is_first => break,
+                    result => result?,
+                };
             }
-            let record = batch.as_ref().and_then(|batch| batch.log_record(offset));
-            let (Some(batch), Some(LogRecord { timestamp, record, .. })) = (batch, record) else {
+            let Some((batch, size)) =
+                last.as_deref().and_then(|batch| Some((batch, batch.record(offset)?.len())))
+            else {
                 // Retention has deleted the record, and the replicated state already reflects that.
                 let now = queue.now();
                 queue.table.lock().settled(offset, now);
                 continue;
             };
-            if bytes + record.len() > request.bytes && !(request.allow_oversized && deliveries.is_empty()) {
+            bytes += size;
+            if bytes > max_bytes && !is_first {
                 break;
             }
-            bytes += record.len();
+            let LogRecord { timestamp, record, schema_id } =
+                match self.take_record(batch, offset, if_full).await {
+                    Ok(Some(record)) => record,
+                    Err(error) if is_first => return Err(error),
+                    _ => break,
+                };
             let attempt = failures.saturating_add(1);
             if let Some(parent) = trace {
-                let (base_offset, append_time) = (batch.base_offset, batch.append_time);
+                let (base_offset, append_time) = (batch.stored_offset, batch.append_time);
                 let correlation_id = correlation_of(&record);
                 sampled.push(Sampled { parent, correlation_id, offset, attempt, base_offset, append_time });
             }
@@ -242,7 +273,7 @@ impl QueueManager {
                 lease_expires,
                 timestamp,
                 record,
-                schema_id: batch.schema_id,
+                schema_id,
                 confirm_start,
             });
         }

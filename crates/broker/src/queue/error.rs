@@ -107,6 +107,10 @@ fn describe_filter(filter: Option<&str>) -> String {
 }
 
 impl Error {
+    pub(super) const fn lacks_memory(&self) -> bool {
+        matches!(self, Self::Read(fetch::Error::Memory(_)))
+    }
+
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
         let value: String = format!("{value:?}").chars().take(80).collect();

@@ -70,9 +70,6 @@ impl QueueManager {
     }
 
     fn maintain(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
-        if let Ok(mut cache) = queue.delivery_lock.try_lock() {
-            cache.evict_if_idle();
-        }
         if queue.take_clock_set_back() {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.adopt().await });

@@ -32,6 +32,7 @@ pub(crate) struct QueueManager {
     pub core: Arc<Core>,
     /// Reads the records.
     pub reader: Arc<Reader>,
+    pub writer: Arc<crate::produce::Writer>,
     /// Creates dead-letter topics.
     pub admin: Arc<Admin>,
     /// Consumer groups, which share a namespace with queue groups.

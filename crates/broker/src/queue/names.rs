@@ -6,9 +6,8 @@ use flotilla_types::{GroupId, PartitionId, TopicName, dead_letter};
 
 pub(super) use flotilla_types::dead_letter::{GROUP_LABEL, LABEL};
 
-/// The internal group that tracks a dead-letter topic. It has no workers: its unsettled records are the dead letters
-/// that have not been replayed or purged.
-pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
+pub(crate) use crate::core::LETTERS_GROUP;
+
 /// The only partition of a dead-letter topic that is used.
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 

@@ -1,6 +1,5 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
-use super::batch::BatchCache;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
@@ -99,7 +98,7 @@ pub(crate) struct QueuePartition {
     pub(super) created: LogIndex,
     pub(super) table: Mutex<Table>,
     /// Held during a delivery. Only one task delivers at a time, so that no record has two delivery ids.
-    pub(super) delivery_lock: tokio::sync::Mutex<BatchCache>,
+    pub(super) delivery_lock: tokio::sync::Mutex<()>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) history: Mutex<History>,
     /// Counted while the group has a canary share. Locked after the table.

@@ -17,6 +17,7 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::telemetry::metrics;
+use flotilla_types::Reason;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, NodeId, Operation, Resource, ShardId, TopicName, limits};
 use futures::future::{join_all, select_all};
@@ -151,6 +152,7 @@ impl QueueManager {
         let first = self.random.below(nodes.len() as u64) as usize;
         nodes.rotate_left(first);
         let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
+        let mut overloaded = None;
         for (node, shards) in nodes {
             let mut shards = shards.clone();
             let first = self.random.below(shards.len() as u64) as usize;
@@ -165,12 +167,37 @@ impl QueueManager {
             };
             match self.send(*node, take).await {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
-                Ok(deliveries) => return Ok(deliveries),
+                Ok(deliveries) if *node == self.info.id => return Ok(deliveries),
+                Ok(deliveries) => return self.adopt_deliveries(&pull.group, deliveries).await,
+                Err(error) if error.describe().reason == Reason::Overloaded => overloaded = Some(error),
                 Err(error) if answer.is_err() => answer = Err(error),
                 Err(_) => {}
             }
         }
-        answer
+        overloaded.map_or(answer, Err)
+    }
+
+    /// Reserves the memory of deliveries from another node. Without any, releases them and waits until there is some.
+    pub(crate) async fn adopt_deliveries(
+        &self,
+        group: &GroupId,
+        mut deliveries: Vec<Delivery>,
+    ) -> Result<Vec<Delivery>, Error> {
+        let Err(bytes) =
+            self.memory.adopt(deliveries.iter_mut().map(|delivery| &mut delivery.record).collect())
+        else {
+            return Ok(deliveries);
+        };
+        let release = |Delivery { id, .. }| Settlement {
+            id,
+            outcome: super::Outcome::Release,
+            delay: None,
+            reason: String::new(),
+            unprocessed: true,
+        };
+        self.settle(&Context::internal(), group, deliveries.into_iter().map(release).collect()).await?;
+        self.memory.await_capacity(bytes).await.ok();
+        Err(Error::Read(self.memory.exhausted().into()))
     }
 
     /// Until one of the leaders says that there may be a record.
@@ -240,6 +267,7 @@ impl QueueManager {
                         break;
                     }
                 }
+                Err(error) if error.lacks_memory() && taken.is_empty() => return Err(error),
                 Err(error) => failed = Some(error),
             }
         }

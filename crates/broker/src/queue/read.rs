@@ -1,14 +1,18 @@
 //! Reads committed records from the log of a partition that this node leads.
 
 use super::QueueManager;
-use super::batch::{BatchCache, DecodedBatch, LogRecord};
+use super::batch::{DecodedBatch, LogRecord};
 use super::error::Error;
 use super::routing::PartitionLeader;
-use crate::fetch::{self, FetchedBatch, Isolation};
+use crate::fetch;
 use crate::forward::{Retry, Wire, declare_request};
+use crate::memory::{IfFull, Stage};
 use flotilla_raft::Shard;
-use flotilla_types::{Compression, Offset, ShardId};
+use flotilla_types::{Offset, ShardId};
 use std::sync::Arc;
+
+/// The read for one record also loads the small batches after it, which its tenant is likely to need next.
+const LOOKUP_BYTES: usize = 4 << 10;
 
 declare_request! {
     /// Reads records from the log, as their producers sent them.
@@ -29,49 +33,39 @@ impl QueueManager {
         from: Offset,
         max_bytes: usize,
     ) -> Result<(Vec<Arc<DecodedBatch>>, Offset), Error> {
-        let bound = crate::fetch::bound(Isolation::ReadCommitted, &shard.progress());
-        if from >= bound {
-            return Ok((Vec::new(), from));
-        }
-        let (batches, end) = self.reader.read_committed(shard, from, bound, max_bytes).await?;
-        let mut read = Vec::with_capacity(batches.len());
-        for batch in batches {
-            read.push(Arc::new(self.decode_batch(batch).await?));
-        }
-        Ok((read, end))
+        Ok(self.reader.read_records(shard, from, max_bytes, IfFull::Wait).await?)
     }
 
-    /// Large compressed batches are decoded on the thread pool, so that they do not block other tasks.
-    async fn decode_batch(&self, batch: FetchedBatch) -> Result<DecodedBatch, Error> {
-        let is_expensive = batch.header.compression != Compression::None
-            && batch.body.len() >= self.config.check_inline_bytes.get();
-        if !is_expensive {
-            return Ok(DecodedBatch::new(batch));
-        }
-        let decoded = self.pool.run(move || DecodedBatch::new(batch)).await;
-        decoded.map_err(|full| fetch::Error::Overloaded(full.0).into())
-    }
-
-    /// The batch that contains an offset, from the cache if possible. Returns `None` if retention has deleted it.
+    /// The batch that contains an offset. Returns `None` if retention has deleted it.
     pub(super) async fn batch_of(
         &self,
-        shard: &Arc<Shard>,
-        cache: &mut BatchCache,
+        shard: &Shard,
         offset: Offset,
+        if_full: IfFull,
     ) -> Result<Option<Arc<DecodedBatch>>, Error> {
         // The cache or the store may still hold the bytes of a deleted record.
         if offset < shard.progress().log_start {
             return Ok(None);
         }
-        if let Some(found) = cache.find(offset) {
+        if let Some(found) = self.reader.find_cached(shard, offset) {
             return Ok(Some(found));
         }
-        let (read, _) = self.read_records(shard, offset, 1).await?;
-        let found = read.into_iter().find(|batch| batch.base_offset <= offset && offset < batch.end);
-        if let Some(found) = &found {
-            cache.insert(Arc::clone(found));
-        }
-        Ok(found)
+        let (read, _) = self.reader.read_records(shard, offset, LOOKUP_BYTES, if_full).await?;
+        Ok(read.into_iter().find(|batch| batch.base_offset <= offset && offset < batch.end))
+    }
+
+    /// A record of a batch, with its own memory.
+    pub(super) async fn take_record(
+        &self,
+        batch: &DecodedBatch,
+        offset: Offset,
+        if_full: IfFull,
+    ) -> Result<Option<LogRecord>, Error> {
+        let Some(mut found) = batch.log_record(offset) else { return Ok(None) };
+        let memory = self.memory.reserve(Stage::Response, found.record.len(), if_full).await;
+        memory.map_err(fetch::Error::from)?.attach_slices([&mut found.record]);
+        batch.mark_read(offset..offset.next());
+        Ok(Some(found))
     }
 
     /// Reads records of a partition that this node leads, with `None` for each one that is no longer retained.
@@ -81,10 +75,10 @@ impl QueueManager {
         offsets: &[Offset],
     ) -> Result<Vec<Option<LogRecord>>, Error> {
         let (_, shard) = self.confirmed_place(id).await?;
-        let mut cache = BatchCache::default();
+
         let mut originals = Vec::with_capacity(offsets.len());
         for offset in offsets {
-            originals.push(self.original(&shard, &mut cache, *offset).await?);
+            originals.push(self.original(&shard, *offset).await?);
         }
         Ok(originals)
     }
@@ -92,10 +86,11 @@ impl QueueManager {
     pub(super) async fn original(
         &self,
         shard: &Arc<Shard>,
-        cache: &mut BatchCache,
+
         offset: Offset,
     ) -> Result<Option<LogRecord>, Error> {
-        let batch = self.batch_of(shard, cache, offset).await?;
-        Ok(batch.and_then(|batch| batch.log_record(offset)))
+        let Some(batch) = self.batch_of(shard, offset, IfFull::Wait).await? else { return Ok(None) };
+        // Dead letters must not wait for slow readers.
+        self.take_record(&batch, offset, IfFull::Exceed).await
     }
 }

@@ -273,6 +273,7 @@ impl Receiver {
                     self.reset_idle();
                     return Ok(Event::Records(records));
                 }
+                Err(error) if error.lacks_memory() => {}
                 // The next round names the next leader.
                 Err(_) if self.queues.iter().any(|queue| !queue.can_serve()) => {}
                 Err(error) => return Err(error),

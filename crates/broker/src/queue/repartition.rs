@@ -1,19 +1,37 @@
 //! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
 //! orders by key has unsettled records in the topic: their successors would overtake them.
+//!
+//! It is also refused while the topic compares message IDs: see [`dedup`].
 
 use super::names::letters_group;
 use super::{Error, QueueManager, stats};
 use crate::admin::{self, Topic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
+use crate::forward::{Component, Wire, declare_request};
 use crate::groups::ListGroups;
+use crate::produce::dedup;
+use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, NodeId, TopicName};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long the check waits for a partition's leader, and the interval between its attempts.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+declare_request! {
+    /// The longest [`dedup::remaining_window`] of these partitions.
+    struct DedupWindow { shards: Vec<ShardId> }
+    wire: Wire::queue("DedupWindow", "Remaining"),
+    handle: |request, queues: &QueueManager| -> Duration {
+        request.shards.iter().try_fold(Duration::ZERO, |longest, shard| {
+            let (shard, now) = (queues.led_place(*shard)?.1, queues.clock.wall());
+            Ok(shard.read(|state| state.partition().map_or(longest, |of| dedup::remaining_window(of, now).max(longest))))
+        })
+    }
+}
 
 impl QueueManager {
     /// Updates a topic, unless that would break the order of a queue group.
@@ -24,17 +42,17 @@ impl QueueManager {
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, admin::Error> {
         if let Some(after) = update.new_partition_count() {
-            self.check_key_order(&update.name, after).await?;
+            self.check_growth(&update.name, after).await?;
         }
         self.admin.update_topic(context, update, assignment).await
     }
 
-    async fn check_key_order(&self, topic: &TopicName, after: u32) -> Result<(), admin::Error> {
+    async fn check_growth(&self, topic: &TopicName, after: u32) -> Result<(), admin::Error> {
         self.admin.freshen().await?;
         let before = self.routes().topics.get(topic).map(|route| route.partitions.len() as u32);
         let Some(before) = before.filter(|before| *before < after) else { return Ok(()) };
         match self.ordered_backlog(topic).await {
-            Ok(None) => Ok(()),
+            Ok(None) => self.check_message_ids(topic, before, after).await,
             Ok(Some((group, records))) => {
                 let expected = format!(
                     "expected {before} while queue group {group} orders by key and has {records} unsettled records; \
@@ -44,6 +62,42 @@ impl QueueManager {
             }
             Err(error) => Err(admin::Error::remote(error.describe())),
         }
+    }
+
+    async fn check_message_ids(
+        &self,
+        topic: &TopicName,
+        before: u32,
+        after: u32,
+    ) -> Result<(), admin::Error> {
+        let (routes, mut remaining) = (self.routes(), Duration::ZERO);
+        // The controller refuses a topic with its own window.
+        let Some(route) = routes.topics.get(topic).filter(|route| route.resolved.dedup_window.is_none())
+        else {
+            return Ok(());
+        };
+        let mut leaders = BTreeMap::<NodeId, Vec<ShardId>>::new();
+        for placed in &route.partitions {
+            leaders.entry(self.who_leads(placed).unwrap_or(self.info.id)).or_default().push(placed.shard);
+        }
+        for (node, shards) in leaders {
+            match self.send(node, DedupWindow { shards }).await {
+                Ok(window) => remaining = remaining.max(window),
+                Err(Error::Request(crate::forward::Error::Unsupported(_))) => {}
+                Err(error) => {
+                    return Err(admin::Error::remote(Error::Unavailable(error.to_string()).describe()));
+                }
+            }
+        }
+        if remaining.is_zero() {
+            return Ok(());
+        }
+        let expected = format!(
+            "expected {before} while the topic deduplicates recent message IDs, whose retries would go to other \
+             partitions; stop sending message IDs, and retry in {}",
+            flotilla_types::duration::format(Duration::from_secs(remaining.as_secs() + 1))
+        );
+        Err(admin::Error::invalid("partition_count", after, expected))
     }
 
     /// A group that orders by key and has unsettled records in the topic, and their number.

@@ -1,7 +1,7 @@
 //! Scans the log ahead of delivery and adds the unsettled records to the lease table.
 
 use super::QueueManager;
-use super::batch::{BatchCache, DecodedBatch};
+use super::batch::DecodedBatch;
 use super::error::Error;
 use super::excluded::Excluded;
 use super::partition::{QueuePartition, in_cluster_time};
@@ -17,6 +17,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The size of one read from the log.
 const SCAN_BYTES: usize = 256 << 10;
+/// The first read of a scan takes this many records of a large batch. That usually suffices, and each costs memory per group.
+const FIRST_RECORDS: usize = 1024;
 /// The maximum number of reads per request, so that a long run of settled or delayed records is scanned in steps.
 const ROUNDS_MAX: usize = 16;
 /// The limit for a ranked table that has kept up so far, so that an urgent record at the end of a burst is delivered first.
@@ -38,7 +40,6 @@ impl QueueManager {
     pub(super) async fn scan_ahead(
         &self,
         queue: &Arc<QueuePartition>,
-        cache: &mut BatchCache,
         (side, wanted): (Side, usize),
     ) -> Result<(), Error> {
         // An update may have been applied after its request timed out.
@@ -53,14 +54,15 @@ impl QueueManager {
             if round == ROUNDS_MAX {
                 queue.notify();
             } else {
-                self.scan_once(queue, cache, refill.from).await?;
+                self.scan_once(queue, refill.from, usize::MAX).await?;
             }
         }
         let rounds = queue.start_scan(side);
         for round in 0..rounds {
             let cursor = queue.table.lock().scan_from(side, wanted);
             let Some(cursor) = cursor else { return Ok(()) };
-            if !self.scan_once(queue, cache, cursor).await? {
+            let batch_records = if round == 0 && rounds > 1 { FIRST_RECORDS } else { usize::MAX };
+            if !self.scan_once(queue, cursor, batch_records).await? {
                 queue.table.lock().is_behind = false;
                 return Ok(());
             }
@@ -77,8 +79,8 @@ impl QueueManager {
     async fn scan_once(
         &self,
         queue: &Arc<QueuePartition>,
-        cache: &mut BatchCache,
         position: Offset,
+        batch_records: usize,
     ) -> Result<bool, Error> {
         let progress = queue.shard.progress();
         let bound = crate::fetch::bound(Isolation::ReadCommitted, &progress);
@@ -91,7 +93,12 @@ impl QueueManager {
         if !queue.table.lock().may_scan(from, pieces) {
             return Ok(false);
         }
-        let (batches, end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
+        let (mut batches, mut end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
+        if let Some(part) = batches.first().map(|first| Arc::clone(first).limit(from, batch_records))
+            && part.end < batches[0].end
+        {
+            (end, batches) = (part.end, vec![part]);
+        }
         if end <= from {
             return Ok(false);
         }
@@ -107,7 +114,6 @@ impl QueueManager {
         if after / SHARE_EVERY > before / SHARE_EVERY {
             self.local.share_memory(self.config.queues.table_bytes.get());
         }
-        batches.into_iter().for_each(|batch| cache.insert(batch));
         Ok(true)
     }
 }

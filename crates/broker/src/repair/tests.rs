@@ -166,7 +166,7 @@ async fn every_reader_gets_intact_entries_and_repairs_them() {
                     Some(
                         broker
                             .reader
-                            .read_committed(&shard, Offset(0), Offset(RECORDS), 1 << 20)
+                            .read_committed_stored(&shard, Offset(0), Offset(RECORDS), 1 << 20)
                             .await
                             .unwrap()
                             .0,

@@ -112,9 +112,17 @@ impl Scheduler {
             Context { principal: Principal::from_name(&schedule.definition.creator), ..Context::internal() };
         self.core.permit(&context, [(Operation::Write, Resource::topic(spec.topic.as_str()))])?;
         let message_id = Some(format!("schedule:{}:{due}", schedule.created));
-        let records = [NewRecord { message_id, ..record(spec, due) }];
-        let sent = self.gateway.send_records(&context, &spec.topic, &records).await?;
-        self.core.metrics.schedule_runs.inc_by(sent.iter().filter(|sent| !sent.is_duplicate).count() as u64);
+        let sent = match self.store(&context, spec, NewRecord { message_id, ..record(spec, due) }).await {
+            // Other writers may have filled the partition's window of IDs. A run that was stored is still detected then.
+            Err(error) if is_window_full(&error) => self.store(&context, spec, record(spec, due)).await,
+            result => result,
+        };
+        self.core.metrics.schedule_runs.inc_by(u64::from(!sent?.is_duplicate));
         Ok(next)
     }
+}
+
+fn is_window_full(error: &Error) -> bool {
+    let failure = flotilla_types::error::Describe::describe(error);
+    !failure.outcome_unknown && failure.metadata.iter().any(|(key, _)| *key == "max_message_ids")
 }

@@ -188,6 +188,8 @@ flotilla_types::metrics! {
         register("flotilla_fetch_reads", "Reads of one partition, from memory (tail) or disk (store)");
     pool_waiting: Gauge = register("flotilla_pool_waiting", "Reads and validations waiting for a pool thread");
     tail_bytes: Gauge = register_with_unit("flotilla_tail", "Size of the in-memory cache of recent batches", Unit::Bytes);
+    read_memory_bytes: Family<StageLabel, Gauge> = register_with_unit("flotilla_read_memory", "Memory of readers, by stage", Unit::Bytes);
+    fetch_loaded_bytes: Counter = register_with_unit("flotilla_fetch_loaded", "Stored batches that were read from memory or disk", Unit::Bytes);
     tail_evicted: Counter = register("flotilla_tail_evicted", "Batches evicted from the in-memory cache");
     corrupt_reads: Counter = register("flotilla_corrupt_reads", "Reads from disk whose checksum did not match");
     repaired_entries: Counter = register("flotilla_repaired_entries", "Damaged log entries that were replaced with a copy from another replica");

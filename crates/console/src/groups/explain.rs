@@ -87,7 +87,9 @@ fn advice(name: &str) -> (Tone, &'static str) {
             (Warning, "Check the owner's process. Stopping it is faster than the rebalance timeout.")
         }
         cause::AWAY => (Warning, "Restart the static member, or wait for its session to expire."),
-        cause::NOT_POLLING => (Warning, "Check the owner's process and the partition's next record."),
+        cause::NOT_POLLING | cause::UNACKNOWLEDGED => {
+            (Warning, "Check the owner's process and the partition's next record.")
+        }
         cause::OPEN_TRANSACTION => (Warning, "Commit or abort the transaction, or wait for its timeout."),
         cause::PAUSED => (Warning, "Resume the group, or wait for the pause to end."),
         cause::CANARY => (Warning, "Start the missing workers, or change the canary share."),

@@ -16,7 +16,6 @@ use content::{KEY, VALUE};
 use flotilla_broker::produce::{NewRecord, Sent};
 use flotilla_export::json;
 use flotilla_filter::ROUTING_KEY;
-use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::{Operation, PartitionId, TopicName, duration, escape, shell};
 use maud::Markup;
 use resend::Source;
@@ -130,26 +129,23 @@ impl Produce {
             None => None,
         };
         let text = self.record.value.clone().unwrap_or_default();
-        let mut headers = self.record.headers.clone();
-        let encoding =
-            request.broker.with_converter(&request.context, &self.topic, move |converter| match original {
+        let mut record = self.record.clone();
+        let encoding = request.broker.with_converter(&request.context, &self.topic, move |converter| {
+            match original {
                 // Encoding could change the bytes, for example by dropping unknown Protobuf fields.
-                Some(record)
-                    if resend::json(converter, &record).is_some_and(|shown| shown.as_bytes() == text) =>
+                Some(stored)
+                    if resend::json(converter, &stored).is_some_and(|shown| shown.as_bytes() == text) =>
                 {
-                    Ok((record.value, record.schema_id, headers))
+                    (record.value, record.schema_id) = (stored.value.map(Vec::from), stored.schema_id);
                 }
                 _ => converter
                     .encode(&text, original.as_ref())
-                    .unwrap_or_else(|| Err("the topic has no schema; select another value format".to_owned()))
-                    .map(|encoded| {
-                        headers.retain(|(name, _)| name != VALUE_SCHEMA_ID);
-                        headers.extend(encoded.header.map(|content| (VALUE_SCHEMA_ID.to_owned(), content)));
-                        (Some(encoded.value), encoded.batch_schema_id, headers)
-                    }),
-            });
-        let (value, schema_id, headers) = encoding.await?.map_err(Error::invalid)?;
-        let record = NewRecord { value: value.map(Vec::from), schema_id, headers, ..self.record.clone() };
+                    .ok_or("the topic has no schema; select another value format")??
+                    .apply_to(&mut record),
+            }
+            Ok::<_, String>(record)
+        });
+        let record = encoding.await?.map_err(Error::invalid)?;
         if self.source.is_some() {
             self.encoded.get_or_init(|| record.clone());
         }

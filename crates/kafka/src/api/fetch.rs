@@ -2,7 +2,6 @@
 
 mod response;
 
-use crate::budget::Reservation;
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
@@ -50,8 +49,6 @@ const REPLICA_STATE: &[Field] = &[field("replica_id", Fixed(4)), field("replica_
 
 /// The limit on the records that a waiting fetch holds, and on the size of a request that may wait.
 const WAITING_MAX_BYTES: usize = 1 << 20;
-/// A response may take this fraction of the free budget, so responses shrink before fetches have to wait.
-const BUDGET_SHARES: usize = 16;
 
 /// One result per partition, in request order.
 type Results = Vec<Result<FetchedPartition, Error>>;
@@ -66,44 +63,20 @@ impl Handler for FetchRequest {
                 FetchResponse::default().with_throttle_time_ms(call.throttle_ms()).with_error_code(code);
             return call.respond(&response);
         }
-        let (results, reservation) = read_within_budget(&call, &self).await;
+        let results = tokio::select! {
+            biased;
+            results = read(&call, &self, call.frame_bytes <= WAITING_MAX_BYTES) => results,
+            () = call.closing() => read(&call, &self, false).await,
+        };
         let throttle = call.service.broker.charge_fetch(&call.context, results.iter().flatten());
         call.throttle = call.throttle.max(throttle);
-        let mut body = response::encode(&mut call, &self.topics, results);
-        if let Ok(output) = &mut body {
-            output.reservation = Some(reservation);
-        }
+        let body = response::encode(&mut call, &self.topics, results)
+            .map(|output| output.with_records(call.service));
         call.respond_with(body)
     }
 }
 
-/// Memory is reserved after the read, so that idle long polls hold none. If none is free, the records are dropped and
-/// read again when it is.
-async fn read_within_budget(call: &Call<'_>, request: &FetchRequest) -> (Results, Reservation) {
-    let (service, closing) = (call.service, call.closing());
-    let budget = &service.fetch_budget;
-    let max_bytes = size(request.max_bytes).min(budget.available() / BUDGET_SHARES + 1);
-    let may_wait = call.frame_bytes <= WAITING_MAX_BYTES;
-    let mut results = tokio::select! {
-        biased;
-        results = read(call, request, max_bytes, may_wait) => results,
-        () = closing => read(call, request, max_bytes, false).await,
-    };
-    let mut reserved = None::<Reservation>;
-    loop {
-        let bytes = batch_bytes(&results);
-        if let Some(reservation) =
-            reserved.filter(|held| held.size >= bytes).or_else(|| budget.try_reserve(bytes))
-        {
-            return (results, reservation);
-        }
-        drop(results);
-        reserved = Some(budget.reserve(bytes).await);
-        results = read(call, request, bytes.min(max_bytes), false).await;
-    }
-}
-
-async fn read(call: &Call<'_>, request: &FetchRequest, max_bytes: usize, may_wait: bool) -> Results {
+async fn read(call: &Call<'_>, request: &FetchRequest, may_wait: bool) -> Results {
     let service = call.service;
     let isolation = ids::isolation(request.isolation_level);
     let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -124,18 +97,15 @@ async fn read(call: &Call<'_>, request: &FetchRequest, max_bytes: usize, may_wai
     let request = fetch::Request {
         partitions,
         min_bytes: size(request.min_bytes).min(WAITING_MAX_BYTES),
-        max_bytes,
+        max_bytes: size(request.max_bytes),
         max_wait: if may_wait { ids::millis(request.max_wait_ms) } else { Duration::ZERO },
         isolation: isolation.unwrap_or_default(),
         sparse: true,
         filter: None,
+        max_records: None,
     };
     let fetched = service.broker.fetch_kafka(&call.context, request).await;
     Scope::Read.merge(checks, fetched, |partition| partition.error.take())
-}
-
-fn batch_bytes(results: &[Result<FetchedPartition, Error>]) -> usize {
-    results.iter().flatten().flat_map(|partition| &partition.batches).map(|batch| batch.body.len()).sum()
 }
 
 fn convert(

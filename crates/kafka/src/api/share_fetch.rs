@@ -38,9 +38,6 @@ const PARTITION: &[Field] =
     &[field("partition_index", Fixed(4)), field("acknowledgement_batches", Structs(ACKNOWLEDGEMENT_BATCH))];
 const FORGOTTEN_TOPIC: &[Field] = &[field("topic_id", Fixed(16)), field("partitions", Array(&Fixed(4)))];
 
-/// A response may take this fraction of the free budget, as in Fetch.
-const BUDGET_SHARES: usize = 16;
-
 struct ShareFetch {
     request: ShareFetchRequest,
     /// The request only renews leases, and expects no records.
@@ -82,12 +79,8 @@ impl Handler for ShareFetch {
             }
         }
         response.throttle_time_ms = call.throttle_ms();
-        let mut body = Output::encoded(&response, share::BASE_VERSION);
-        drop(response);
-        if let Ok(output) = &mut body {
-            // The records are leased by now, so the response waits for memory instead of being read again.
-            output.reservation = Some(call.service.fetch_budget.reserve(output.tail.len()).await);
-        }
+        let body =
+            Output::encoded(&response, share::BASE_VERSION).map(|output| output.with_records(call.service));
         call.respond_with(body)
     }
 }
@@ -134,8 +127,7 @@ impl ShareFetch {
                 .await;
         }
         if epoch != share::CLOSE && !self.is_renewal && request.max_records > 0 {
-            let bytes = (request.max_bytes.max(1) as usize)
-                .min(call.service.fetch_budget.available() / BUDGET_SHARES + 1);
+            let bytes = request.max_bytes.max(1) as usize;
             let room = Room { records: request.max_records as usize, bytes };
             let (acquired, throttle) = tokio::select! {
                 biased;
@@ -183,7 +175,7 @@ fn encode_partition(call: &mut Call<'_>, index: i32, fetched: Fetched) -> Partit
             records.put_slice(&kafka::prefix(batch.base_offset, ids::epoch(batch.term), batch.body.len()));
             records.put_slice(&batch.body);
         }
-        partition.records = Some(records.into());
+        partition.records = Some(call.service.broker.read_memory().track(records.into()));
         partition.acquired_records.extend(ranges.into_iter().map(|(first, last, count)| {
             AcquiredRecords::default()
                 .with_first_offset(first.get() as i64)

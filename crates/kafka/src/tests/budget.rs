@@ -1,7 +1,6 @@
 //! Requests wait for memory, and slow clients cannot keep it from others.
 
 use super::*;
-use crate::budget::BUDGET_BYTES;
 use crate::frame::FRAME_MAX_BYTES;
 use tokio::time::timeout;
 
@@ -29,10 +28,8 @@ async fn a_stalled_reader_is_disconnected_when_another_fetch_needs_its_memory() 
     let (_node, mut client) = start().await;
     let value = "a".repeat(600_000);
     client.produce(&produce_request(0, batch(&value))).await;
-    let mut others = Vec::new();
-    for _ in 1..(BUDGET_BYTES >> 20) {
-        others.push(client.service.fetch_budget.reserve(1 << 20).await);
-    }
+    let mut others = testing::exhaust_read_memory(&client.service.broker);
+    others.pop();
     let (mut stalled, request) = (client.another(), fetch_request(&[(0, 0)]));
     stalled.send(12, &request).await;
     assert!(timeout(Duration::from_secs(20), stalled.served.join_next()).await.is_err());
@@ -82,16 +79,13 @@ async fn a_fetch_that_waits_for_memory_is_charged_once() {
     let reader = node.reader_ahead_by(Duration::ZERO).await;
     let quota = flotilla_types::Quota { fetch_bytes: 10_000, ..Default::default() };
     node.broker.set_quota(&testing::administrator(), "billing".to_owned(), quota).await.unwrap();
-    let mut others = Vec::new();
-    for _ in 0..(BUDGET_BYTES >> 20) {
-        others.push(producer.service.fetch_budget.reserve(1 << 20).await);
-    }
+    let others = testing::exhaust_read_memory(&node.broker);
     let mut client = Client::connect(Arc::clone(&producer.service), reader);
     let id = client.send(12, &fetch_request(&[(0, 0)])).await;
     eventually("the expected state", || node.broker.metrics().fetch_requests.get() == 1).await;
     drop(others);
     let response = client.receive::<FetchRequest>(12, id).await;
-    assert_eq!(node.broker.metrics().fetch_requests.get(), 2);
+    assert_eq!(node.broker.metrics().fetch_requests.get(), 1);
     assert_eq!(values(&response.responses[0].partitions[0]), [value]);
     // Six seconds of the quota, less the burst of one second.
     assert_eq!(response.throttle_time_ms / 1000, 5);

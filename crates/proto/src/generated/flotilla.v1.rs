@@ -8421,6 +8421,9 @@ pub struct PullResponse {
     /// Confirms PullRequest.canary.
     #[prost(bool, tag = "2")]
     pub canary: bool,
+    /// Problems that did not prevent the call, such as a group that it has created. Log them.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleRequest {
@@ -10715,7 +10718,7 @@ pub mod explain_group_response {
         pub partition: i32,
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
-        /// MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, LOG_ORDER or SCHEDULE_FAILING.
+        /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, LOG_ORDER or SCHEDULE_FAILING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or
@@ -11776,7 +11779,7 @@ pub struct NewRecord {
     /// Milliseconds since the Unix epoch. Defaults to the time of the append.
     #[prost(int64, optional, tag = "6")]
     pub timestamp_ms: ::core::option::Option<i64>,
-    /// As in Record. They apply only to queue groups.
+    /// As in Record. They apply only to queue groups. A time in seconds is refused.
     #[prost(int64, optional, tag = "7")]
     pub deliver_at_ms: ::core::option::Option<i64>,
     #[prost(int64, optional, tag = "8")]
@@ -11810,7 +11813,8 @@ pub struct StoredRecord {
     pub expire_at_ms: ::core::option::Option<i64>,
     #[prost(int32, optional, tag = "11")]
     pub schema_id: ::core::option::Option<i32>,
-    /// Set only by Subscribe. Send it in SubscribeRequest.ack_ids after processing the record.
+    /// Set only by Subscribe. Send it in SubscribeRequest.ack_ids after processing the record. Any
+    /// other stream ignores it.
     #[prost(int64, tag = "12")]
     pub ack_id: i64,
 }
@@ -11827,6 +11831,10 @@ pub struct SendResponse {
     /// One result per record, in request order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<SendResult>,
+    /// Problems that did not prevent the call, such as delivery times in a topic without a queue
+    /// group. Log them.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SendResult {
@@ -11862,7 +11870,7 @@ pub struct ReadRequest {
     #[prost(message, optional, tag = "7")]
     pub filter: ::core::option::Option<Filter>,
     /// The largest response that the client accepts. Defaults to 4 MiB. The call fails with
-    /// BATCH_TOO_LARGE if the next record is larger, which only a Kafka producer can cause.
+    /// BATCH_TOO_LARGE if the next record is larger.
     #[prost(int32, tag = "8")]
     pub max_bytes: i32,
     /// If true, continue after records that were deleted before they were read, and report them in
@@ -11924,20 +11932,20 @@ pub struct Subscription {
     /// As in HeartbeatRequest. If unset, the group's filter applies.
     #[prost(message, optional, tag = "4")]
     pub filter: ::core::option::Option<Filter>,
-    /// Delivery pauses while this many records are not acknowledged. Defaults to 1,000. The limit is
-    /// 10,000.
+    /// Delivery pauses while this many records are not acknowledged. The limit is 10,000. By default,
+    /// the number follows the rate of acknowledgements, from 16 to 1,000.
     #[prost(int32, tag = "5")]
     pub max_unacknowledged: i32,
-    /// The stream fails with DEADLINE_EXCEEDED if records are outstanding and none is acknowledged for
-    /// this long. It also limits the wait for the records of a revoked partition. Defaults to 5
-    /// minutes.
+    /// The stream fails with DEADLINE_EXCEEDED if one record is its oldest unacknowledged one for this
+    /// long. It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
     #[prost(message, optional, tag = "6")]
     pub ack_timeout: ::core::option::Option<::prost_types::Duration>,
     /// Shown in the description of the group.
     #[prost(string, tag = "7")]
     pub client_id: ::prost::alloc::string::String,
     /// A name for this consumer that is unique in the group. If its node fails, a new stream with the
-    /// same ID resumes at once, and otherwise after the session timeout. Defaults to a random ID.
+    /// same ID resumes at once, and otherwise after the session timeout. An earlier stream that is
+    /// still open fails with FENCED_MEMBER_EPOCH, and must not be reopened. Defaults to a random ID.
     #[prost(string, tag = "8")]
     pub member_id: ::prost::alloc::string::String,
     /// As in ReadRequest.
@@ -12054,6 +12062,9 @@ pub mod messaging_client {
         ///
         /// An invalid request stores nothing. After any other error, some records may be stored if the
         /// error has `outcome_unknown`. Set message IDs to make a retry safe.
+        ///
+        /// The traceparent, tracestate and baggage of the call's metadata become headers of each record
+        /// that has no traceparent.
         pub async fn send(
             &mut self,
             request: impl tonic::IntoRequest<super::SendRequest>,
@@ -12099,7 +12110,8 @@ pub mod messaging_client {
         }
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
-        /// and ends the stream. If the stream fails with UNAVAILABLE, open another one.
+        /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SubscribeRequest>,
@@ -12144,6 +12156,9 @@ pub mod messaging_server {
         ///
         /// An invalid request stores nothing. After any other error, some records may be stored if the
         /// error has `outcome_unknown`. Set message IDs to make a retry safe.
+        ///
+        /// The traceparent, tracestate and baggage of the call's metadata become headers of each record
+        /// that has no traceparent.
         async fn send(
             &self,
             request: tonic::Request<super::SendRequest>,
@@ -12161,7 +12176,8 @@ pub mod messaging_server {
             + 'static;
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
-        /// and ends the stream. If the stream fails with UNAVAILABLE, open another one.
+        /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
         async fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,

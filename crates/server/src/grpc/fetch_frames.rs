@@ -1,15 +1,10 @@
 //! Zero-copy fetch responses: large batches are sent without copying them into the encoded message.
-//!
-//! tonic encodes a message into one buffer. So the handler gives tonic an empty message and puts the real one, as a list
-//! of body frames, into the response's extensions. A layer around the services then exchanges the two. HTTP/2 may split
-//! a body frame further.
 
+use super::transport::frames;
 use bytes::{BufMut, Bytes, BytesMut};
+use flotilla_broker::memory::ReadMemory;
 use flotilla_proto::v1;
 use flotilla_proto::v1::record_batch::Body as BatchBody;
-use futures::{StreamExt, future, stream};
-use http_body::Frame;
-use http_body_util::{BodyStream, StreamBody};
 use prost::Message;
 use std::mem::take;
 
@@ -23,28 +18,15 @@ const COMPRESSED_RECORDS: u8 = 12;
 /// The Protobuf wire type of messages and bytes.
 const LENGTH_DELIMITED: u8 = 2;
 
-/// A gRPC message with its prefix.
-#[derive(Clone)]
-struct Frames(Vec<Bytes>);
-
-/// Moves a message with large batches into the extensions, for [`attach`].
-pub(super) fn detach(mut response: tonic::Response<v1::FetchResponse>) -> tonic::Response<v1::FetchResponse> {
+pub(super) fn respond(
+    memory: &ReadMemory,
+    response: tonic::Response<v1::FetchResponse>,
+) -> tonic::Response<v1::FetchResponse> {
     let mut batches = response.get_ref().partitions.iter().flat_map(|partition| &partition.batches);
-    if batches.any(|batch| batch.body.as_ref().is_some_and(is_large)) {
-        let frames = encode(take(response.get_mut()));
-        response.extensions_mut().insert(frames);
+    if !batches.any(|batch| batch.body.as_ref().is_some_and(is_large)) {
+        return frames::unary(memory, response);
     }
-    response
-}
-
-/// Replaces the empty message that [`detach`] has left, and keeps the trailers.
-pub(super) fn attach(mut response: axum::response::Response) -> axum::response::Response {
-    let Some(Frames(frames)) = response.extensions_mut().remove() else { return response };
-    response.map(|body| {
-        let trailers =
-            BodyStream::new(body).filter(|frame| future::ready(!frame.as_ref().is_ok_and(Frame::is_data)));
-        axum::body::Body::new(StreamBody::new(stream::iter(frames).map(Frame::data).map(Ok).chain(trailers)))
-    })
+    frames::encoded(Some(memory), encode(memory, response.into_inner()))
 }
 
 fn is_large(body: &BatchBody) -> bool {
@@ -53,11 +35,9 @@ fn is_large(body: &BatchBody) -> bool {
 }
 
 /// Protobuf allows fields in any order, so each nested field can follow the other fields of its message.
-fn encode(mut response: v1::FetchResponse) -> Frames {
-    let mut encoder = Encoder::default();
-    // The gRPC prefix: no compression, and the length, which the fetch limits keep far below 4 GiB.
-    encoder.buffer.put_u8(0);
-    encoder.buffer.put_u32(response.encoded_len() as u32);
+fn encode(memory: &ReadMemory, mut response: v1::FetchResponse) -> Vec<Bytes> {
+    let mut encoder = Encoder { frames: Vec::new(), buffer: BytesMut::new(), memory };
+    frames::put_prefix(&mut encoder.buffer, response.encoded_len());
     let partitions = take(&mut response.partitions);
     encoder.put(&response);
     for mut partition in partitions {
@@ -76,16 +56,16 @@ fn encode(mut response: v1::FetchResponse) -> Frames {
         }
     }
     encoder.end_frame();
-    Frames(encoder.frames)
+    encoder.frames
 }
 
-#[derive(Default)]
-struct Encoder {
+struct Encoder<'a> {
+    memory: &'a ReadMemory,
     frames: Vec<Bytes>,
     buffer: BytesMut,
 }
 
-impl Encoder {
+impl Encoder<'_> {
     fn put(&mut self, message: &impl Message) {
         message.encode(&mut self.buffer).expect("the buffer grows");
     }
@@ -103,7 +83,7 @@ impl Encoder {
 
     fn end_frame(&mut self) {
         if !self.buffer.is_empty() {
-            self.frames.push(self.buffer.split().freeze());
+            self.frames.push(self.memory.track(self.buffer.split().freeze()));
         }
     }
 }
@@ -147,11 +127,7 @@ mod tests {
         ];
         for (sizes, expected) in cases {
             let original = response(sizes);
-            let mut detached = detach(tonic::Response::new(original.clone()));
-            let Some(Frames(frames)) = detached.extensions_mut().remove() else {
-                assert_eq!((detached.get_ref(), expected), (&original, 0), "{sizes:?}");
-                continue;
-            };
+            let frames = encode(&ReadMemory::new(1 << 30, Default::default()), original.clone());
             let message = frames.concat();
             assert_eq!(
                 message[..5],

@@ -36,6 +36,7 @@ pub(super) fn fetch_from_wire(
         isolation: isolation(wire.isolation_level)?,
         sparse: wire.sparse,
         filter,
+        max_records: None,
     })
 }
 

@@ -1,5 +1,6 @@
 //! `flotilla.v1.Log`: append and read.
 
+use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::fetch_wire::{fetch_from_wire, fetched_to_wire, isolation};
 use crate::grpc::{Api, consume, fetch_frames, filter, produce};
@@ -38,7 +39,10 @@ impl Log for Api {
                 throttle_time_ms: throttle_time.as_millis() as i64,
             })
         };
-        self.calls.unary("Fetch", &context, Changes::Nothing, work).await.map(fetch_frames::detach)
+        self.calls
+            .unary("Fetch", &context, Changes::Nothing, work)
+            .await
+            .map(|response| fetch_frames::respond(self.broker.read_memory(), response))
     }
 
     type ConsumeStream = BoxStream<'static, Result<v1::ConsumeResponse, Status>>;
@@ -48,7 +52,10 @@ impl Log for Api {
         request: Request<Streaming<v1::ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
         let context = self.calls.stream_context(&request);
-        Ok(Response::new(consume::serve(self.clone(), context, request.into_inner())))
+        Ok(frames::streaming(
+            self.broker.read_memory(),
+            consume::serve(self.clone(), context, request.into_inner()),
+        ))
     }
 
     async fn list_offsets(

@@ -1,5 +1,6 @@
 //! `flotilla.v1.Messaging`: plain records through any node.
 
+use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire::{group_id, named};
 use crate::grpc::queue::wire::filter_from_wire;
@@ -17,13 +18,22 @@ use futures::stream::BoxStream;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
+/// Proxies end a stream without data after 30 to 60 seconds. They do not count the pings of HTTP/2.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
+
 #[flotilla_macros::service]
 impl Messaging for Api {
     async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
+        let propagated = Some(flotilla_otlp::propagation::extract(request.metadata().as_ref()).into());
         let (context, (topic, records)) = self.calls.accept("Send", request, send_from_wire)?;
+        let context = flotilla_broker::Context { propagated, ..context };
         let work = async {
-            let sent = self.broker.send_records(&context, &topic, &records).await;
-            sent.map(|sent| v1::SendResponse { results: sent.into_iter().map(sent_to_wire).collect() })
+            let sent = self.broker.send_records(&context, &topic, &records).await?;
+            let warnings = self.broker.send_warnings(&topic, &records).await;
+            Ok::<_, flotilla_broker::admin::Error>(v1::SendResponse {
+                results: sent.into_iter().map(sent_to_wire).collect(),
+                warnings,
+            })
         };
         self.calls.unary("Send", &context, Changes::State, work).await
     }
@@ -35,7 +45,8 @@ impl Messaging for Api {
         let topic = read.topic.clone();
         let work =
             async { self.broker.read_records(&context, read).await.map(|page| page_to_wire(&topic, page)) };
-        self.calls.unary("Read", &context, Changes::Nothing, work).await
+        let response = self.calls.unary("Read", &context, Changes::Nothing, work).await?;
+        Ok(frames::unary(self.broker.read_memory(), response))
     }
 
     type SubscribeStream = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
@@ -63,18 +74,29 @@ impl Messaging for Api {
                             .map(|message| acks_from_wire(message).map_err(|invalid| invalid.describe())),
                     )
                 });
-            let mut updates = api.calls.checked(
+            let updates = api.calls.checked(
                 CALL,
                 &context,
                 std::sync::Arc::clone(&api.broker).subscribe(&context, subscribe, acks.boxed()).await,
             )?;
-            let updates = futures::stream::poll_fn(move |task| updates.poll_recv(task));
-            Ok(updates.map(move |update| {
+            Ok(with_keepalives(updates).map(move |update| {
                 update.map(update_to_wire).map_err(|failure| api.calls.refuse(CALL, &context, &failure))
             }))
         };
-        Ok(Response::new(futures::TryFutureExt::try_flatten_stream(open).boxed()))
+        Ok(frames::streaming(
+            self.broker.read_memory(),
+            futures::TryFutureExt::try_flatten_stream(open).boxed(),
+        ))
     }
+}
+
+fn with_keepalives(
+    updates: flotilla_broker::gateway::Subscribed,
+) -> impl futures::Stream<Item = Result<Update, flotilla_types::Failure>> {
+    futures::stream::unfold(updates, |mut updates| async move {
+        let next = tokio::time::timeout(KEEPALIVE_INTERVAL, updates.recv()).await;
+        Some((next.unwrap_or_else(|_| Some(Ok(Update::default())))?, updates))
+    })
 }
 
 fn send_from_wire(wire: v1::SendRequest) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
@@ -220,5 +242,20 @@ fn update_to_wire(update: Update) -> v1::SubscribeResponse {
             .collect(),
         assignment,
         skipped: update.skipped.iter().map(skipped_to_wire).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_subscription_receives_empty_responses_until_it_ends() {
+        let (sender, updates) = tokio::sync::mpsc::channel(1);
+        let mut responses = std::pin::pin!(with_keepalives(updates));
+        let next = tokio::time::timeout(Duration::from_secs(30), responses.next()).await;
+        assert_eq!(update_to_wire(next.unwrap().unwrap().unwrap()), v1::SubscribeResponse::default());
+        drop(sender);
+        assert!(responses.next().await.is_none());
     }
 }

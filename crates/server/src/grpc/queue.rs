@@ -5,6 +5,7 @@ mod receive;
 mod schedules;
 pub(super) mod wire;
 
+use super::transport::frames;
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
 use crate::grpc::size;
@@ -35,7 +36,10 @@ impl Queue for Api {
         request: Request<Streaming<v1::ReceiveRequest>>,
     ) -> Result<Response<Self::ReceiveStream>, Status> {
         let context = self.calls.stream_context(&request);
-        Ok(Response::new(receive::serve(self.clone(), context, request.into_inner())))
+        Ok(frames::streaming(
+            self.broker.read_memory(),
+            receive::serve(self.clone(), context, request.into_inner()),
+        ))
     }
 
     async fn pull(&self, request: Request<v1::PullRequest>) -> Result<Response<v1::PullResponse>, Status> {
@@ -45,11 +49,13 @@ impl Queue for Api {
         let canary = request.get_ref().canary;
         let pull = self.calls.checked("Pull", &context, wire::pull(request.into_inner()))?;
         let work = async {
+            let warnings = self.broker.pull_warnings(&context, &pull).await;
             let deliveries = self.broker.pull(&context, pull).await?;
             let deliveries = deliveries.into_iter().map(wire::delivery_to_wire).collect();
-            Ok::<_, Error>(v1::PullResponse { deliveries, canary })
+            Ok::<_, Error>(v1::PullResponse { deliveries, canary, warnings })
         };
-        self.calls.unary("Pull", &context, Changes::State, work).await
+        let response = self.calls.unary("Pull", &context, Changes::State, work).await?;
+        Ok(frames::unary(self.broker.read_memory(), response))
     }
 
     async fn settle(
@@ -77,7 +83,12 @@ impl Queue for Api {
                 total_count: total as i64,
             })
         };
-        self.calls.unary("ListDeadLetters", &context, Changes::Nothing, work).await.map(size::fit_response)
+        let response = self
+            .calls
+            .unary("ListDeadLetters", &context, Changes::Nothing, work)
+            .await
+            .map(size::fit_response)?;
+        Ok(frames::unary(self.broker.read_memory(), response))
     }
 
     type ReplayDeadLettersStream = ProgressStream;

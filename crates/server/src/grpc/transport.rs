@@ -4,6 +4,7 @@
 
 mod activity;
 mod budget;
+pub(crate) mod frames;
 mod incoming;
 mod keepalive;
 mod large;

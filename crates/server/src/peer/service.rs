@@ -1,6 +1,7 @@
 //! The answering side: takes other nodes' packets and forwarded calls.
 
 use crate::config::is_advertisable;
+use crate::grpc::transport::frames::{encoded, put_prefix};
 use crate::identity::{Refused, Synced};
 use crate::peer::callers::Callers;
 use crate::peer::link::PACKET_MAX_BYTES;
@@ -182,7 +183,15 @@ impl Peer for PeerService {
             self.answer.get().ok_or_else(|| Status::failed_precondition("this node is still starting"))?;
         let carried = Carried::read(request.traceparent.as_bytes());
         let response = Arc::clone(answer).answer(from, request.request, carried).await;
-        Ok(Response::new(wire::ForwardResponse { response }))
+        if response.len() <= flotilla_broker::memory::SMALL_BYTES {
+            return Ok(Response::new(wire::ForwardResponse { response }));
+        }
+        // The bytes are not copied, so they keep their reservation until they are sent.
+        let (mut head, message) = (Vec::new(), wire::ForwardResponse { response });
+        put_prefix(&mut head, prost::Message::encoded_len(&message));
+        prost::encoding::encode_key(1, prost::encoding::WireType::LengthDelimited, &mut head);
+        prost::encoding::encode_varint(message.response.len() as u64, &mut head);
+        Ok(encoded(None, vec![head.into(), message.response]))
     }
 }
 

@@ -54,11 +54,12 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
         (&mut store.queue_max_bytes, default.store.queue_max_bytes, 64, 16),
         (&mut raft_cache, ByteSize(default.raft.cache_node_bytes as u64), 32, 8),
         (&mut broker.tail_bytes, default.broker.tail_bytes, 32, 8),
+        (&mut broker.read_bytes, default.broker.read_bytes, 8, 32),
         (&mut broker.produce_in_flight_bytes, default.broker.produce_in_flight_bytes, 16, 16),
         (&mut broker.compaction.map_bytes, default.broker.compaction.map_bytes, 32, 4),
         (&mut broker.queues.table_bytes, default.broker.queues.table_bytes, 16, 4),
         (&mut broker.groups.offsets_bytes, default.broker.groups.offsets_bytes, 32, 4),
-        (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 8, 32),
+        (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 16, 32),
         (&mut limits.web_buffer_bytes, default.limits.web_buffer_bytes, 32, 64),
         (&mut peer.queue_bytes, default.peer.queue_bytes, 64, 16),
         (&mut archive.cache_bytes, default.archive.cache_bytes, 32, 16),
@@ -96,6 +97,7 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
         ("store.queue_max_bytes", config.store.queue_max_bytes.0),
         ("raft.cache_node_bytes", config.raft.cache_node_bytes as u64),
         ("broker.tail_bytes", config.broker.tail_bytes.0),
+        ("broker.read_bytes", config.broker.read_bytes.0),
         ("broker.produce_in_flight_bytes", config.broker.produce_in_flight_bytes.0),
         ("limits.receive_bytes", config.limits.receive_bytes.0),
     ];
@@ -104,9 +106,7 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
         settings.push(("peer.queue_bytes for all peers", config.peer.queue_bytes.0.saturating_mul(peers)));
     }
     if !config.listen.kafka.is_empty() {
-        // Converted batches are cached in addition to the tail.
-        let bytes = config.limits.kafka_buffer_bytes.0 + config.broker.tail_bytes.0 / 4;
-        settings.push(("the buffers of listen.kafka", bytes));
+        settings.push(("the buffers of listen.kafka", config.limits.kafka_buffer_bytes.0));
     }
     if !config.archive.url.is_empty() {
         // Two chunks are built at a time, each of up to one and a half times the size.

@@ -12,6 +12,7 @@ pub(super) use parameters::WAIT_MAX;
 use super::body::SizeLimit;
 use super::error::{Code, Error};
 use super::route::Route;
+use bytes::Bytes;
 use flotilla_broker::{Broker, Context};
 use http::request::Parts;
 use json::parse;
@@ -79,7 +80,7 @@ pub(super) async fn handle(
     route: &Route<Call>,
     head: &Parts,
     body: Vec<u8>,
-) -> Result<String, Error> {
+) -> Result<Bytes, Error> {
     let query = head.uri.query().unwrap_or_default();
     let topic = || {
         parameters::name(
@@ -93,10 +94,10 @@ pub(super) async fn handle(
     };
     let parameters = Parameters::parse(query, route.call.query_parameters())?;
     match route.call {
-        Call::OpenApi => Ok(OPENAPI.to_owned()),
-        Call::Send => records::send(broker, context, topic()?, &parameters, body).await,
+        Call::OpenApi => Ok(Bytes::from_static(OPENAPI.as_bytes())),
+        Call::Send => records::send(broker, context, topic()?, &parameters, body).await.map(Bytes::from),
         Call::Read => records::read(broker, context, topic()?, &parameters).await,
         Call::Pull => queues::pull(broker, context, group()?, parse(&body)?).await,
-        Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await,
+        Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await.map(Bytes::from),
     }
 }

@@ -1,4 +1,4 @@
-//! The memory for the request bodies and downloads of the web port. A request that does not fit is refused at once.
+//! The memory for the request bodies and exports of the web port. A request that does not fit is refused at once.
 
 use super::error::{Code, Error};
 use bytes::Bytes;
@@ -32,9 +32,8 @@ impl Budget {
         }
         let permit = Arc::clone(&self.bytes).try_acquire_many_owned(more as u32).map_err(|_| {
             let limit = self.limit;
-            let message = format!(
-                "other uploads and downloads use the {limit} of limits.web_buffer_bytes; retry later"
-            );
+            let message =
+                format!("other uploads and exports use the {limit} of limits.web_buffer_bytes; retry later");
             Error::new(Code::Overloaded, message)
         })?;
         match &mut reservation.0 {
@@ -46,15 +45,15 @@ impl Budget {
 }
 
 impl Reservation {
-    /// Keeps the reservation until the response's bytes are sent.
-    pub fn attach(self, body: Bytes) -> Bytes {
+    /// Keeps the reservation until the response's bytes are sent. Without one, they count as a reader's.
+    pub fn attach(self, body: Bytes, memory: &flotilla_broker::memory::ReadMemory) -> Bytes {
         struct Owner(Bytes, #[expect(dead_code, reason = "held to be dropped")] Reservation);
         impl AsRef<[u8]> for Owner {
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }
         }
-        if self.0.is_none() { body } else { Bytes::from_owner(Owner(body, self)) }
+        if self.0.is_none() { memory.track(body) } else { Bytes::from_owner(Owner(body, self)) }
     }
 }
 
@@ -70,7 +69,10 @@ mod tests {
         budget.reserve(&mut first, MIB).unwrap();
         budget.reserve(&mut first, 3 * MIB).unwrap();
         budget.reserve(&mut second, SMALL_BYTES).unwrap();
-        let body = first.attach(Bytes::from_static(b"file"));
+        let body = first.attach(
+            Bytes::from_static(b"file"),
+            &flotilla_broker::memory::ReadMemory::new(1 << 30, Default::default()),
+        );
         assert_eq!(budget.reserve(&mut second, MIB).unwrap_err().code.status(), 429);
         drop(body);
         budget.reserve(&mut second, 3 * MIB).unwrap();

@@ -70,7 +70,7 @@ impl Call<'_> {
             let failure = response.extensions().get::<Error>().map(|error| &*error.failure);
             observation.finish(&service.metrics, client, response.status(), failure);
         }
-        response.map(|bytes| Body::from(reservation.attach(bytes)))
+        response.map(|bytes| Body::from(reservation.attach(bytes, service.broker.read_memory())))
     }
 }
 

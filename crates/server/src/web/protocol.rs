@@ -5,6 +5,9 @@ use super::error::{Code, Error};
 use super::service::Service;
 use crate::listener::{Connection, Protocol};
 use crate::metrics::ListenerLabel;
+use axum::body::{Body, HttpBody};
+use axum::response::Response;
+use flotilla_broker::memory::{SMALL_BYTES, Transfer};
 use flotilla_tls::{Stream, TlsError};
 use http::Request;
 use hyper::body::Incoming;
@@ -21,6 +24,7 @@ const BUFFER_MIN_BYTES: usize = 8192;
 /// Serializers cache schemas and then leave their connections idle, so this is shorter than on the client port. It exceeds
 /// the 60 seconds for which proxies commonly reuse a connection.
 const IDLE_TIMEOUT_MAX: Duration = Duration::from_secs(75);
+const PART_BYTES: usize = 64 << 10;
 
 pub(crate) struct Http1(pub Arc<Service>);
 
@@ -44,18 +48,20 @@ impl Protocol for Http1 {
         let (allowance, allowances) = watch::channel(self.0.limits.handshake_timeout);
         let (service, client) = (Arc::clone(&self.0), Arc::clone(&connection.client));
         let is_tls = !io.is_plain();
+        let transfer = &Arc::new(Transfer::default());
         let handler = service_fn(move |request: Request<Incoming>| {
             let (service, client, allowance) = (Arc::clone(&service), Arc::clone(&client), allowance.clone());
             async move {
                 allowance.send_replace(Duration::MAX);
                 let response = service.respond(request, &client, is_tls).await;
                 allowance.send_replace(service.limits.idle_timeout.min(IDLE_TIMEOUT_MAX));
-                Ok::<_, Infallible>(response)
+                Ok::<_, Infallible>(in_parts(response, Arc::clone(transfer)).await)
             }
         });
         let session = self.builder().serve_connection(TokioIo::new(io), handler);
         let (closing, timed_out) = (connection.closing(), exceeded(allowances));
-        tokio::pin!(session, closing, timed_out);
+        let stalled = self.0.broker.read_memory().await_stall(transfer);
+        tokio::pin!(session, closing, timed_out, stalled);
         let mut is_closing = false;
         loop {
             tokio::select! {
@@ -70,6 +76,7 @@ impl Protocol for Http1 {
                     }
                     return;
                 }
+                () = &mut stalled => return,
                 () = &mut timed_out => {
                     self.0.metrics.connections_idle_closed.get_or_create(&ListenerLabel { listener: "web" }).inc();
                     return;
@@ -105,4 +112,24 @@ async fn exceeded(mut allowances: watch::Receiver<Duration>) {
             return;
         }
     }
+}
+
+/// Passes hyper a large body in parts, which shows the client's progress. They are copies, so that the last one does not keep
+/// the whole body in memory.
+async fn in_parts(response: Response, transfer: Arc<Transfer>) -> Response {
+    if response.body().size_hint().exact().is_none_or(|size| size <= SMALL_BYTES as u64) {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let mut unsent = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    head.headers.insert(http::header::CONTENT_LENGTH, unsent.len().into());
+    let mut queued = Some(unsent.len());
+    let parts = std::iter::from_fn(move || {
+        // The response to HEAD is never polled.
+        transfer.queue(queued.take().unwrap_or(0));
+        let part = unsent.split_to(unsent.len().min(PART_BYTES)).to_vec();
+        transfer.advance(part.len());
+        (!part.is_empty()).then_some(Ok::<_, Infallible>(part))
+    });
+    Response::from_parts(head, Body::from_stream(futures::stream::iter(parts)))
 }

@@ -117,6 +117,7 @@ impl Service {
             carried: observation.and_then(|observation| observation.carried),
             trace: observation.and_then(|observation| observation.trace.clone()),
             forwarding: false,
+            propagated: None,
         }
     }
 
@@ -144,6 +145,7 @@ impl Service {
             self.limits.deadline + if observation.is_long_poll { api::WAIT_MAX } else { Duration::ZERO };
         let context = Context {
             deadline: Some(self.clock.monotonic().plus(limit)),
+            propagated: Some(flotilla_otlp::propagation::extract(&head.headers).into()),
             ..self.context(caller, client, Some(observation))
         };
         let work = async {
@@ -154,12 +156,7 @@ impl Service {
                 Target::Api(route) => route,
             };
             let json = api::handle(&self.broker, &context, &route, head, body).await?;
-            // Any other response reports a change, and is sent even if it does not fit.
-            self.budget
-                .reserve(&mut reservation, json.len())
-                .or_else(|full| if head.method.is_safe() { Err(full) } else { Ok(()) })?;
-            Ok(([(header::CONTENT_TYPE, "application/json")], reservation.attach(json.into()))
-                .into_response())
+            Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
         };
         timeout(limit, traced(context.trace.clone(), Box::pin(work))).await.unwrap_or_else(|_| {
             let mut failure =

@@ -77,6 +77,17 @@ impl ChunkReader {
         Self { chunk, unread, from: Some(from), batches: Batches::default() }
     }
 
+    /// Omits the blocks after the first `max_bytes`. If there are any, returns the end of the remaining records, or 0, and
+    /// the size of the first omitted block.
+    pub fn truncate(&mut self, max_bytes: usize) -> Option<(flotilla_types::Offset, usize)> {
+        let blocks = &self.chunk.index.blocks()[self.unread.clone()];
+        let limit = blocks.first()?.bytes.start.saturating_add(max_bytes as u64);
+        let (kept, omitted) = blocks.split_at(blocks.partition_point(|block| block.bytes.end <= limit));
+        let next = &omitted.first()?.bytes;
+        self.unread.end = self.unread.start + kept.len();
+        Some((kept.last().map(Block::end_offset).unwrap_or_default(), (next.end - next.start) as usize))
+    }
+
     fn read(&mut self) -> Result<Option<SealedBatch>, ChunkError> {
         let chunk = &self.chunk;
         loop {

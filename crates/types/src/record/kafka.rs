@@ -126,5 +126,16 @@ pub fn walk_within(
     Ok(Summary { max_timestamp, min_timestamp, correlation_id: shared_id.and_then(correlation_text) })
 }
 
+/// See [`StoredBatch::decompressed_bound`](crate::StoredBatch::decompressed_bound).
+pub(crate) fn decompressed_bound(body: &[u8]) -> Result<usize, Error> {
+    codec(body)?.decompressed_bound(&body[HEADER_LEN..])
+}
+
+/// Whether the batch has the timestamps of its producer.
+pub fn has_create_time(body: &[u8]) -> bool {
+    Header::read(body)
+        .is_ok_and(|read| read.attributes & header::LOG_APPEND_TIME == 0 && read.base_timestamp > 0)
+}
+
 #[cfg(test)]
 mod tests;

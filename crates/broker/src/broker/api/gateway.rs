@@ -43,12 +43,12 @@ impl Broker {
     pub async fn subscribe(
         self: Arc<Self>,
         context: &Context,
-        mut request: Subscribe,
+        request: Subscribe,
         acks: Acks,
     ) -> Result<Subscribed, Error> {
         let topics = request.topics.iter().map(|name| topic(Operation::Read, name));
         self.core.permit(context, topics.chain([group(Operation::Read, &request.group)]))?;
-        let ack_timeout = self.gateway.admit_subscription(&mut request).await?;
+        let ack_timeout = self.gateway.admit_subscription(&request).await?;
         Ok(Member::new(self, context, request, ack_timeout).spawn(acks))
     }
 

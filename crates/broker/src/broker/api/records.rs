@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::fetch::{self, FetchedPartition, Isolation, kafka_offsets, offsets};
 use crate::produce::{self, Pending, Permit, ProduceTrace};
 use flotilla_types::error::Describe;
-use flotilla_types::trace::{Carried, TraceId, TraceState};
+use flotilla_types::trace::{Carried, Origin, TraceId, TraceState};
 use flotilla_types::{Failure, Operation, TopicName};
 use std::time::Duration;
 
@@ -69,7 +69,8 @@ impl Broker {
         record: &produce::NewRecord,
     ) -> Result<produce::Sent, admin::Error> {
         self.core.permit(context, [topic(Operation::Write, name)])?;
-        self.relay(context, name, record).await
+        let begun = self.core.tracer.begin_as(record.parent(), Origin::Event);
+        self.gateway.send_traced(context, name, record.clone(), begun).await
     }
 
     /// Records a batch's latency and spans. Call it when the response is sent. Returns the trace id if spans were recorded.
@@ -117,6 +118,11 @@ impl Broker {
     ) -> Vec<offsets::Found> {
         let denial = |name: &TopicName| self.topic_denial(context, Operation::Describe, name);
         self.reader.list_kafka_offsets(queries, isolation, denial).await
+    }
+
+    /// The memory of readers. Returned records count until they are dropped, and a protocol adds what it copies from them.
+    pub fn read_memory(&self) -> &crate::memory::ReadMemory {
+        &self.core.memory
     }
 
     fn topic_denial(&self, context: &Context, operation: Operation, name: &TopicName) -> Option<Failure> {

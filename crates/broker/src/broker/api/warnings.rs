@@ -136,7 +136,7 @@ impl Broker {
     }
 
     /// The queue groups that the caller may describe. Retries while one of `topic` may be missing.
-    async fn queue_groups_for(
+    pub(super) async fn queue_groups_for(
         &self,
         context: &Context,
         topic: &TopicName,

@@ -100,7 +100,6 @@ const DELETE_BY_NAME: Rule = Rule(
     NotLeader,
     [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
 );
-const RELAY: Rule = Rule(20, NotLeader, DELETE_BY_NAME.2);
 const TRIM: Rule = Rule(
     50,
     NotLeader,
@@ -291,8 +290,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::pull::Wait>(queues).await;
     table.one_node::<queue::stats::GetStats>(queues).await;
     table.one_node::<queue::list::ListQueues>(queues).await;
+    table.one_node::<queue::repartition::DedupWindow>(queues).await;
 
-    table.row(&*broker, sample::<crate::broker::relay::ProduceRecord>(), &RELAY).await;
+    table.one_node::<crate::broker::relay::ProduceRecord>(&*broker).await;
     table.one_node::<PollEvents>(&*broker).await;
     table.one_node::<gateway::produce::ForwardProduce>(&*broker.gateway).await;
     table.one_node::<gateway::fetch::ForwardFetch>(&*broker.gateway).await;

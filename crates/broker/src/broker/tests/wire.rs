@@ -60,7 +60,9 @@ fn requests_and_responses_keep_their_bytes() {
 
 #[test]
 fn a_failure_keeps_its_reason_metadata_and_unknown_outcome() {
-    let received = |bytes: &[u8]| admin::Error::from_peer(decode_response::<GetVersion>(bytes).unwrap_err());
+    let received = |bytes: &[u8]| {
+        admin::Error::from_peer(decode_response::<GetVersion>(&Bytes::copy_from_slice(bytes)).unwrap_err())
+    };
     for error in [
         admin::Error::OffsetOutOfRange { asked: 9, end: 4 },
         admin::Error::Lagging { node: 2, entries: 5000 },
@@ -95,7 +97,7 @@ fn messages_of_older_builds_lack_fields_and_are_decoded() {
     }
     fn response<R: Request>(json: Value, absent: &[&str]) {
         let message = format!("\x01{}", without(json!({"Ok": json}), absent));
-        decode_response::<R>(message.as_bytes()).unwrap();
+        decode_response::<R>(&Bytes::copy_from_slice(message.as_bytes())).unwrap();
     }
 
     request::<groups::Heartbeat>(json!({"Group": {"Heartbeat": heartbeat()}}), &["start_at_end"]);
@@ -137,15 +139,15 @@ impl Samples {
     /// `response` is anything with the JSON form of the response type.
     fn add<R: Request>(&mut self, name: &str, request: R, response: impl Serialize) {
         self.covered.push(R::WIRE);
-        let request = encode_request(&request, Duration::from_millis(1500));
+        let request = encode_request(&request, Duration::from_millis(1500), false);
         self.push(format!("{name} request"), &request, |bytes| {
             let message = Message::parse(bytes).unwrap();
             assert_eq!(message.name, R::WIRE.name);
-            encode_request(&message.decode::<R>().unwrap(), message.time_left)
+            encode_request(&message.decode::<R>().unwrap(), message.time_left, false)
         });
         let response: R::Response = of(response);
-        self.push(format!("{name} response"), &encode_response::<R>(&response), |bytes| {
-            encode_response::<R>(&decode_response::<R>(bytes).unwrap())
+        self.push(format!("{name} response"), &encode_response::<R>(&response, false), |bytes| {
+            encode_response::<R>(&decode_response::<R>(&Bytes::copy_from_slice(bytes)).unwrap(), false)
         });
     }
 
@@ -398,6 +400,11 @@ impl Samples {
         self.add("Queue.Delete", DeleteQueue { group: group(), shard }, ());
         let record = json!({"id": 77, "timestamp": 1001, "record": "AQID"});
         self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
+        self.add(
+            "Queue.DedupWindow",
+            queue::repartition::DedupWindow { shards: vec![shard] },
+            Duration::from_secs(7),
+        );
         let read = [None, Some(json!({"timestamp": 1001, "record": "AQID"}))];
         self.add("Queue.Read", ReadRecords { shard, offsets: of([3, 4]) }, read);
         let list = json!({
@@ -777,7 +784,7 @@ impl Samples {
             .outcome_unknown();
         self.push("Failure".to_owned(), &encode_failure(&failure), |bytes| {
             let Err(PeerError::Failed(forward::Error::Remote(failure))) =
-                decode_response::<GetVersion>(bytes)
+                decode_response::<GetVersion>(&Bytes::copy_from_slice(bytes))
             else {
                 panic!("{bytes:?}")
             };

@@ -222,7 +222,7 @@ async fn a_node_without_a_replica_redirects_or_forwards_every_request() {
     drop(receiver);
 
     // Reads that had located the replica before its deletion.
-    let read = broker.reader.read_committed(&replica, Offset(0), Offset(1), 1 << 20).await;
+    let read = broker.reader.read_committed_stored(&replica, Offset(0), Offset(1), 1 << 20).await;
     assert_eq!(check(read, |_| true), Err(Reason::LeaderNotAvailable));
     assert_eq!(check(broker.reader.offset_at(partition, 0).await, |_| true), Err(Reason::LeaderNotAvailable));
 

@@ -232,8 +232,7 @@ async fn a_read_that_a_seal_overtakes_is_repeated_on_the_chunks() {
         }
         flush(&node).await;
         let (reader, shard) = (&node.broker.reader, shard(&node));
-        let all =
-            ReadRequest { shard: shard.id(), from: Offset(0), bound: Offset(4), room: 4096, one_fits: true };
+        let all = ReadRequest::new(shard.id(), Offset(0)..Offset(4), 4096);
         let mut stale = reader.read(&shard, all).await.unwrap();
         // A pending read-ahead suspends the fetch while it reads the log.
         let sender = reader.ahead.begin(shard.id(), Offset(0)).unwrap();
@@ -309,7 +308,7 @@ async fn a_chunk_that_is_deleted_after_its_selection_is_neither_a_gap_nor_damage
     let node = filled(BatchFormat::Native).await;
     seal(&node, &[END], &[1, 5, 9]).await;
     let (shard, from) = (shard(&node), Offset(0));
-    let all = ReadRequest { shard: shard.id(), from, bound: Offset(END), room: 4096, one_fits: true };
+    let all = ReadRequest::new(shard.id(), from..Offset(END), 4096);
     let selected = super::select(&shard, all, Seek::Offset(from)).unwrap().0.unwrap();
     seal(&node, &[END], &[5, 9]).await;
     node.store.chunks().delete(shard.id(), selected.id).unwrap();

@@ -1,7 +1,8 @@
 //! Every reader on every shape of gap. A [`BatchSource`] that removes records stands in for compaction.
 
 use crate::admin::Trim;
-use crate::fetch::source::Stored;
+use crate::fetch::read::Page;
+use crate::fetch::source::{ReadRequest, Stored};
 use crate::fetch::*;
 use crate::testing::{Node, batch, body, config, context, fetch_request};
 use flotilla_store::Store;
@@ -10,7 +11,7 @@ use flotilla_types::record::{self, field};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{SpanId, TRACEPARENT, TraceContext, TraceId};
 use flotilla_types::{
-    Action, BatchHeader, Compression, Failure, PartitionId, Reason, TopicName, compression,
+    Action, BatchFormat, BatchHeader, Compression, Failure, PartitionId, Reason, TopicName, compression,
 };
 
 /// Three batches of four records were appended.
@@ -181,8 +182,10 @@ async fn check_readers(node: &Node, shape: &str, offsets: &[u64]) {
             }
         }
 
-        let (read, end) =
-            reader.read_committed(&shard(node), Offset(from), Offset(END), 1 << 20).await.unwrap();
+        let Page { batches: read, end, .. } = reader
+            .read_committed(&shard(node), Offset(from)..Offset(END), 1 << 20, BatchFormat::Native)
+            .await
+            .unwrap();
         assert_eq!(
             (&decode(&read, from, true), end),
             (&remaining, Offset(END)),
@@ -233,8 +236,10 @@ async fn a_gap_that_the_source_does_not_declare_is_never_skipped() {
                     "{shape}"
                 );
             }
-            let queue = reader.read_committed(&shard(&node), Offset(gap), Offset(END), 1 << 20).await;
-            assert_eq!(queue.ok().map(|(_, end)| end), (!is_corrupt).then_some(Offset(gap)), "{shape}");
+            let queue = reader
+                .read_committed(&shard(&node), Offset(gap)..Offset(END), 1 << 20, BatchFormat::Native)
+                .await;
+            assert_eq!(queue.ok().map(|page| page.end), (!is_corrupt).then_some(Offset(gap)), "{shape}");
         }
     }
 }
@@ -304,7 +309,10 @@ async fn a_purge_during_a_read_is_not_corruption_and_a_fetch_does_not_skip_it() 
         );
 
         // Queue groups and dead-letter scans continue at the log start.
-        let (read, end) = reader.read_committed(&shard, Offset(0), Offset(END), 1 << 20).await.unwrap();
+        let Page { batches: read, end, .. } = reader
+            .read_committed(&shard, Offset(0)..Offset(END), 1 << 20, BatchFormat::Native)
+            .await
+            .unwrap();
         assert_eq!((decode(&read, 0, true), end), (vec![8, 9, 10, 11], Offset(END)));
         assert_eq!(node.broker.core.metrics.corrupt_reads.get(), 0);
     }

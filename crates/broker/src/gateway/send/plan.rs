@@ -2,21 +2,20 @@
 
 use super::super::{Gateway, check_partition, failed};
 use crate::admin::Error;
+use crate::context::TraceHeader;
 use crate::forward::RequestError;
 use crate::produce::{self, NewRecord};
 use crate::routes::TopicRoute;
 use bytes::Bytes;
 use flotilla_types::record::WalkError;
-use flotilla_types::trace::TraceContext;
 use flotilla_types::{
     Batch, BatchHeader, Compression, Failure, PartitionId, Reason, TimestampMs, compression, limits,
 };
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
 
-/// How long message IDs are remembered in a topic that has no `dedup_window`.
-const DEFAULT_DEDUP_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// The limit on the trace headers that are added to the records of one request.
+const TRACE_MAX_BYTES: usize = 8 << 20;
 /// Smaller bodies are not compressed, unless they exceed the topic's limit.
 const COMPRESS_MIN_BYTES: usize = 1024;
 /// The start of a large batch, which decides whether the batch is worth compressing.
@@ -39,7 +38,7 @@ impl<'a> Plan<'a> {
         gateway: &Gateway,
         topic: &'a TopicRoute,
         records: &'a [NewRecord],
-        trace: Option<TraceContext>,
+        trace: &[TraceHeader],
     ) -> Result<Self, Error> {
         let (count, limit) = (records.len(), limits::BATCH_MAX_RECORDS as usize);
         if !(1..=limit).contains(&count) {
@@ -48,6 +47,10 @@ impl<'a> Plan<'a> {
                 Failure::new(Reason::InvalidArgument, message).with("field", "records"),
             ));
         }
+        let fits = |kept: &&[TraceHeader]| {
+            count * kept.iter().map(|(_, value)| value.len()).sum::<usize>() <= TRACE_MAX_BYTES
+        };
+        let trace = (0..=trace.len()).rev().map(|kept| &trace[..kept]).find(fits).unwrap_or_default();
         let (timestamp, bodies) = (gateway.core.clock.wall(), Vec::with_capacity(count));
         let mut plan =
             Self { topic, batches: BTreeMap::new(), repeats: Vec::new(), records, bodies, timestamp };
@@ -87,6 +90,10 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
+    pub fn has_queue_times(&self) -> bool {
+        self.records.iter().any(|record| record.deliver_at.or(record.expire_at).is_some())
+    }
+
     pub fn bytes(&self) -> usize {
         self.bodies.iter().map(Bytes::len).sum()
     }
@@ -107,11 +114,12 @@ impl<'a> Plan<'a> {
             schema_id,
             ..BatchHeader::new(indexes.len() as u32)
         };
-        let has_ids = indexes.iter().any(|index| self.records[*index].message_id.is_some());
         produce::Request {
             topic_id: Some(self.topic.id),
             has_checksum: false,
-            default_dedup_window: has_ids.then_some(DEFAULT_DEDUP_WINDOW),
+            default_dedup_window: produce::dedup::default_window(
+                indexes.iter().map(|index| &self.records[*index]),
+            ),
             ..produce::Request::new(self.topic.name.clone(), partition, Batch { header, body: body.into() })
         }
     }
@@ -120,7 +128,7 @@ impl<'a> Plan<'a> {
     fn encode(
         &mut self,
         index: usize,
-        trace: Option<TraceContext>,
+        trace: &[TraceHeader],
         max_bytes: usize,
         max_record_bytes: usize,
     ) -> Result<usize, Error> {
@@ -141,7 +149,9 @@ impl<'a> Plan<'a> {
                 format!("{name} is {time}, expected Unix milliseconds"),
             ));
         }
-        let body = record.to_body(trace, self.timestamp, max_record_bytes).map_err(|mut error| {
+        let body = record
+            .to_body(trace, self.timestamp, max_record_bytes, limits::largest_body(max_bytes))
+            .map_err(|mut error| {
             if let WalkError::RecordTooLarge { index: named, .. }
             | WalkError::TooManyHeaders { index: named } = &mut error
             {

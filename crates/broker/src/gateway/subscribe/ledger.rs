@@ -3,12 +3,22 @@
 //! A partition's offset is committed up to its first unacknowledged record. A revoked partition is released when all
 //! its records are acknowledged and committed, or at a deadline.
 
-use super::Update;
+use super::window::{MIN_RECORDS, Window};
+use super::{DEFAULT_UNACKNOWLEDGED, Subscribe, Update};
 use crate::gateway::Partition;
 use crate::gateway::feed::{Feed, Position, Taken};
 use crate::groups::{Assigned, OffsetCommit};
+use flotilla_types::mutant::{Mutant, planted};
 use flotilla_types::{Failure, Monotonic, Offset, Reason, Term, TopicId};
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+/// Each stream counts from a random ID in this range, so that a late ID of another stream acknowledges nothing. IDs stay exact
+/// in a JavaScript number.
+const FIRST_IDS: Range<u64> = 1 << 32..1 << 52;
+/// HTTP/2's initial window. A larger response may wait at the node until the caller has processed the previous one.
+const CLIENT_BUFFER_BYTES: usize = 64 << 10;
 
 struct Owned {
     topic_id: TopicId,
@@ -20,11 +30,26 @@ struct Owned {
     revoked: Option<(Position, Monotonic)>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Open,
+    /// The next response waits until the last record is acknowledged.
+    Held,
+    /// The caller seems to collect several responses before it acknowledges.
+    Exempt,
+}
+
 pub(crate) struct Ledger {
     pub feed: Feed,
     owned: BTreeMap<Partition, Owned>,
-    /// The partition of each unacknowledged record, by ID.
-    outstanding: BTreeMap<u64, Partition>,
+    /// The partition and the delivery time of each unacknowledged record, by ID.
+    outstanding: BTreeMap<u64, (Partition, Monotonic)>,
+    /// The first of them, and since when it has been.
+    oldest: Option<(u64, Monotonic)>,
+    max_outstanding: usize,
+    /// `None` if the caller has set the limit.
+    window: Option<Window>,
+    pace: Pace,
     last_id: u64,
     /// The assignment that the caller knows.
     reported: Option<Vec<Partition>>,
@@ -35,12 +60,19 @@ pub(crate) struct Ledger {
 pub(crate) type Commit = (Partition, u64, OffsetCommit);
 
 impl Ledger {
-    pub fn new(feed: Feed) -> Self {
+    pub fn new(request: &Subscribe, ack_timeout: Duration, random: u64) -> Self {
+        let random = if planted(Mutant::AckIdsRepeat) { 0 } else { random };
+        let last_id = FIRST_IDS.start + random % (FIRST_IDS.end - FIRST_IDS.start);
+        let is_adaptive = request.max_unacknowledged == 0;
         Self {
-            feed,
+            feed: Feed::new(None, request.limits),
             owned: BTreeMap::new(),
             outstanding: BTreeMap::new(),
-            last_id: 0,
+            oldest: None,
+            max_outstanding: if is_adaptive { DEFAULT_UNACKNOWLEDGED } else { request.max_unacknowledged },
+            window: is_adaptive.then(|| Window::new(last_id, DEFAULT_UNACKNOWLEDGED, ack_timeout)),
+            pace: Pace::Open,
+            last_id,
             reported: None,
             must_report: false,
         }
@@ -119,25 +151,65 @@ impl Ledger {
         self.owned.keys().cloned().collect()
     }
 
-    pub fn outstanding(&self) -> usize {
-        self.outstanding.len()
+    /// The number of records that may be delivered now.
+    pub fn capacity(&self) -> usize {
+        if self.pace == Pace::Held {
+            return 0;
+        }
+        let of_window = self.window.as_ref().map_or(usize::MAX, |window| window.capacity(self.last_id));
+        self.max_outstanding.saturating_sub(self.outstanding.len()).min(of_window)
     }
 
-    /// The unacknowledged record that was delivered first.
-    pub fn oldest(&self) -> Option<(&Partition, Offset)> {
-        let (id, partition) = self.outstanding.first_key_value()?;
-        Some((partition, *self.owned.get(partition)?.unacknowledged.get(id)?))
+    /// A whole window. Fewer records would cause a fetch for each acknowledgement, and more would delay the other partitions.
+    pub fn fetch_records(&self) -> usize {
+        self.window.as_ref().map_or(self.max_outstanding, Window::size).max(MIN_RECORDS as usize)
     }
 
-    pub fn has_update(&self, max_unacknowledged: usize) -> bool {
-        self.must_report
-            || !self.feed.skipped.is_empty()
-            || (self.feed.has_records() && self.outstanding() < max_unacknowledged)
+    /// While memory is scarce, holds a large response back until the caller is ready for it. Otherwise busy callers would be
+    /// disconnected as stalled, in turns, before they acknowledge anything. Returns when it must be called again.
+    pub fn adjust_pace(&mut self, is_scarce: bool, max_wait: Duration, now: Monotonic) -> Option<Monotonic> {
+        let is_busy = is_scarce && self.outstanding.contains_key(&self.last_id);
+        let deadline = if is_busy { self.oldest(now).map(|(.., since)| since.plus(max_wait)) } else { None };
+        self.pace = match (self.pace, deadline) {
+            (Pace::Held, None) => Pace::Open,
+            (Pace::Held, Some(deadline)) if now >= deadline => Pace::Exempt,
+            (Pace::Open, Some(deadline))
+                if now < deadline && self.feed.buffered_bytes() > CLIENT_BUFFER_BYTES =>
+            {
+                self.feed.discard();
+                Pace::Held
+            }
+            (pace, _) => pace,
+        };
+        deadline
     }
 
-    pub fn take_update(&mut self, max_unacknowledged: usize) -> Result<Update, Failure> {
-        let mut taken = Taken::default();
-        self.feed.take(&mut taken, max_unacknowledged.saturating_sub(self.outstanding.len()))?;
+    /// Returns when it must be called again.
+    pub fn adjust_window(&mut self, now: Monotonic) -> Option<Monotonic> {
+        let window = self.window.as_mut()?;
+        window.skip_to(self.outstanding.keys().next().map_or(self.last_id, |first| first - 1));
+        window.grow(self.last_id, now)
+    }
+
+    /// The unacknowledged record that was delivered first, and since when it has been. The time before that does not count,
+    /// because the caller may work in order.
+    pub fn oldest(&mut self, now: Monotonic) -> Option<(Partition, Offset, Monotonic)> {
+        let (id, (partition, _)) = self.outstanding.first_key_value()?;
+        self.oldest.take_if(|(earlier, _)| earlier != id);
+        let since = self.oldest.get_or_insert((*id, now)).1;
+        Some((partition.clone(), *self.owned.get(partition)?.unacknowledged.get(id)?, since))
+    }
+
+    pub fn has_update(&self) -> bool {
+        self.must_report || !self.feed.skipped.is_empty() || (self.feed.has_records() && self.capacity() > 0)
+    }
+
+    pub fn take_update(&mut self, now: Monotonic) -> Result<Update, Failure> {
+        let (mut taken, capacity) = (Taken::default(), self.capacity());
+        self.feed.take(&mut taken, capacity)?;
+        if let Some(window) = &mut self.window {
+            window.on_delivery(now);
+        }
         let mut update = Update { skipped: std::mem::take(&mut self.feed.skipped), ..Update::default() };
         if std::mem::take(&mut self.must_report) {
             let active = self.owned.iter().filter(|(_, owned)| owned.revoked.is_none());
@@ -149,20 +221,27 @@ impl Ledger {
             let partition = (topic.clone(), record.partition);
             let owned = self.owned.get_mut(&partition).expect("the feed has only owned partitions");
             owned.unacknowledged.insert(self.last_id, record.offset);
-            self.outstanding.insert(self.last_id, partition);
+            self.outstanding.insert(self.last_id, (partition, now));
             update.records.push((self.last_id, topic, record));
         }
         Ok(update)
     }
 
-    /// Ignores an ID that is repeated, or whose partition was released. Returns whether it was outstanding.
-    pub fn acknowledge(&mut self, id: u64) -> Result<bool, Failure> {
-        if !(1..=self.last_id).contains(&id) {
-            let message = format!("ack_ids contains {id}, which this stream has not delivered");
+    /// Ignores an ID that is repeated, is from another stream, or whose partition was released.
+    pub fn acknowledge(&mut self, id: u64, now: Monotonic) -> Result<(), Failure> {
+        if id < FIRST_IDS.start {
+            let message =
+                format!("ack_ids contains {id}, which no stream has delivered; send the ack_id of a record");
             return Err(Failure::new(Reason::InvalidArgument, message).with("field", "ack_ids"));
         }
-        let owned = self.outstanding.remove(&id).and_then(|partition| self.owned.get_mut(&partition));
-        Ok(owned.is_some_and(|owned| owned.unacknowledged.remove(&id).is_some()))
+        let Some((partition, delivered_at)) = self.outstanding.remove(&id) else { return Ok(()) };
+        if let Some(owned) = self.owned.get_mut(&partition) {
+            owned.unacknowledged.remove(&id);
+        }
+        if let Some(window) = &mut self.window {
+            window.on_ack(id, delivered_at, now);
+        }
+        Ok(())
     }
 
     /// The offsets that differ from the committed ones.

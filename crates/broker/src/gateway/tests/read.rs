@@ -1,7 +1,6 @@
 //! `Read` returns each committed record once, from any node.
 
 use super::*;
-use crate::admin::UpdateTopic;
 use crate::testing::batch;
 use crate::transactions::InitProducer;
 use flotilla_filter::Filter;
@@ -78,17 +77,7 @@ async fn a_cursor_survives_a_leader_change_and_new_partitions() {
     let (leader, broker) = leader_and_other(&cluster);
     send_numbers(&broker, 0..4, 1).await;
     let cursor = read(&broker, Read { max_records: 2, ..after("") }).await.unwrap().cursor;
-    let grow = UpdateTopic {
-        name: orders(),
-        id: None,
-        fields: vec!["partition_count".to_owned()],
-        config: TopicSettings::default(),
-        labels: Default::default(),
-        partition_count: 2,
-        replication_factor: 0,
-        validate_only: false,
-    };
-    broker.update_topic(&context(), grow).await.unwrap();
+    grow(&broker, 2).await.unwrap();
     send_numbers(&broker, 5..6, 2).await;
     cluster.kill(leader);
     let page = until("both partitions", async || {
@@ -178,4 +167,45 @@ async fn an_invalid_request_names_its_cause() {
     ] {
         assert_fails(read(broker, request).await, Reason::InvalidArgument, text);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_pages_load_each_batch_once_and_travel_as_bytes() {
+    let cluster = start(3).await;
+    let (leader, broker) = leader_and_other(&cluster);
+    let noise = |seed: u32| {
+        (0..50)
+            .map(|part| xxhash_rust::xxh3::xxh3_64(&(seed * 50 + part).to_le_bytes()).to_string())
+            .collect::<String>()
+    };
+    send(&broker, &(0..1500).map(|seed| record(seed % 3, noise(seed))).collect::<Vec<_>>()).await.unwrap();
+    let (mut cursor, mut returned) = (String::new(), 0);
+    for _ in 0..15 {
+        let page = read(&broker, after(&cursor)).await.unwrap();
+        assert_eq!(page.records.len(), 100);
+        returned += page.records.iter().map(Record::content_bytes).sum::<usize>();
+        cursor = page.cursor;
+    }
+    let loaded: u64 = cluster.brokers().map(|of| of.metrics().fetch_loaded_bytes.get()).sum();
+    assert!(loaded < returned as u64 * 11 / 10, "{loaded} for {returned}");
+
+    let crate::fetch::Request { partitions, min_bytes, max_bytes, max_wait, isolation, sparse, .. } =
+        crate::testing::fetch_request(&[(&orders(), 0, 7)]);
+    let (filter, validate_only, max_records) = (None, false, Some(10));
+    let request = fetch::ForwardFetch {
+        partitions,
+        min_bytes,
+        max_bytes,
+        max_wait,
+        isolation,
+        sparse,
+        filter,
+        validate_only,
+        max_records,
+    };
+    let request = crate::forward::wire::encode_request(&request, Duration::ZERO, true);
+    let response = Arc::clone(cluster.broker(leader))
+        .answer_forward(broker.node(), request, flotilla_types::trace::Carried::Absent)
+        .await;
+    assert!(response.len() < 11_000 && response.ends_with(noise(3 * 16).as_bytes()), "{}", response.len());
 }

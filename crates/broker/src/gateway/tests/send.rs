@@ -154,3 +154,45 @@ async fn an_older_leader_needs_an_upgrade() {
     cluster.replace_script(Some(Script { from: broker.node(), name, replies, attempts: 0 }));
     assert_fails(send(&broker, &[record(0, 0)]).await, Reason::UnsupportedVersion, "needs an upgrade");
 }
+
+#[tokio::test(start_paused = true)]
+async fn partitions_are_added_only_when_no_retry_can_go_to_another_one() {
+    let cluster = start(2).await;
+    let broker = cluster.broker(NodeId(1));
+    send(broker, &[with_id("names its partition")]).await.unwrap();
+    grow(broker, 3).await.unwrap();
+    send(broker, &[NewRecord { partition: None, ..with_id("hashed") }]).await.unwrap();
+    for broker in cluster.brokers() {
+        assert_fails(grow(broker, 4).await, Reason::InvalidArgument, "deduplicates recent message IDs");
+    }
+    tokio::time::sleep(Duration::from_secs(302)).await;
+    grow(broker, 4).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delay_without_a_queue_group_and_a_new_group_cause_warnings() {
+    let cluster = start_with(create("orders")).await;
+    let delayed = [NewRecord { deliver_at: Some(i64::MAX), ..record(0, 0) }];
+    let pull = crate::queue::Pull {
+        group: group(),
+        topic: orders(),
+        max_records: 1,
+        max_wait: Duration::from_secs(20),
+        side: Default::default(),
+        lease: None,
+    };
+    for is_missing in [true, false] {
+        for broker in cluster.brokers() {
+            assert_eq!(broker.send_warnings(&orders(), &[record(0, 0)]).await, [""; 0]);
+            assert_eq!(
+                broker.send_warnings(&orders(), &delayed).await.concat().contains("not within the retention"),
+                is_missing
+            );
+            assert_eq!(
+                broker.pull_warnings(&context(), &pull).await.concat().contains("was created"),
+                is_missing
+            );
+        }
+        cluster.broker(NodeId(1)).pull(&context(), pull.clone()).await.unwrap();
+    }
+}

@@ -215,3 +215,129 @@ async fn a_caller_that_misbehaves_loses_its_stream_and_no_record() {
         assert_fails(subscribe(broker, request).await, reason, text);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_stream_fences_its_predecessor_and_ignores_its_ids() {
+    let cluster = start(1).await;
+    let (one, two) = (cluster.broker(NodeId(1)), cluster.broker(NodeId(2)));
+    let named = || Subscribe { member: flotilla_types::MemberId::new("m").ok(), ..request() };
+    send_numbers(one, 0..10, 1).await;
+    let mut old = subscribe(one, named()).await.unwrap();
+    let (ids, _) = old.drain().await.unwrap();
+    old.ack(&ids[..5]);
+    old.drain().await.unwrap();
+    let mut new = subscribe(two, named()).await.unwrap();
+    let fenced = old.drain().await.unwrap_err();
+    assert_eq!((fenced.reason, fenced.action), (Reason::FencedMemberEpoch, Action::Fail), "{fenced}");
+    send_numbers(one, 10..20, 1).await;
+    let (own, numbers) = new.drain().await.unwrap();
+    assert_eq!(numbers, (5..20).collect::<Vec<_>>());
+    new.ack(&[&own[..5], &ids[5..]].concat());
+    assert_eq!((new.drain().await.unwrap().1, committed(one).await), (vec![], vec![10]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_acknowledgement_is_explained_and_times_out_during_a_steady_flow() {
+    let cluster = start(1).await;
+    let broker = cluster.broker(NodeId(1));
+    let mut caller = subscribe(broker, Subscribe { ack_timeout: Some(Duration::from_secs(5)), ..request() })
+        .await
+        .unwrap();
+    let mut explained = String::new();
+    let flow = async {
+        for next in 0..30 {
+            send_numbers(broker, next..next + 1, 1).await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            let records = caller.updates.recv().await.unwrap()?.records;
+            let ids = records.iter().filter(|(.., record)| number(record) != 3).map(|(id, ..)| *id);
+            caller.acks.unbounded_send(Ok(ids.collect())).ok();
+            explained.extend(
+                broker
+                    .explain_group(&context(), group())
+                    .await
+                    .unwrap()
+                    .into_iter()
+                    .map(|found| found.detail),
+            );
+        }
+        Ok(())
+    };
+    assert_fails(flow.await, Reason::RequestTimedOut, "offset 3 is not acknowledged");
+    assert!(explained.contains("has not acknowledged offset 3"), "{explained}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_window_suits_sequential_batching_and_concurrent_callers() {
+    // The records that the caller handles at a time, how long that takes, and the bounds on those that then wait at it.
+    for (count, millis, waiting) in [(1, 100, 1..40), (500, 10, 500..1001), (200, 10_000, 200..1001)] {
+        let cluster = start(1).await;
+        let broker = cluster.broker(NodeId(1));
+        send_numbers(broker, 0..4000, 1).await;
+        let (mut caller, mut ids) = (subscribe(broker, request()).await.unwrap(), Vec::new());
+        for _ in 0..if count == 1 { 100 } else { 5 } {
+            let (work, mut is_done) = (Duration::from_millis(millis), false);
+            while !is_done || ids.len() < count {
+                match tokio::time::timeout(work, caller.updates.recv()).await {
+                    Ok(update) => ids.extend(update.unwrap().unwrap().records.iter().map(|(id, ..)| *id)),
+                    Err(_) => is_done = true,
+                }
+            }
+            assert!(waiting.contains(&ids.len()), "{count} at a time: {}", ids.len());
+            caller.ack(ids.drain(..count).as_slice());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_and_long_polls_fail_soon_after_their_node_is_cut_off() {
+    let cluster = start(1).await;
+    let (_, broker) = leader_and_other(&cluster);
+    let mut caller = subscribe(&broker, request()).await.unwrap();
+    caller.drain().await.unwrap();
+    let both = futures::future::join(caller.drain(), read(&broker, Read { max_wait: QUIET, ..after("") }));
+    let (ended, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(6), both), async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cluster.silence(broker.node());
+    });
+    let (subscribed, page) = ended.unwrap();
+    assert_fails(subscribed, Reason::LeaderNotAvailable, "use another node");
+    assert_fails(page, Reason::LeaderNotAvailable, "partition orders/0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_delays_other_partitions_by_a_few_windows() {
+    let cluster = start(6).await;
+    let broker = cluster.broker(NodeId(1));
+    send_numbers(broker, 0..2000, 1).await;
+    let mut caller = subscribe(broker, Subscribe { max_unacknowledged: 20, ..request() }).await.unwrap();
+    let mut ids = caller.drain().await.unwrap().0;
+    send(broker, &Vec::from_iter((1..6).map(|partition| record(partition, 9999)))).await.unwrap();
+    let mut quiet = 0;
+    for _ in 0..7 {
+        caller.ack(&ids);
+        let numbers;
+        (ids, numbers) = caller.drain().await.unwrap();
+        quiet += numbers.iter().filter(|number| **number == 9999).count();
+    }
+    assert_eq!(quiet, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_lack_of_memory_a_large_response_waits_for_the_previous_acknowledgement() {
+    use crate::memory::Stage;
+    let cluster = start(1).await;
+    let broker = cluster.broker(NodeId(1));
+    let mut caller = subscribe(broker, request()).await.unwrap();
+    let held = broker.core.memory.exceed(Stage::Response, 64 << 20);
+    broker.core.memory.await_capacity(64 << 20).await.unwrap_err();
+    drop(held);
+    let records = Vec::from_iter((0..4).map(|number| record(0, format!("{}{number}", "0".repeat(700_000)))));
+    send(broker, &records).await.unwrap();
+    let (ids, numbers) = caller.drain().await.unwrap();
+    assert_eq!(numbers, [0]);
+    caller.ack(&ids);
+    assert_eq!(caller.drain().await.unwrap().1, [1]);
+    // A caller that collects a batch gets the rest before its first record times out.
+    tokio::time::sleep(Duration::from_secs(150)).await;
+    assert_eq!(caller.drain().await.unwrap().1, [2, 3]);
+}

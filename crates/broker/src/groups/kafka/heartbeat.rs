@@ -199,6 +199,7 @@ impl Call<'_> {
             max_wait: Duration::ZERO,
             peer: self.context.client.to_string(),
             call: None,
+            unacknowledged: None,
             number: 0,
             start_at_end: false,
             filter: None,

@@ -27,6 +27,8 @@ pub struct Seen {
     pub held: u32,
     /// Whether its client applies filters. Unknown until its first heartbeat in this term.
     pub supports_filter: Option<bool>,
+    /// From its last heartbeat.
+    pub unacknowledged: Option<Box<crate::groups::Unacknowledged>>,
     /// Used only for Kafka members.
     pub(super) ownership: Ownership,
 }
@@ -44,6 +46,7 @@ impl Default for Seen {
             disconnected: None,
             held: 0,
             supports_filter: None,
+            unacknowledged: None,
             ownership: Ownership::default(),
         }
     }

@@ -38,6 +38,20 @@ pub struct Heartbeat {
     /// `None` if the client cannot apply filters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<FilterRequest>,
+    /// The record that keeps a subscription from committing, if it has done so for a while.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unacknowledged: Option<Box<Unacknowledged>>,
+}
+
+/// The oldest record that a member has not acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unacknowledged {
+    /// Its topic and partition.
+    pub partition: (TopicName, PartitionId),
+    /// Its offset.
+    pub offset: flotilla_types::Offset,
+    /// Since when it has been the oldest.
+    pub since: flotilla_types::TimestampMs,
 }
 
 /// The filter that a member expects when it joins, as canonical text.

@@ -297,3 +297,11 @@ async fn max_backlog_requires_feature_level_7() {
         assert!(error.describe().message.contains("feature level 7 is required"), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_in_flight_exceed_the_limit_by_at_most_one() {
+    let node = start().await;
+    assert_eq!(pull(&node.broker).await, []);
+    let results = join_all((0..50).map(|_| node.produce(records(2)))).await;
+    assert_eq!((results.iter().flatten().count(), throttled(&node.broker).await), (2, Some(4)));
+}

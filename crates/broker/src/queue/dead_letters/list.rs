@@ -7,6 +7,7 @@ use super::format::{self, DeadLetter};
 use crate::context::Context;
 use crate::fetch::Isolation;
 use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::memory::{IfFull, Stage};
 use crate::queue::QueueManager;
 use crate::queue::error::Error;
 use crate::queue::names::{PARTITION, check_group, letters_group, topic_of};
@@ -225,10 +226,18 @@ impl QueueManager {
                             && list.topic.as_ref().is_none_or(|topic| *topic == letter.topic)
                             && filter.matches(letter, now)
                     };
-                    if let Some(letter) = letter.filter(is_wanted) {
+                    if let Some(mut letter) = letter.filter(is_wanted) {
                         bytes += letter.record.len();
                         if bytes > limits::RESPONSE_MAX_BYTES && !page.letters.is_empty() {
                             return Ok(LetterPage { next: Some(offset), ..page });
+                        }
+                        let if_full = IfFull::Wait.after(!page.letters.is_empty());
+                        match self.memory.reserve(Stage::Response, letter.record.len(), if_full).await {
+                            Ok(memory) => memory.attach([&mut letter.record]),
+                            Err(exhausted) if page.letters.is_empty() => {
+                                return Err(Error::Read(exhausted.into()));
+                            }
+                            Err(_) => return Ok(LetterPage { next: Some(offset), ..page }),
                         }
                         page.letters.push(letter);
                     }

@@ -9,7 +9,6 @@ use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::Component;
 use crate::queue::append_once::{AppendOnce, UniqueRecord};
-use crate::queue::batch::BatchCache;
 use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
 use crate::queue::names::{GROUP_LABEL, LABEL, letters_group, topic_of};
@@ -90,12 +89,11 @@ impl QueueManager {
         let shard = self.dead_letter_shard(queue, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
-        let mut cache = BatchCache::default();
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         let max_bytes =
             if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
         for (offset, state) in &dead {
-            let original = self.original(&queue.shard, &mut cache, *offset).await?;
+            let original = self.original(&queue.shard, *offset).await?;
             let source = queue.source(*offset);
             let fits =
                 original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);

@@ -1,7 +1,7 @@
-//! Reads leased records as Kafka batches. A delivery has its record in the native format, which lacks null header values
-//! and the timestamp type.
+//! Reads leased records as Kafka batches. Parts of a batch are converted from its decoded records, if that loses nothing.
 
 use crate::fetch::{self, FetchedBatch};
+use crate::memory::IfFull;
 use crate::queue::QueueManager;
 use crate::queue::error::Error;
 use crate::queue::partition::QueuePartition;
@@ -20,11 +20,18 @@ impl QueueManager {
     ) -> Result<Vec<FetchedBatch>, Error> {
         let (mut batches, mut rest) = (Vec::new(), deliveries);
         while let Some(run) = rest.chunk_by(|a, b| a.offset.next() == b.offset).next() {
+            if let Some(batch) = self.convert_part(queue, run).await? {
+                rest = &rest[batch.header.record_count as usize..];
+                batches.push(batch);
+                continue;
+            }
             let from = run[0].offset.max(queue.shard.progress().log_start);
             let bytes = run.iter().map(|delivery| delivery.record.len() + BATCH_OVERHEAD).sum();
-            let range = (from, queue.version().end);
-            let (read, end) =
-                self.reader.read_committed_as(&queue.shard, range, bytes, BatchFormat::Kafka).await?;
+            let mut page = self
+                .reader
+                .read_committed(&queue.shard, from..queue.version().end, bytes, BatchFormat::Kafka)
+                .await?;
+            let (read, end) = (std::mem::take(&mut page.batches), page.end.max(from));
             let covered;
             (covered, rest) = rest.split_at(rest.partition_point(|delivery| delivery.offset < end).max(1));
             for batch in read {
@@ -37,7 +44,30 @@ impl QueueManager {
                 batches.extend(self.thin(queue, batch, offsets).await?);
             }
         }
+        let bytes = batches.iter().map(FetchedBatch::weight).sum();
+        self.memory.charge(bytes).attach(batches.iter_mut().map(|batch| &mut batch.body));
         Ok(batches)
+    }
+
+    /// The first of these consecutive records, if they are a part of a cached batch.
+    async fn convert_part(
+        &self,
+        queue: &QueuePartition,
+        run: &[Delivery],
+    ) -> Result<Option<FetchedBatch>, Error> {
+        let (shard, at) = (queue.id(), run[0].offset);
+        let part = self.reader.find_cached(&queue.shard, at).and_then(|batch| {
+            let part = batch
+                .cut(at, run.len(), usize::MAX)
+                .filter(|part| part.header.record_count < batch.header.record_count)?;
+            let is_lossless =
+                run[..part.header.record_count as usize].iter().all(|of| batch.is_lossless(of.offset));
+            (is_lossless && part.base_offset == at).then_some((part, batch))
+        });
+        let Some((part, _decoded)) = part else { return Ok(None) };
+        let _scratch = self.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
+        let converted = self.reader.run_sized(part.body.len(), move || part.convert()).await?;
+        Ok(converted.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?.pop())
     }
 
     async fn thin(
@@ -50,13 +80,9 @@ impl QueueManager {
             return Ok((!offsets.is_empty()).then_some(batch));
         }
         let (shard, at) = (queue.id(), batch.base_offset);
-        let is_expensive = batch.is_compressed() && batch.body.len() >= self.config.check_inline_bytes.get();
+        let scratch = self.reader.reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait).await?;
         let thin = move || batch.thin(|record| offsets.binary_search(&record.offset).is_ok());
-        let thinned = if is_expensive {
-            self.pool.run(thin).await.map_err(|full| fetch::Error::Overloaded(full.0))?
-        } else {
-            thin()
-        };
+        let thinned = self.reader.run_sized(scratch.bytes(), thin).await?;
         Ok(thinned.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?)
     }
 }

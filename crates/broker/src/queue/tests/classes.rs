@@ -215,3 +215,26 @@ async fn conflicting_settings_are_refused() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fair_group_loads_a_batch_only_a_few_times_even_if_the_cache_cannot_hold_one_per_tenant() {
+    for (tenants, most_loads) in [(4, 3), (40, 20)] {
+        let node = Node::start(crate::Config {
+            read_bytes: flotilla_types::bytesize::ByteSize(8 << 20),
+            ..config()
+        })
+        .await;
+        node.await_level(FeatureLevel::LATEST).await;
+        node.topic("orders", 1, TopicSettings::default()).await;
+        configure(&node.broker, Policy::default()).await;
+        set(&node.broker, Setting::FairBy(header("tenant"))).await;
+        for tenant in 0..tenants {
+            append(&node, &vec![job("", &format!("{tenant:2000}")); 100]).await;
+        }
+        let mut done = work(&node.broker, tenants * 100, 10).await;
+        done.sort_unstable();
+        assert!(done.into_iter().eq(0..tenants as u64 * 100));
+        let loads = node.broker.metrics().fetch_loaded_bytes.get() as usize / (tenants * 100 * 2000);
+        assert!(loads < most_loads, "{tenants} tenants: {loads}");
+    }
+}

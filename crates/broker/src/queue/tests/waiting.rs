@@ -76,7 +76,6 @@ async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     // The record is ready for delivery, but no cache has it.
     let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
     assert!(node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
-    *queue.delivery_lock.lock().await = crate::queue::batch::BatchCache::default();
     let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
     node.store.set_damaged(shard, Damage::Entry(row.log_index), true);
     node.forget_tail();

@@ -124,6 +124,7 @@ impl Subscription {
             isolation: self.isolation,
             sparse: self.sparse,
             filter: self.filter.clone(),
+            max_records: None,
         }
     }
 

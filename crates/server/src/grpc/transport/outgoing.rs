@@ -1,6 +1,9 @@
 //! Sends a response at the pace of the client's windows.
 
+use super::frames::Frames;
 use bytes::Bytes;
+use flotilla_broker::memory::Transfer;
+use futures::StreamExt;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use http::Response;
@@ -24,7 +27,12 @@ pub(super) async fn respond(
         })
         .await?
     };
-    let (head, mut body) = response.into_parts();
+    let (mut head, mut body) = response.into_parts();
+    if let Some(frames) = Frames::take(&mut head.extensions) {
+        drop(body);
+        return Box::pin(send_records(sender.send_response(Response::from_parts(head, ()), false)?, frames))
+            .await;
+    }
     let mut is_end = body.is_end_stream();
     let mut stream = sender.send_response(Response::from_parts(head, ()), is_end)?;
     while !is_end {
@@ -54,6 +62,47 @@ pub(super) async fn respond(
         }
     }
     Ok(())
+}
+
+/// Passes h2 only what the windows allow, so that a client that does not read is noticed.
+async fn send_records(
+    mut stream: SendStream<Bytes>,
+    Frames { mut body, memory }: Frames,
+) -> Result<(), h2::Error> {
+    let transfer = Transfer::default();
+    let status = loop {
+        let next = poll_fn(|cx| match body.poll_next_unpin(cx) {
+            Poll::Ready(next) => Poll::Ready(Ok(next)),
+            Poll::Pending => stream.poll_reset(cx).map(reset_error),
+        });
+        let mut data = match next.await?.unwrap_or_else(|| Err(tonic::Status::ok(""))) {
+            Ok(data) => data,
+            Err(status) => break status,
+        };
+        transfer.queue(data.len());
+        let send = async {
+            while !data.is_empty() {
+                stream.reserve_capacity(data.len());
+                poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
+                let part = data.split_to(stream.capacity().min(data.len()));
+                transfer.advance(part.len());
+                stream.send_data(part, false)?;
+            }
+            Ok::<_, h2::Error>(())
+        };
+        tokio::select! {
+            biased;
+            sent = send => sent?,
+            Some(()) = futures::future::OptionFuture::from(memory.as_ref().map(|of| of.await_stall(&transfer))) => {
+                // Clients report this as RESOURCE_EXHAUSTED. A status cannot interrupt a message.
+                stream.send_reset(Reason::ENHANCE_YOUR_CALM);
+                return Err(Reason::ENHANCE_YOUR_CALM.into());
+            }
+        }
+    };
+    let mut trailers = http::HeaderMap::new();
+    status.add_header(&mut trailers)?;
+    stream.send_trailers(trailers)
 }
 
 /// Ready when the client's windows and the send buffer are not full.

@@ -108,6 +108,9 @@ async fn a_schema_encodes_and_decodes_json() {
         (1, &json!({"n": 2})),
         "{records}"
     );
+    let schedule = super::entrances::schedule("t", r#"{"n":3}"#, Vec::new());
+    super::entrances::run_schedule(&dev.node, schedule).await.unwrap();
+    assert_eq!(ok(&dev.node, &format!("GET {RECORDS}")).await["records"][1]["decoded"], json!({"n": 3}));
     dev.node.stop().await;
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn pull(
     context: &Context,
     group: GroupId,
     body: PullBody,
-) -> Result<String, Error> {
+) -> Result<bytes::Bytes, Error> {
     let topic = parameters::name("topic", &body.topic, TopicName::new)?;
     let pull = Pull {
         group,
@@ -65,15 +65,16 @@ pub(super) async fn pull(
         lease: body.lease.map(|lease| parameters::time("lease", &lease)).transpose()?,
         side: Side::Stable,
     };
-    let deliveries = broker.pull(context, pull).await.map_err(failed)?;
-    let deliveries = write_records(broker, context, topic, deliveries.iter().map(split).collect()).await?;
-    Ok(format!("{{\"deliveries\":{deliveries}}}\n"))
+    let warnings = super::records::warnings_field(&broker.pull_warnings(context, &pull).await);
+    let records = broker.pull(context, pull).await.map_err(failed)?.iter().map(split).collect();
+    write_records(broker, context, topic, ("deliveries", records), warnings).await
 }
 
 /// The record, and the fields of the delivery.
 fn split(delivery: &Delivery) -> (Record, Value) {
     let Delivery { partition, offset, timestamp, schema_id, .. } = *delivery;
-    let record = Record { partition, offset, timestamp, schema_id, ..Record::parse(&delivery.record, 0) };
+    let record =
+        Record { partition, offset, timestamp, schema_id, ..Record::parse_shared(&delivery.record, 0) };
     let fields = json!({
         "delivery_id": BASE64_STANDARD.encode(&delivery.id),
         "delivery_count": delivery.delivery_count,

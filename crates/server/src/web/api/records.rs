@@ -4,6 +4,7 @@ use super::error::{failed, invalid, to_json};
 use super::json::{parse, without_mark};
 use super::parameters::{self, Parameters};
 use crate::web::error::Error;
+use bytes::Bytes;
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::gateway::{Read, ReadLimits};
 use flotilla_broker::produce::NewRecord;
@@ -11,11 +12,14 @@ use flotilla_broker::{Broker, Context};
 use flotilla_export::input::{self, Input};
 use flotilla_export::{Fields, json as line};
 use flotilla_filter::Filter;
-use flotilla_types::schema::VALUE_SCHEMA_ID;
 use flotilla_types::{PartitionId, TopicName, limits};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use std::fmt::Write;
+
+/// The usual size of a record's other fields, and of those of its response.
+const LINE_OVERHEAD: usize = 2048;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,7 +52,13 @@ pub(super) async fn send(
     let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
     let results: Vec<_> =
         sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
-    Ok(format!("{}\n", json!({"results": results})))
+    let warnings = warnings_field(&broker.send_warnings(&topic, &records).await);
+    Ok(format!("{{\"results\":{}{warnings}}}\n", Value::from(results)))
+}
+
+/// The last field of a response, if there are any.
+pub(super) fn warnings_field(warnings: &[String]) -> String {
+    if warnings.is_empty() { String::new() } else { format!(",\"warnings\":{}", json!(warnings)) }
 }
 
 fn parse_records(body: &[u8], encodes: bool) -> Result<Vec<Parsed>, Error> {
@@ -95,10 +105,7 @@ fn parse_record(item: &[u8], encodes: bool) -> Result<Parsed, String> {
 fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<Vec<NewRecord>, Error> {
     let encode = |(index, (mut record, document)): (usize, Parsed)| {
         if let Some(encoded) = document.and_then(|document| converter.encode(&document, None)) {
-            let encoded = encoded.map_err(|why| invalid(format!("record {index}: {why}")))?;
-            record.headers.retain(|(name, _)| name != VALUE_SCHEMA_ID);
-            record.headers.extend(encoded.header.map(|content| (VALUE_SCHEMA_ID.to_owned(), content)));
-            (record.value, record.schema_id) = (Some(encoded.value.into()), encoded.batch_schema_id);
+            encoded.map_err(|why| invalid(format!("record {index}: {why}")))?.apply_to(&mut record);
         }
         Ok(record)
     };
@@ -110,7 +117,7 @@ pub(super) async fn read(
     context: &Context,
     topic: TopicName,
     parameters: &Parameters,
-) -> Result<String, Error> {
+) -> Result<Bytes, Error> {
     let filter = Some(parameters.text("filter")).filter(|text| !text.is_empty());
     let read = Read {
         topic: topic.clone(),
@@ -127,7 +134,6 @@ pub(super) async fn read(
     };
     let page = broker.read_records(context, read).await.map_err(failed)?;
     let records = page.records.into_iter().map(|record| (record, Value::Null)).collect();
-    let records = write_records(broker, context, topic, records).await?;
     let unavailable: Value = page
         .unavailable
         .iter()
@@ -136,26 +142,34 @@ pub(super) async fn read(
     let skipped: Value =
         page.skipped.iter().map(|skipped| json!({"partition": skipped.partition, "from_offset": skipped.from, "to_offset": skipped.to})).collect();
     let (cursor, at_end) = (page.cursor, page.is_at_end);
-    Ok(format!(
-        "{{\"records\":{records},\"cursor\":\"{cursor}\",\"at_end\":{at_end},\"unavailable\":{unavailable},\"skipped\":{skipped}}}\n"
-    ))
+    let rest = format!(
+        ",\"cursor\":\"{cursor}\",\"at_end\":{at_end},\"unavailable\":{unavailable},\"skipped\":{skipped}"
+    );
+    write_records(broker, context, topic, ("records", records), rest).await
 }
 
-/// A JSON array. Each record has the fields of its object too, and its value as JSON if it has a schema.
+/// A JSON object with an array of records, followed by the fields in `rest`. Each record has the fields of its object too,
+/// and its value as JSON if it has a schema.
 pub(super) async fn write_records(
     broker: &Broker,
     context: &Context,
     topic: TopicName,
-    records: Vec<(Record, Value)>,
-) -> Result<String, Error> {
+    (field, records): (&'static str, Vec<(Record, Value)>),
+    rest: String,
+) -> Result<Bytes, Error> {
     if records.is_empty() {
-        return Ok("[]".to_owned());
+        return Ok(format!("{{\"{field}\":[]{rest}}}\n").into());
     }
-    let name = topic.clone();
+    let (name, memory) = (topic.clone(), broker.read_memory().clone());
     let write = move |converter: &Converter| {
-        let lines: Vec<_> =
-            records.into_iter().map(|(record, more)| write_record(converter, &name, &record, more)).collect();
-        format!("[{}]", lines.join(","))
+        let mut lines =
+            records.iter().map(|(record, more)| write_record(converter, &name, record, more.clone()));
+        // The first line is extended in place, because only a single record can be large.
+        let mut json = lines.next().unwrap_or_default();
+        json.insert_str(0, &format!("{{\"{field}\":["));
+        lines.for_each(|line| json.extend([",", &line]));
+        json.extend(["]", &rest, "}\n"]);
+        memory.track(json.into())
     };
     broker.with_converter(context, &topic, write).await.map_err(failed)
 }
@@ -181,9 +195,17 @@ fn write_record(converter: &Converter, topic: &TopicName, record: &Record, more:
         object.retain(|name, _| !["leader_epoch", "producer_id", "producer_epoch"].contains(&name.as_str()));
         object.extend(more);
     }
-    let mut text = object.to_string();
+    // Growing a large line would copy it.
+    let mut text = String::with_capacity(record.value.as_deref().map_or(0, escaped_bound) + LINE_OVERHEAD);
+    write!(text, "{object}").expect("writing to memory cannot fail");
+    drop(object);
     if let Some(Ok(decoded)) = converter.decode_for_export(record) {
         line::append_decoded(&mut text, &decoded.json);
     }
     text
+}
+
+/// The most bytes of a value in JSON. Memory that is allocated but not written costs nothing.
+const fn escaped_bound(value: &[u8]) -> usize {
+    value.len() * "\\u0000".len()
 }

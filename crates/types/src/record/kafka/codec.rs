@@ -57,6 +57,27 @@ impl Codec {
         };
         plain.map(Cow::Owned)
     }
+
+    /// Only gzip has to be decompressed for this, which needs no memory.
+    pub(super) fn decompressed_bound(self, input: &[u8]) -> Result<usize, Error> {
+        Ok(match self {
+            Self::None => input.len(),
+            Self::Gzip => {
+                let mut plain =
+                    flate2::bufread::MultiGzDecoder::new(input).take(crate::limits::BODY_MAX_BYTES as u64);
+                std::io::copy(&mut plain, &mut std::io::sink()).map_err(corrupt)? as usize
+            }
+            Self::Snappy => {
+                let mut bytes = 0;
+                for_each_snappy_block(input, |block| {
+                    snap::raw::decompress_len(block).map(|size| bytes += size).map_err(corrupt)
+                })?;
+                bytes
+            }
+            Self::Lz4 => compression::decompressed_bound(Compression::Lz4, input),
+            Self::Zstd => compression::decompressed_bound(Compression::Zstd, input),
+        })
+    }
 }
 
 fn frame(codec: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
@@ -81,7 +102,7 @@ fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
 
 fn snappy(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
     let mut plain: Vec<u8> = Vec::new();
-    let mut append = |block: &[u8]| -> Result<(), Error> {
+    let append = |block: &[u8]| -> Result<(), Error> {
         let start = plain.len();
         let end = start.saturating_add(snap::raw::decompress_len(block).map_err(corrupt)?);
         if end > limit {
@@ -91,6 +112,14 @@ fn snappy(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
         snap::raw::Decoder::new().decompress(block, &mut plain[start..]).map_err(corrupt)?;
         Ok(())
     };
+    for_each_snappy_block(input, append)?;
+    Ok(plain)
+}
+
+fn for_each_snappy_block(
+    input: &[u8],
+    mut visit: impl FnMut(&[u8]) -> Result<(), Error>,
+) -> Result<(), Error> {
     if input.starts_with(XERIAL_MAGIC) {
         let truncated = || corrupt("the snappy stream is truncated");
         let mut rest = input.get(XERIAL_HEADER_LEN..).ok_or_else(truncated)?;
@@ -98,13 +127,13 @@ fn snappy(input: &[u8], limit: usize) -> Result<Vec<u8>, Error> {
             let (length, blocks) = rest.split_first_chunk::<4>().ok_or_else(truncated)?;
             let (block, next) =
                 blocks.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(truncated)?;
-            append(block)?;
+            visit(block)?;
             rest = next;
         }
     } else {
-        append(input)?;
+        visit(input)?;
     }
-    Ok(plain)
+    Ok(())
 }
 
 fn too_large(input: &[u8], limit: usize) -> Error {

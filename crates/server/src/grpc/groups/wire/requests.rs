@@ -79,6 +79,7 @@ pub fn heartbeat(
         max_wait: Duration::from_millis(max_wait),
         peer: peer.to_owned(),
         call: None,
+        unacknowledged: None,
         number: count("heartbeat_number", wire.heartbeat_number)?,
         start_at_end: wire.start_at_end,
         filter,

@@ -99,6 +99,7 @@ async fn committed(site: &Site) -> Vec<OffsetCommit> {
 fn join(member: &str, text: &str) -> Heartbeat {
     let (client_id, rack) = (text.to_owned(), text.to_owned());
     Heartbeat {
+        unacknowledged: None,
         group: id("billing"),
         member: MemberId::new(member).unwrap(),
         member_epoch: 0,

@@ -196,12 +196,14 @@ class PullRequest(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., max_records: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lease_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., canary: bool = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("deliveries", "canary")
+    __slots__ = ("deliveries", "canary", "warnings")
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     CANARY_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
     canary: bool
-    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., canary: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., canary: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("group_id", "settlements")

@@ -21,7 +21,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/messaging.proto.
  */
 export const file_flotilla_v1_messaging: GenFile = /*@__PURE__*/
-  fileDesc("ChtmbG90aWxsYS92MS9tZXNzYWdpbmcucHJvdG8SC2Zsb3RpbGxhLnYxIuMCCglOZXdSZWNvcmQSEAoDa2V5GAEgASgMSACIAQESEgoFdmFsdWUYAiABKAxIAYgBARIkCgdoZWFkZXJzGAMgAygLMhMuZmxvdGlsbGEudjEuSGVhZGVyEhcKCm1lc3NhZ2VfaWQYBCABKAlIAogBARIWCglwYXJ0aXRpb24YBSABKAVIA4gBARIZCgx0aW1lc3RhbXBfbXMYBiABKANIBIgBARIaCg1kZWxpdmVyX2F0X21zGAcgASgDSAWIAQESGQoMZXhwaXJlX2F0X21zGAggASgDSAaIAQESFgoJc2NoZW1hX2lkGAkgASgFSAeIAQFCBgoEX2tleUIICgZfdmFsdWVCDQoLX21lc3NhZ2VfaWRCDAoKX3BhcnRpdGlvbkIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCLsAgoMU3RvcmVkUmVjb3JkEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSFAoMdGltZXN0YW1wX21zGAQgASgDEhAKA2tleRgFIAEoDEgAiAEBEhIKBXZhbHVlGAYgASgMSAGIAQESJAoHaGVhZGVycxgHIAMoCzITLmZsb3RpbGxhLnYxLkhlYWRlchIXCgptZXNzYWdlX2lkGAggASgJSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgJIAEoA0gDiAEBEhkKDGV4cGlyZV9hdF9tcxgKIAEoA0gEiAEBEhYKCXNjaGVtYV9pZBgLIAEoBUgFiAEBEg4KBmFja19pZBgMIAEoA0IGCgRfa2V5QggKBl92YWx1ZUINCgtfbWVzc2FnZV9pZEIQCg5fZGVsaXZlcl9hdF9tc0IPCg1fZXhwaXJlX2F0X21zQgwKCl9zY2hlbWFfaWQiRQoLU2VuZFJlcXVlc3QSDQoFdG9waWMYASABKAkSJwoHcmVjb3JkcxgCIAMoCzIWLmZsb3RpbGxhLnYxLk5ld1JlY29yZCI4CgxTZW5kUmVzcG9uc2USKAoHcmVzdWx0cxgBIAMoCzIXLmZsb3RpbGxhLnYxLlNlbmRSZXN1bHQiQgoKU2VuZFJlc3VsdBIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDEhEKCWR1cGxpY2F0ZRgDIAEoCCLYAQoLUmVhZFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESDgoGY3Vyc29yGAMgASgJEgwKBGZyb20YBCABKAkSEwoLbWF4X3JlY29yZHMYBSABKAUSEwoLbWF4X3dhaXRfbXMYBiABKAUSIwoGZmlsdGVyGAcgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEhEKCW1heF9ieXRlcxgIIAEoBRIUCgxza2lwX2RlbGV0ZWQYCSABKAhCDAoKX3BhcnRpdGlvbiK4AQoMUmVhZFJlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS5mbG90aWxsYS52MS5TdG9yZWRSZWNvcmQSDgoGY3Vyc29yGAIgASgJEg4KBmF0X2VuZBgDIAEoCBIwCgt1bmF2YWlsYWJsZRgEIAMoCzIbLmZsb3RpbGxhLnYxLlBhcnRpdGlvbkVycm9yEioKB3NraXBwZWQYBSADKAsyGS5mbG90aWxsYS52MS5Ta2lwcGVkUmFuZ2UiWAoMU2tpcHBlZFJhbmdlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRITCgtmcm9tX29mZnNldBgDIAEoAxIRCgl0b19vZmZzZXQYBCABKAMiTAoQU3Vic2NyaWJlUmVxdWVzdBInCgRvcGVuGAEgASgLMhkuZmxvdGlsbGEudjEuU3Vic2NyaXB0aW9uEg8KB2Fja19pZHMYAiADKAMihgIKDFN1YnNjcmlwdGlvbhIQCghncm91cF9pZBgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSFAoMc3RhcnRfYXRfZW5kGAMgASgIEiMKBmZpbHRlchgEIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIaChJtYXhfdW5hY2tub3dsZWRnZWQYBSABKAUSLgoLYWNrX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEQoJY2xpZW50X2lkGAcgASgJEhEKCW1lbWJlcl9pZBgIIAEoCRIRCgltYXhfYnl0ZXMYCSABKAUSFAoMc2tpcF9kZWxldGVkGAogASgIIp0BChFTdWJzY3JpYmVSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuZmxvdGlsbGEudjEuU3RvcmVkUmVjb3JkEjAKCmFzc2lnbm1lbnQYAiABKAsyHC5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbnMSKgoHc2tpcHBlZBgDIAMoCzIZLmZsb3RpbGxhLnYxLlNraXBwZWRSYW5nZTLVAQoJTWVzc2FnaW5nEjsKBFNlbmQSGC5mbG90aWxsYS52MS5TZW5kUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlNlbmRSZXNwb25zZRI7CgRSZWFkEhguZmxvdGlsbGEudjEuUmVhZFJlcXVlc3QaGS5mbG90aWxsYS52MS5SZWFkUmVzcG9uc2USTgoJU3Vic2NyaWJlEh0uZmxvdGlsbGEudjEuU3Vic2NyaWJlUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlN1YnNjcmliZVJlc3BvbnNlKAEwAUIrCgtmbG90aWxsYS52MVABWgwuL2Zsb3RpbGxhcGKqAgtGbG90aWxsYS5WMWIGcHJvdG8z", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_google_protobuf_duration]);
+  fileDesc("ChtmbG90aWxsYS92MS9tZXNzYWdpbmcucHJvdG8SC2Zsb3RpbGxhLnYxIuMCCglOZXdSZWNvcmQSEAoDa2V5GAEgASgMSACIAQESEgoFdmFsdWUYAiABKAxIAYgBARIkCgdoZWFkZXJzGAMgAygLMhMuZmxvdGlsbGEudjEuSGVhZGVyEhcKCm1lc3NhZ2VfaWQYBCABKAlIAogBARIWCglwYXJ0aXRpb24YBSABKAVIA4gBARIZCgx0aW1lc3RhbXBfbXMYBiABKANIBIgBARIaCg1kZWxpdmVyX2F0X21zGAcgASgDSAWIAQESGQoMZXhwaXJlX2F0X21zGAggASgDSAaIAQESFgoJc2NoZW1hX2lkGAkgASgFSAeIAQFCBgoEX2tleUIICgZfdmFsdWVCDQoLX21lc3NhZ2VfaWRCDAoKX3BhcnRpdGlvbkIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCLsAgoMU3RvcmVkUmVjb3JkEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSFAoMdGltZXN0YW1wX21zGAQgASgDEhAKA2tleRgFIAEoDEgAiAEBEhIKBXZhbHVlGAYgASgMSAGIAQESJAoHaGVhZGVycxgHIAMoCzITLmZsb3RpbGxhLnYxLkhlYWRlchIXCgptZXNzYWdlX2lkGAggASgJSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgJIAEoA0gDiAEBEhkKDGV4cGlyZV9hdF9tcxgKIAEoA0gEiAEBEhYKCXNjaGVtYV9pZBgLIAEoBUgFiAEBEg4KBmFja19pZBgMIAEoA0IGCgRfa2V5QggKBl92YWx1ZUINCgtfbWVzc2FnZV9pZEIQCg5fZGVsaXZlcl9hdF9tc0IPCg1fZXhwaXJlX2F0X21zQgwKCl9zY2hlbWFfaWQiRQoLU2VuZFJlcXVlc3QSDQoFdG9waWMYASABKAkSJwoHcmVjb3JkcxgCIAMoCzIWLmZsb3RpbGxhLnYxLk5ld1JlY29yZCJKCgxTZW5kUmVzcG9uc2USKAoHcmVzdWx0cxgBIAMoCzIXLmZsb3RpbGxhLnYxLlNlbmRSZXN1bHQSEAoId2FybmluZ3MYAiADKAkiQgoKU2VuZFJlc3VsdBIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDEhEKCWR1cGxpY2F0ZRgDIAEoCCLYAQoLUmVhZFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESDgoGY3Vyc29yGAMgASgJEgwKBGZyb20YBCABKAkSEwoLbWF4X3JlY29yZHMYBSABKAUSEwoLbWF4X3dhaXRfbXMYBiABKAUSIwoGZmlsdGVyGAcgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEhEKCW1heF9ieXRlcxgIIAEoBRIUCgxza2lwX2RlbGV0ZWQYCSABKAhCDAoKX3BhcnRpdGlvbiK4AQoMUmVhZFJlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS5mbG90aWxsYS52MS5TdG9yZWRSZWNvcmQSDgoGY3Vyc29yGAIgASgJEg4KBmF0X2VuZBgDIAEoCBIwCgt1bmF2YWlsYWJsZRgEIAMoCzIbLmZsb3RpbGxhLnYxLlBhcnRpdGlvbkVycm9yEioKB3NraXBwZWQYBSADKAsyGS5mbG90aWxsYS52MS5Ta2lwcGVkUmFuZ2UiWAoMU2tpcHBlZFJhbmdlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRITCgtmcm9tX29mZnNldBgDIAEoAxIRCgl0b19vZmZzZXQYBCABKAMiTAoQU3Vic2NyaWJlUmVxdWVzdBInCgRvcGVuGAEgASgLMhkuZmxvdGlsbGEudjEuU3Vic2NyaXB0aW9uEg8KB2Fja19pZHMYAiADKAMihgIKDFN1YnNjcmlwdGlvbhIQCghncm91cF9pZBgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSFAoMc3RhcnRfYXRfZW5kGAMgASgIEiMKBmZpbHRlchgEIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIaChJtYXhfdW5hY2tub3dsZWRnZWQYBSABKAUSLgoLYWNrX3RpbWVvdXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEQoJY2xpZW50X2lkGAcgASgJEhEKCW1lbWJlcl9pZBgIIAEoCRIRCgltYXhfYnl0ZXMYCSABKAUSFAoMc2tpcF9kZWxldGVkGAogASgIIp0BChFTdWJzY3JpYmVSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkuZmxvdGlsbGEudjEuU3RvcmVkUmVjb3JkEjAKCmFzc2lnbm1lbnQYAiABKAsyHC5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbnMSKgoHc2tpcHBlZBgDIAMoCzIZLmZsb3RpbGxhLnYxLlNraXBwZWRSYW5nZTLVAQoJTWVzc2FnaW5nEjsKBFNlbmQSGC5mbG90aWxsYS52MS5TZW5kUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlNlbmRSZXNwb25zZRI7CgRSZWFkEhguZmxvdGlsbGEudjEuUmVhZFJlcXVlc3QaGS5mbG90aWxsYS52MS5SZWFkUmVzcG9uc2USTgoJU3Vic2NyaWJlEh0uZmxvdGlsbGEudjEuU3Vic2NyaWJlUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlN1YnNjcmliZVJlc3BvbnNlKAEwAUIrCgtmbG90aWxsYS52MVABWgwuL2Zsb3RpbGxhcGKqAgtGbG90aWxsYS5WMWIGcHJvdG8z", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_google_protobuf_duration]);
 
 /**
  * @generated from message flotilla.v1.NewRecord
@@ -68,7 +68,7 @@ export type NewRecord = Message<"flotilla.v1.NewRecord"> & {
   timestampMs?: bigint | undefined;
 
   /**
-   * As in Record. They apply only to queue groups.
+   * As in Record. They apply only to queue groups. A time in seconds is refused.
    *
    * @generated from field: optional int64 deliver_at_ms = 7;
    */
@@ -156,7 +156,8 @@ export type StoredRecord = Message<"flotilla.v1.StoredRecord"> & {
   schemaId?: number | undefined;
 
   /**
-   * Set only by Subscribe. Send it in SubscribeRequest.ack_ids after processing the record.
+   * Set only by Subscribe. Send it in SubscribeRequest.ack_ids after processing the record. Any
+   * other stream ignores it.
    *
    * @generated from field: int64 ack_id = 12;
    */
@@ -204,6 +205,14 @@ export type SendResponse = Message<"flotilla.v1.SendResponse"> & {
    * @generated from field: repeated flotilla.v1.SendResult results = 1;
    */
   results: SendResult[];
+
+  /**
+   * Problems that did not prevent the call, such as delivery times in a topic without a queue
+   * group. Log them.
+   *
+   * @generated from field: repeated string warnings = 2;
+   */
+  warnings: string[];
 };
 
 /**
@@ -295,7 +304,7 @@ export type ReadRequest = Message<"flotilla.v1.ReadRequest"> & {
 
   /**
    * The largest response that the client accepts. Defaults to 4 MiB. The call fails with
-   * BATCH_TOO_LARGE if the next record is larger, which only a Kafka producer can cause.
+   * BATCH_TOO_LARGE if the next record is larger.
    *
    * @generated from field: int32 max_bytes = 8;
    */
@@ -457,17 +466,16 @@ export type Subscription = Message<"flotilla.v1.Subscription"> & {
   filter?: Filter | undefined;
 
   /**
-   * Delivery pauses while this many records are not acknowledged. Defaults to 1,000. The limit is
-   * 10,000.
+   * Delivery pauses while this many records are not acknowledged. The limit is 10,000. By default,
+   * the number follows the rate of acknowledgements, from 16 to 1,000.
    *
    * @generated from field: int32 max_unacknowledged = 5;
    */
   maxUnacknowledged: number;
 
   /**
-   * The stream fails with DEADLINE_EXCEEDED if records are outstanding and none is acknowledged for
-   * this long. It also limits the wait for the records of a revoked partition. Defaults to 5
-   * minutes.
+   * The stream fails with DEADLINE_EXCEEDED if one record is its oldest unacknowledged one for this
+   * long. It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
    *
    * @generated from field: google.protobuf.Duration ack_timeout = 6;
    */
@@ -482,7 +490,8 @@ export type Subscription = Message<"flotilla.v1.Subscription"> & {
 
   /**
    * A name for this consumer that is unique in the group. If its node fails, a new stream with the
-   * same ID resumes at once, and otherwise after the session timeout. Defaults to a random ID.
+   * same ID resumes at once, and otherwise after the session timeout. An earlier stream that is
+   * still open fails with FENCED_MEMBER_EPOCH, and must not be reopened. Defaults to a random ID.
    *
    * @generated from field: string member_id = 8;
    */
@@ -551,6 +560,9 @@ export const Messaging: GenService<{
    * An invalid request stores nothing. After any other error, some records may be stored if the
    * error has `outcome_unknown`. Set message IDs to make a retry safe.
    *
+   * The traceparent, tracestate and baggage of the call's metadata become headers of each record
+   * that has no traceparent.
+   *
    * @generated from rpc flotilla.v1.Messaging.Send
    */
   send: {
@@ -571,7 +583,8 @@ export const Messaging: GenService<{
   /**
    * Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
    * commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
-   * and ends the stream. If the stream fails with UNAVAILABLE, open another one.
+   * and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
+   * CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
    *
    * @generated from rpc flotilla.v1.Messaging.Subscribe
    */

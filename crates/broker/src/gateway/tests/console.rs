@@ -1,16 +1,12 @@
-//! Records that are sent through a node other than their leader.
+//! The console's records, through a node other than their leader.
 
 use super::*;
-use crate::admin::{CreateTopic, ListAccess, Rule};
+use crate::admin::{ListAccess, Rule};
+use crate::context::Context;
 use crate::forward::wire::{encode_failure, unreadable_request};
 use crate::monitor::NodeFailure;
-use crate::testing::{Cluster, Script, administrator, context, create};
+use crate::testing::{Script, administrator};
 use flotilla_types::{Principal, Quota};
-use std::sync::Arc;
-
-fn orders() -> TopicName {
-    TopicName::new("orders").unwrap()
-}
 
 /// Its key maps to partition 3 of 6.
 fn record() -> NewRecord {
@@ -44,10 +40,10 @@ async fn every_node_produces_to_the_partition_of_the_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_response_is_an_unknown_outcome_and_causes_no_duplicate() {
+async fn a_lost_response_is_retried_and_causes_no_duplicate() {
     let (cluster, _, broker) = start().await;
     cluster.lose_next_answer();
-    assert_eq!(send(&broker, &context()).await, Err((Reason::RequestTimedOut, true)));
+    assert_eq!(send(&broker, &context()).await, Ok((3, 0)));
     assert_eq!(send(&broker, &context()).await, Ok((3, 1)));
 }
 
@@ -57,7 +53,7 @@ async fn an_older_leader_needs_an_upgrade() {
     let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
     cluster.replace_script(Some(Script {
         from: broker.node(),
-        name: "ProduceRecord".to_owned(),
+        name: "Produce".to_owned(),
         replies,
         attempts: 0,
     }));

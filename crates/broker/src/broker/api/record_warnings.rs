@@ -1,0 +1,98 @@
+//! Warnings for callers without a library, which would otherwise query them itself.
+
+use crate::broker::Broker;
+use crate::broker::needs;
+use crate::context::Context;
+use crate::produce::NewRecord;
+use crate::queue::Pull;
+use flotilla_types::topic::warnings::without_queue_group;
+use flotilla_types::{GroupId, Monotonic, Operation, TopicName};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::time::Duration;
+
+const TTL: Duration = Duration::from_secs(10);
+/// A lookup that takes longer causes no warning.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+const ENTRIES_MAX: usize = 4096;
+
+/// A topic, and one of its queue groups or any.
+type Key = (TopicName, Option<GroupId>);
+
+/// Recent lookups of queue groups, so that a busy caller does not cause one per request.
+#[derive(Default)]
+pub(crate) struct KnownGroups(Mutex<HashMap<Key, (Monotonic, bool)>>);
+
+impl Broker {
+    /// The warnings about records that were sent.
+    #[crate::boxed]
+    pub async fn send_warnings(&self, name: &TopicName, records: &[NewRecord]) -> Vec<String> {
+        let now = self.core.clock.wall();
+        let latest =
+            records.iter().filter_map(|record| record.deliver_at.or(record.expire_at.and(Some(now)))).max();
+        match latest.zip(self.core.routes().topics.get(name)) {
+            Some((latest, topic)) if !self.has_queue_group(name, None).await => {
+                let delay =
+                    Duration::from_secs(latest.saturating_sub(now).max(0).unsigned_abs().div_ceil(1000));
+                vec![without_queue_group(name.as_str(), delay, topic.resolved.retention)]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// The warnings about a pull. Call it first, because a pull creates its group.
+    #[crate::boxed]
+    pub async fn pull_warnings(&self, context: &Context, pull: &Pull) -> Vec<String> {
+        let Pull { group, topic, .. } = pull;
+        let may_read = |(operation, resource)| self.core.may(context, operation, &resource);
+        let is_permitted = [needs::group(Operation::Read, group), needs::topic(Operation::Read, topic)]
+            .into_iter()
+            .all(may_read);
+        if !is_permitted || self.has_queue_group(topic, Some(group)).await {
+            return Vec::new();
+        }
+        vec![format!(
+            "queue group {group} did not exist for topic {topic}, and was created: it receives all stored records, \
+             including those that other groups have processed"
+        )]
+    }
+
+    async fn has_queue_group(&self, topic: &TopicName, group: Option<&GroupId>) -> bool {
+        let (routes, now) = (self.core.routes(), self.core.clock.monotonic());
+        let Some(route) = routes.topics.get(topic) else { return true };
+        let is_wanted = |found: &GroupId| group.is_none_or(|group| group == found);
+        let is_local =
+            route.partitions.iter().find_map(|placed| self.core.shard(placed.shard)).is_some_and(|shard| {
+                shard.read(|state| {
+                    state.partition().is_some_and(|of| of.queues().iter().any(|(found, _)| is_wanted(found)))
+                })
+            });
+        let key = (topic.clone(), group.cloned());
+        if let Some(exists) = is_local.then_some(true).or_else(|| self.known_groups.get_or_assume(&key, now))
+        {
+            return exists;
+        }
+        let listed =
+            tokio::time::timeout(LOOKUP_TIMEOUT, self.queue_groups_for(&Context::administrator(), topic))
+                .await;
+        let Ok(Ok(listed)) = listed else { return true };
+        let exists = listed.iter().any(|found| is_wanted(&found.group) && found.topics.contains(topic));
+        self.known_groups.0.lock().insert(key, (now, exists || group.is_some()));
+        exists
+    }
+}
+
+impl KnownGroups {
+    /// Returns `None` if the caller has to look the group up. Until then, it counts as existing.
+    fn get_or_assume(&self, key: &Key, now: Monotonic) -> Option<bool> {
+        let mut known = self.0.lock();
+        let recent = known.get(key).filter(|(at, _)| now.since(*at) < TTL).map(|(_, exists)| *exists);
+        if recent.is_none() {
+            if known.len() >= ENTRIES_MAX {
+                known.clear();
+            }
+            known.insert(key.clone(), (now, true));
+        }
+        recent
+    }
+}

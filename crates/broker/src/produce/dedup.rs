@@ -1,0 +1,32 @@
+//! The deduplication rule: for how long a partition compares message IDs.
+//!
+//! | Writer | Window |
+//! | --- | --- |
+//! | A client that builds its batches, whose retries have sequence numbers | the topic's `dedup_window`, if it has one |
+//! | A caller for which the node builds them, whose retries have only the IDs | the topic's, or else five minutes |
+//! | The cluster, for dead letters and their replays | one day |
+//!
+//! Added partitions would send a retry to another partition, so they are refused during the window of a hashed record.
+
+use super::NewRecord;
+use flotilla_machine::partitions::Partition;
+use flotilla_types::TimestampMs;
+use std::time::Duration;
+
+const DEFAULT_WINDOW: Duration = Duration::from_secs(300);
+/// A partition stores only the window with its IDs, so its length marks the records that name their partition. Otherwise a
+/// schedule would prevent added partitions forever.
+const UNHASHED_WINDOW: Duration = Duration::from_millis(300_001);
+pub(super) const COPY_WINDOW: Duration = Duration::from_secs(24 * 3600);
+
+/// The window of a batch that the node builds, in a topic without one.
+pub(crate) fn default_window<'a>(records: impl Iterator<Item = &'a NewRecord>) -> Option<Duration> {
+    let with_id = records.filter(|record| record.message_id.is_some());
+    with_id.map(|record| if record.partition.is_some() { UNHASHED_WINDOW } else { DEFAULT_WINDOW }).min()
+}
+
+/// How much longer the partition compares the IDs of hashed records under the default window.
+pub(crate) fn remaining_window(partition: &Partition, now: TimestampMs) -> Duration {
+    let end = partition.message_ids().last_window_end(DEFAULT_WINDOW.as_millis() as i64);
+    Duration::from_millis(end.map_or(0, |end| end.saturating_sub(now).max(0).unsigned_abs()))
+}

@@ -1,0 +1,74 @@
+//! Kafka requests for partition 0 of one topic.
+
+use super::read::{MAX_BYTES, Received, WAIT_MS};
+use super::{Input, Node};
+use flotilla_types::record::kafka::{Builder, testing};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const TIMESTAMP: i64 = 1_700_000_000_000;
+
+/// Returns the response after its correlation ID.
+async fn call(node: &Node, (key, version): (u8, u8), fields: &[&[u8]]) -> Vec<u8> {
+    let mut stream = tokio::net::TcpStream::connect(node.addresses.kafka.unwrap()).await.unwrap();
+    let frame = [&[0, key, 0, version, 0, 0, 0, 7, 0, 0][..], &fields.concat()].concat();
+    stream.write_u32(frame.len() as u32).await.unwrap();
+    stream.write_all(&frame).await.unwrap();
+    let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut response).await.unwrap();
+    response.split_off(4)
+}
+
+/// Starts the list of topics, in a request and in its response.
+fn partition(topic: &str) -> Vec<u8> {
+    [&[0, 0, 0, 1, 0, topic.len() as u8], topic.as_bytes(), &[0, 0, 0, 1, 0, 0, 0, 0]].concat()
+}
+
+fn check(from_error_code: &[u8]) -> Result<(), String> {
+    match i16::from_be_bytes([from_error_code[0], from_error_code[1]]) {
+        0 => Ok(()),
+        code => Err(format!("Kafka error {code}")),
+    }
+}
+
+/// A partition's fields are shorter than the header of a batch.
+fn records(from_error_code: &[u8]) -> Result<Received, String> {
+    check(from_error_code)?;
+    Received::new(from_error_code, (from_error_code.len() > 61).then(String::new))
+}
+
+pub(super) async fn produce(node: &Node, topic: &str, input: &Input) -> Result<(), String> {
+    let batch = if input.is_traced {
+        let headers: Vec<_> =
+            input.trace().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
+        let mut builder = Builder::new(TIMESTAMP);
+        builder.push(0, 0, None, Some(input.value.as_bytes()), &headers);
+        testing::framed(&builder.finish())
+    } else {
+        testing::batch(&[&input.value], TIMESTAMP, input.is_retried.then_some((7, 0, 0)))
+    };
+    // No transactional ID, and acks=all.
+    let (at, size) = (partition(topic), (batch.len() as u32).to_be_bytes());
+    check(&call(node, (0, 8), &[&[0xff; 4], &WAIT_MS.to_be_bytes(), &at, &size, &batch]).await[at.len()..])
+}
+
+pub(super) async fn fetch(node: &Node, topic: &str, offset: i64) -> Result<Received, String> {
+    let (at, limits) = (partition(topic), [-1, WAIT_MS, 1, MAX_BYTES as i32].map(i32::to_be_bytes));
+    records(
+        &call(node, (1, 4), &[&limits.concat(), &[1], &at, &offset.to_be_bytes(), &limits[3]]).await
+            [4 + at.len()..],
+    )
+}
+
+/// These versions have compact lengths, and end each structure with a zero.
+pub(super) async fn share_fetch(node: &Node, topic: &str) -> Result<Received, String> {
+    let name = [&[topic.len() as u8 + 1], topic.as_bytes()].concat();
+    let metadata = call(node, (3, 11), &[&[0, 2], &[0; 16], &name, &[0; 4]]).await;
+    let id =
+        &metadata[metadata.windows(name.len()).position(|found| found == name).unwrap() + name.len()..][..16];
+    let limits = [0, WAIT_MS, 1, MAX_BYTES as i32, 10, 10].map(i32::to_be_bytes).concat();
+    let response =
+        call(node, (78, 1), &[&[0], &name, b"\x02m", &limits, &[2], id, &[2, 0, 0, 0, 0, 1, 0, 0, 1, 0]])
+            .await;
+    check(&response[5..])?;
+    records(&response[34..])
+}
