@@ -50,6 +50,8 @@ SETTINGS = f"""
     [limits]
     memory_bytes = {MEMORY_BYTES}
     web_connections = 2048
+    [broker]
+    balance_moves = 0
     [broker.balancer]
     enabled = false
 """

@@ -139,10 +139,14 @@ impl Gateway {
         request: R,
         long_poll: Duration,
     ) -> Result<R::Response, Failure> {
-        let result = self.call_leader(node, partition, request, long_poll + self.core.peers.timeout).await;
+        let timeout = long_poll + self.core.peers.timeout;
+        let deadline = self.core.clock.monotonic().plus(timeout);
+        let result = self.call_leader(node, partition, request, timeout).await;
         result.map_err(|failure| {
             if failure.outcome_unknown {
-                unavailable(format!("node {node} did not respond"))
+                self.core
+                    .too_busy(node, deadline)
+                    .unwrap_or_else(|| unavailable(format!("node {node} did not respond")))
             } else {
                 failure
             }

@@ -2,7 +2,7 @@
 //! leader.
 
 use super::Core;
-use flotilla_types::{Monotonic, NodeId};
+use flotilla_types::{Failure, Monotonic, NodeId, Reason};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +15,14 @@ impl Core {
     /// Whether the node has sent a liveness frame recently.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         self.serving.as_ref().is_ok_and(|serving| serving.host.is_alive(node))
+    }
+
+    /// The error for a forwarded read that has reached its deadline at a live node. Its client should back off.
+    pub(crate) fn too_busy(&self, node: NodeId, deadline: Monotonic) -> Option<Failure> {
+        (self.clock.monotonic() >= deadline && self.is_online(node) && self.is_alive(node)).then(|| {
+            let message = format!("node {node} is running, but did not respond in time; retry later");
+            Failure::new(Reason::Overloaded, message).retry_after(Duration::from_millis(100))
+        })
     }
 
     /// Whether this node reaches neither the controller nor a majority of the nodes, so that clients should use another.

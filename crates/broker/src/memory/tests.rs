@@ -34,8 +34,8 @@ async fn a_full_stage_admits_small_responses_and_one_large_buffer() {
 #[tokio::test(start_paused = true)]
 async fn large_responses_share_the_size_of_the_largest_record() {
     let memory = ReadMemory::new(128 * MIB, Metrics::default());
-    let held = Vec::from_iter(std::iter::from_fn(|| memory.try_reserve(Stage::Response, 10 * MIB)));
-    assert_eq!(held.len(), 6);
+    let held = [10 * MIB; 9].map(|bytes| memory.try_reserve(Stage::Response, bytes));
+    assert_eq!(held.iter().flatten().count(), 6);
 }
 
 #[tokio::test(start_paused = true)]

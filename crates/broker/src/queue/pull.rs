@@ -165,7 +165,14 @@ impl QueueManager {
                 lease: pull.lease,
                 side: pull.side,
             };
-            match self.send(*node, take).await {
+            let deadline = self.clock.monotonic().plus(self.peers.timeout);
+            let taken = self.send(*node, take).await.map_err(|error| match self.too_busy(*node, deadline) {
+                Some(busy) if *node != self.info.id => {
+                    Error::remote(Failure { outcome_unknown: true, ..busy })
+                }
+                _ => error,
+            });
+            match taken {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
                 Ok(deliveries) if *node == self.info.id => return Ok(deliveries),
                 Ok(deliveries) => return self.adopt_deliveries(&pull.group, deliveries).await,

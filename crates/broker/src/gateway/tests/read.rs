@@ -209,3 +209,12 @@ async fn small_pages_load_each_batch_once_and_travel_as_bytes() {
         .await;
     assert!(response.len() < 11_000 && response.ends_with(noise(3 * 16).as_bytes()), "{}", response.len());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_live_leader_that_does_not_respond_in_time_is_overloaded() {
+    let cluster = start(1).await;
+    let (_, broker) = leader_and_other(&cluster);
+    let (from, name) = (broker.node(), "Fetch".to_owned());
+    cluster.replace_script(Some(crate::testing::Script { from, name, replies: vec![None], attempts: 0 }));
+    assert_fails(read(&broker, after("")).await, Reason::Overloaded, "did not respond in time");
+}

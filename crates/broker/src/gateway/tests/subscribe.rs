@@ -311,7 +311,7 @@ async fn a_backlog_delays_other_partitions_by_a_few_windows() {
     send_numbers(broker, 0..2000, 1).await;
     let mut caller = subscribe(broker, Subscribe { max_unacknowledged: 20, ..request() }).await.unwrap();
     let mut ids = caller.drain().await.unwrap().0;
-    send(broker, &Vec::from_iter((1..6).map(|partition| record(partition, 9999)))).await.unwrap();
+    send(broker, &[1, 2, 3, 4, 5].map(|partition| record(partition, 9999))).await.unwrap();
     let mut quiet = 0;
     for _ in 0..7 {
         caller.ack(&ids);
@@ -331,7 +331,7 @@ async fn after_a_lack_of_memory_a_large_response_waits_for_the_previous_acknowle
     let held = broker.core.memory.exceed(Stage::Response, 64 << 20);
     broker.core.memory.await_capacity(64 << 20).await.unwrap_err();
     drop(held);
-    let records = Vec::from_iter((0..4).map(|number| record(0, format!("{}{number}", "0".repeat(700_000)))));
+    let records = [0, 1, 2, 3].map(|number| record(0, format!("{}{number}", "0".repeat(700_000))));
     send(broker, &records).await.unwrap();
     let (ids, numbers) = caller.drain().await.unwrap();
     assert_eq!(numbers, [0]);
