@@ -280,12 +280,16 @@ class Run:
     def read(self) -> None:
         create_groups(self.case, self.port)
         with ExitStack() as stack:
-            connections = []
-            for connection in connect_readers(self.case, self.port):
-                stack.enter_context(connection.socket)
-                connections.append(connection)
+            connections: list[GrpcConnection | TcpConnection] = []
 
             def has_responses() -> bool:
+                # If all were refused, they retry.
+                if self.outcomes.keys() <= {stalled.OVERLOADED}:
+                    stack.close()
+                    connections.clear()
+                    for connection in connect_readers(self.case, self.port):
+                        stack.enter_context(connection.socket)
+                        connections.append(connection)
                 self.outcomes = Counter(outcome for connection in connections for outcome in connection.poll())
                 return bool(self.outcomes.keys() - {stalled.WAITING, stalled.OVERLOADED})
 

@@ -294,6 +294,16 @@ impl Reservation {
         }
     }
 
+    /// Keeps the memory until `work` has run. The pool completes work even if its request is cancelled.
+    pub(crate) fn during<T, F: FnOnce() -> T>(self: &Arc<Self>, work: F) -> impl FnOnce() -> T + use<T, F> {
+        let memory = Arc::clone(self);
+        move || {
+            let result = work();
+            drop(memory);
+            result
+        }
+    }
+
     /// Call this when the buffer has become evictable.
     pub(crate) fn wake_waiter(&self) {
         self.lane.released.notify_one();

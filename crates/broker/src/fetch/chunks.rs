@@ -5,11 +5,13 @@
 
 use super::source::{ReadRequest, Stored, ensure_running};
 use super::{Error, FetchedBatch, Reader};
+use crate::memory::Reservation;
 use crate::routes::RouteError;
 use flotilla_raft::Shard;
 use flotilla_store::ChunkError;
 use flotilla_types::chunk::{SealedBatch, Seek};
 use flotilla_types::{Chunk, Offset, TimestampMs};
+use std::sync::Arc;
 
 /// The limit on the attempts of a read that seals keep overtaking. After that the client retries.
 pub(super) const ATTEMPTS_MAX: usize = 8;
@@ -66,11 +68,12 @@ impl Reader {
         shard: &Shard,
         request: ReadRequest,
         seek: Seek,
+        memory: &Arc<Reservation>,
     ) -> Result<Stored, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let (chunk, end) = select(shard, request, seek)?;
             let Some(chunk) = chunk else { return Ok(Stored { sparse_end: end, ..Stored::default() }) };
-            if let Some(stored) = self.read_selected(shard, chunk, request, seek).await? {
+            if let Some(stored) = self.read_selected(shard, chunk, request, seek, memory).await? {
                 return Ok(stored);
             }
         }
@@ -84,6 +87,7 @@ impl Reader {
         chunk: Chunk,
         request: ReadRequest,
         seek: Seek,
+        memory: &Arc<Reservation>,
     ) -> Result<Option<Stored>, Error> {
         if shard.read(|state| state.partition().is_some_and(|partition| is_remote(partition, &chunk))) {
             return match self.read_remote(shard, chunk, request, seek) {
@@ -99,7 +103,7 @@ impl Reader {
                 truncated => collect(reader, request, truncated.map_or(chunk.end, |(end, _)| end)),
             }
         };
-        let result = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
+        let result = self.pool.run(memory.during(work)).await.map_err(|full| Error::Overloaded(full.0))?;
         ensure_running(shard)?;
         match result {
             Ok(stored) => Ok(Some(stored)),

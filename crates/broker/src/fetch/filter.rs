@@ -6,6 +6,7 @@
 use super::read::Page;
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
+use crate::memory::Reservation;
 use flotilla_filter::Filter;
 use flotilla_types::record::{self, Located};
 use flotilla_types::{BatchHeader, Clock, Compression, Monotonic, Offset, compression};
@@ -61,6 +62,7 @@ impl Reader {
         page: Page,
         range: ReadRequest,
         scan: &mut Scan,
+        scratch: &Arc<Reservation>,
     ) -> Result<(Page, usize), Error> {
         let (clock, budget) = (Arc::clone(&self.clock), scan.clone());
         let is_cheap = scan.is_cheap(&page.batches);
@@ -74,7 +76,7 @@ impl Reader {
             tokio::task::yield_now().await;
             work()?
         } else {
-            self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??
+            self.pool.run(scratch.during(work)).await.map_err(|full| Error::Overloaded(full.0))??
         };
         self.metrics.fetch_scanned_bytes.inc_by(scanner.scanned_bytes as u64);
         self.metrics.fetch_filtered_records.inc_by(scanner.skipped_records as u64);

@@ -7,7 +7,8 @@ use super::{
     Error, FetchedPartition, Isolation, Reader, Reading, Request, bound, chunks, committed, dense,
     out_of_range,
 };
-use crate::memory::{IfFull, Stage};
+use crate::memory::{IfFull, Reservation, Stage};
+use std::sync::Arc;
 
 /// The memory of a parsed record in a response, apart from its content.
 const RECORD_OVERHEAD: usize = 256;
@@ -128,20 +129,20 @@ impl Reader {
         }
         let mut scratch = None;
         if limits.scan.is_some() || (page.has_gaps && !request.sparse) {
-            scratch = Some(self.reserve_scratch(&page.batches, range.if_full).await?);
+            scratch = Some(Arc::new(self.reserve_scratch(&page.batches, range.if_full).await?));
         }
-        if let Some(scan) = &mut limits.scan {
-            let (filtered, scanned_bytes) = self.filter_page(page, range, scan).await?;
+        if let (Some(scan), Some(scratch)) = (&mut limits.scan, &scratch) {
+            let (filtered, scanned_bytes) = self.filter_page(page, range, scan, scratch).await?;
             page = filtered;
             response.scanned_bytes += scanned_bytes;
         }
         if page.has_gaps && request.sparse {
             response.sparse = true;
-        } else if page.has_gaps {
-            page = self.make_dense(page, range, request, response).await?;
+        } else if let Some(scratch) = scratch.as_ref().filter(|_| page.has_gaps) {
+            page = self.make_dense(page, range, request, response, scratch).await?;
         }
         let bytes = weight(&page.batches);
-        if let Some(scratch) = &mut scratch {
+        if let Some(scratch) = scratch.as_mut().and_then(Arc::get_mut) {
             scratch.resize(bytes);
         }
         let count =
@@ -188,8 +189,9 @@ impl Reader {
         range: ReadRequest,
         request: &Request,
         response: &FetchedPartition,
+        scratch: &Arc<Reservation>,
     ) -> Result<Page, Error> {
-        let split = self.pool.run(move || dense::split(page, range)).await;
+        let split = self.pool.run(scratch.during(move || dense::split(page, range))).await;
         let mut page = split.map_err(|full| Error::Overloaded(full.0))??;
         // Clients discard the batches of a response with an error, so those before the gap are returned first.
         // A client that sends a filter expects gaps.

@@ -136,13 +136,15 @@ impl Reader {
     ) -> Result<(Stored, Reservation), Error> {
         request.reserved = request.room.saturating_add(MARGIN_BYTES).min(limits::BATCH_MAX_BYTES);
         loop {
-            let mut memory = self.memory.reserve(Stage::Stored, request.reserved, request.if_full).await?;
+            let memory =
+                Arc::new(self.memory.reserve(Stage::Stored, request.reserved, request.if_full).await?);
             let stored = match seek {
-                Some(seek) => self.read_chunk(shard, request, seek).await?,
-                None => self.read_stored(shard, request).await?,
+                Some(seek) => self.read_chunk(shard, request, seek, &memory).await?,
+                None => self.read_stored(shard, request, &memory).await?,
             };
             let is_too_large = (request.reserved + 1..usize::MAX).contains(&stored.next_weight);
             if !(request.one_fits && stored.batches.is_empty() && is_too_large) {
+                let mut memory = Arc::into_inner(memory).expect("the read has ended");
                 memory.resize(weight(&stored.batches));
                 return Ok((stored, memory));
             }
@@ -150,7 +152,12 @@ impl Reader {
         }
     }
 
-    async fn read_stored(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
+    async fn read_stored(
+        &self,
+        shard: &Shard,
+        request: ReadRequest,
+        memory: &Arc<Reservation>,
+    ) -> Result<Stored, Error> {
         if let Some(ahead) = self.ahead.take(request.shard, request.from).await {
             let ahead = ahead.cut(request);
             if !ahead.batches.is_empty() && !shard.is_stopped() {
@@ -159,7 +166,7 @@ impl Reader {
         }
         let (started, mut repairs) = (self.clock.monotonic(), 0);
         loop {
-            let read = self.read_source(shard, request).await;
+            let read = self.read_source(shard, request, memory).await;
             let Err(Error::Store(error)) = &read else { return read };
             let Some(index) = error.damaged_entry() else { return read };
             self.metrics.corrupt_reads.inc();
@@ -172,10 +179,15 @@ impl Reader {
         }
     }
 
-    async fn read_source(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
+    async fn read_source(
+        &self,
+        shard: &Shard,
+        request: ReadRequest,
+        memory: &Arc<Reservation>,
+    ) -> Result<Stored, Error> {
         let store = self.serving().map_err(crate::routes::RouteError::Quarantined)?.store.clone();
         let source = self.source.clone();
-        let work = move || source.read(&*store, request);
+        let work = memory.during(move || source.read(&*store, request));
         let read = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
         ensure_running(shard)?;
         match &read {

@@ -71,3 +71,11 @@ async fn slow_work_is_cancelled_only_while_readers_wait() {
     let (result, _) = tokio::join!(work(), memory.reserve(Stage::Response, MIB, IfFull::Wait));
     assert_eq!(result, Err(memory.exhausted()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_work_of_a_cancelled_request_keeps_its_memory() {
+    let (memory, mut held) = full();
+    let work = Arc::new(held.remove(0)).during(|| memory.try_reserve(Stage::Response, MIB));
+    assert!(work().is_none());
+    assert!(memory.try_reserve(Stage::Response, MIB).is_some());
+}

@@ -312,7 +312,8 @@ async fn a_chunk_that_is_deleted_after_its_selection_is_neither_a_gap_nor_damage
     let selected = super::select(&shard, all, Seek::Offset(from)).unwrap().0.unwrap();
     seal(&node, &[END], &[5, 9]).await;
     node.store.chunks().delete(shard.id(), selected.id).unwrap();
-    let read = node.broker.reader.read_selected(&shard, selected, all, Seek::Offset(from)).await;
+    let memory = std::sync::Arc::new(node.broker.read_memory().charge(0));
+    let read = node.broker.reader.read_selected(&shard, selected, all, Seek::Offset(from), &memory).await;
     assert!(read.unwrap().is_none());
     assert_eq!(read_to_end(&node, BatchFormat::Native, request(0)).await, [5, 9]);
     assert_eq!(node.broker.core.metrics.corrupt_reads.get(), 0);
