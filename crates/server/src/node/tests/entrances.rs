@@ -92,7 +92,16 @@ async fn every_entrance_has_every_guarantee() {
             };
             until("three voters", has_voters).await;
             join_all(others.drain(..).map(Node::stop)).await;
-            until("the isolation", async || !node.broker.is_ready()).await;
+            // A request that a leader accepts before it notices has an unknown outcome, and times out.
+            let has_leader = || {
+                node.broker.routes().partitions().any(|(.., of)| of.replicas.len() > 1 && of.leader.is_some())
+            };
+            until("the isolation", async || {
+                // Wakes the idle partitions.
+                join_all(cells.iter().map(|cell| cell.page("", 0))).await;
+                !node.broker.is_ready() && !has_leader()
+            })
+            .await;
         }
         let (mut held, is_held) = (Vec::new(), AtomicBool::new(guarantee == Memory));
         if guarantee == Memory {

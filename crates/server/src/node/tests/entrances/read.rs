@@ -130,7 +130,7 @@ impl Cell<'_> {
         item_error(response.get_ref().results[0].error.as_ref())
     }
 
-    async fn page(&self, cursor: &str, max_wait_ms: i32) -> Result<v1::ReadResponse, String> {
+    pub(super) async fn page(&self, cursor: &str, max_wait_ms: i32) -> Result<v1::ReadResponse, String> {
         let (topic, cursor) = (self.topic.clone(), cursor.to_owned());
         let request =
             v1::ReadRequest { topic, cursor, max_wait_ms, max_bytes: MAX_BYTES as i32, ..Default::default() };

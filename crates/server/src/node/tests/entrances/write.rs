@@ -75,9 +75,7 @@ impl Cell<'_> {
                 );
                 let headers =
                     ["Sec-Fetch-Site: same-origin", "Content-Type: application/x-www-form-urlencoded"];
-                http(node, &format!("POST /console/topics/produce?topic={topic} {form}"), &headers)
-                    .await
-                    .map(drop)
+                http(node, &format!("POST /console/topics/produce {form}"), &headers).await.map(drop)
             }
             Writer::Schedule => run_schedule(node, schedule(topic, &input.value, input.headers())).await,
             Writer::DeadLetter => {
