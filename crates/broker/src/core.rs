@@ -23,6 +23,7 @@ pub(crate) mod objects;
 mod paging;
 mod permit;
 pub(crate) mod pool;
+pub(crate) mod queue_groups;
 mod registration;
 mod routing;
 mod silence;

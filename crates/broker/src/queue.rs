@@ -1,20 +1,20 @@
 //! Queue groups: workers share a partition's records, and each record is leased to one worker until it is settled.
 //!
-//! A partition's leader serves its queue groups. It keeps the leases in memory and replicates the settlements, many per
-//! log entry. [`flotilla_machine::queue`] describes the rules of both. After a leader change, workers report the records
-//! that they hold, and the other records are redelivered after a short grace period.
+//! The controller has the record of each group (`registry`, `sync`). A partition's leader serves its groups, and replicates
+//! their leases and settlements, many per log entry. [`flotilla_machine::queue`] describes the rules of both.
 //!
 //! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
 //! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/request-paths.md` lists all layers.
 
 mod aborted;
+mod age;
 pub(crate) mod append_once;
 mod backlog;
 mod batch;
 mod canary;
-pub(crate) mod cancel;
 mod classes;
 mod compacted;
+mod counters;
 pub(crate) mod dead_letters;
 mod delivery;
 mod delivery_id;
@@ -25,7 +25,9 @@ mod explain;
 mod filter;
 pub(crate) mod groups;
 mod history;
-mod inherit;
+pub(crate) mod jobs;
+mod leases;
+pub(crate) mod legacy;
 mod lifecycle;
 mod limiter;
 pub(crate) mod list;
@@ -33,14 +35,16 @@ mod maintenance;
 mod manager;
 mod names;
 mod obstacle;
+pub(crate) mod offer;
 mod outbox;
 mod outcomes;
 mod partition;
-pub(crate) mod pause;
 pub(crate) mod policy;
+pub(crate) mod priorities;
 pub(crate) mod pull;
 pub(crate) mod read;
 mod receive;
+pub(crate) mod registry;
 mod release;
 pub(crate) mod repartition;
 mod request;
@@ -49,13 +53,13 @@ mod retention;
 mod routing;
 mod scan;
 pub(crate) mod seek;
-pub(crate) mod settings;
 pub(crate) mod settle;
 pub mod share;
 pub(crate) mod stage;
 pub(crate) mod stats;
 mod survey;
 mod sweep;
+pub(crate) mod sync;
 mod table;
 pub(crate) mod throttle;
 mod timeline;
@@ -63,7 +67,6 @@ mod transactional;
 pub(crate) mod warnings;
 mod watch;
 
-pub use cancel::{Cancel, CancelPage, CancelTarget, Cancelled};
 pub use dead_letters::format::DeadLetter;
 pub use dead_letters::list::{LetterPage, ListLetters};
 pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
@@ -71,12 +74,17 @@ pub use depth::Depth;
 pub use error::Error;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use groups::{QueueGroup, UpdateQueue};
+pub use jobs::{
+    CancelPage, Cancelled, Due, Job, JobPage, JobSelection, JobSelector, JobState, ListJobs, ReschedulePage,
+};
 pub use list::{ListedQueue, QueuePage};
 pub use obstacle::Obstacle;
 pub use outcomes::SideStats;
 pub use pull::{SETTLEMENTS_MAX, check_settlement_count};
 pub use receive::{Event, Receiver, Room};
-pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions};
+pub use request::{
+    Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions, TenantBreaker,
+};
 pub use stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
@@ -89,18 +97,23 @@ use crate::forward::Handler;
 pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<pull::Take>(),
     Handler::of::<pull::Wait>(),
+    Handler::of::<priorities::GetPriorities>(),
+    Handler::of::<offer::ReleaseUnsent>(),
+    Handler::of::<sync::SyncGroup>(),
+    Handler::of::<list::GetUsed>(),
+    Handler::of::<jobs::FindJobs>(),
     Handler::of::<settle::Settle>(),
     Handler::of::<stage::StageSettlements>(),
     Handler::of::<stats::GetStats>(),
-    Handler::of::<list::ListQueues>(),
-    Handler::of::<groups::Configure>(),
+    Handler::of::<legacy::lookup::ListQueues>(),
+    Handler::of::<legacy::changes::Configure>(),
     Handler::of::<policy::GetPolicy>(),
-    Handler::of::<groups::DeleteQueue>(),
-    Handler::of::<pause::Pause>(),
-    Handler::of::<settings::UpdateSettings>(),
+    Handler::of::<legacy::changes::DeleteQueue>(),
+    Handler::of::<legacy::changes::Pause>(),
+    Handler::of::<legacy::changes::UpdateSettings>(),
     Handler::of::<throttle::AcquirePermits>(),
     Handler::of::<seek::SeekPartition>(),
-    Handler::of::<cancel::CancelRecords>(),
+    Handler::of::<jobs::ChangeJobs>(),
     Handler::of::<append_once::AppendOnce>(),
     Handler::of::<repartition::DedupWindow>(),
     Handler::of::<read::ReadRecords>(),
@@ -108,6 +121,10 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<dead_letters::settle::Finish>(),
     Handler::of::<dead_letters::settle::Reopen>(),
 ];
+
+/// The requests that go to the controller's leader.
+pub(crate) const CONTROLLER_HANDLERS: &[Handler<crate::core::Core>] =
+    &[Handler::of::<registry::SetQueueGroup>(), Handler::of::<share::configs::SetGroupConfigs>()];
 
 #[cfg(test)]
 mod tests;

@@ -136,7 +136,8 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
             }
         }
         memories.insert(placed.shard, memory);
-        for (group, records) in queues.past_retention(&shard) {
+        queues.check_delays(&shard, topic.resolved.retention).await;
+        for (group, records) in queues.late_past_retention(&shard) {
             let (group, topic, partition) = (group.to_string(), topic.name.to_string(), partition.get());
             past_retention.push((GroupPartitionLabels { group, topic, partition }, records as i64));
         }
@@ -149,6 +150,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
     }
     confirmation.report();
     queues.expired.lock().retain(|shard, _| memories.contains_key(shard));
+    queues.notices.delayed_groups.lock().retain(|(shard, _)| memories.contains_key(shard));
     let worst = queues.metrics.highest("flotilla_queue_past_retention_records", past_retention, SHOWN_MAX);
     queues.metrics.queue_past_retention.show(worst);
     followers.show(&queues.metrics);
@@ -206,6 +208,12 @@ async fn delete(
     if !confirmation.confirm(topic, shard.id()).await {
         return;
     }
+    if queues.has_level(FeatureLevel::V0_3)
+        && let Err(error) = queues.sync_partition(topic.id, shard).await
+    {
+        tracing::warn!(shard = %shard.id(), %error, "retention by time waits for the partition's queue groups");
+        if_settled = Offset(0);
+    }
     if let Err(error) = queues.skip_to_first_letter(shard, if_settled).await {
         tracing::warn!(shard = %shard.id(), %error, "cannot prepare queue groups for retention");
     }
@@ -241,6 +249,9 @@ async fn check_groups(
     last: GroupsCheck,
 ) -> GroupsCheck {
     let now = queues.clock.monotonic();
+    if queues.has_queue_records() {
+        return GroupsCheck::Complete(now);
+    }
     if matches!(last, GroupsCheck::Complete(at) if now.since(at) < GROUPS_CHECK_INTERVAL) {
         return last;
     }

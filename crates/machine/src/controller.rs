@@ -14,6 +14,7 @@ mod node_states;
 mod nodes;
 mod outcome;
 mod placement;
+mod queue_groups;
 mod recovery;
 mod replica_set;
 mod replica_sets;
@@ -35,6 +36,7 @@ pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
+pub use queue_groups::{GroupRecord, QUEUE_GROUPS_MAX, QueueGroups};
 pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
@@ -91,6 +93,7 @@ pub struct Controller {
     kafka_addresses: KafkaAddresses,
     schedules: Schedules,
     group_configs: GroupConfigs,
+    queue_groups: QueueGroups,
 }
 
 /// The part that every command changes.
@@ -229,6 +232,10 @@ impl Controller {
         self.schedules.all()
     }
 
+    pub fn queue_groups(&self) -> &QueueGroups {
+        &self.queue_groups
+    }
+
     /// The Kafka configs of share groups.
     pub fn group_configs(&self) -> &BTreeMap<GroupId, BTreeMap<String, String>> {
         self.group_configs.all()
@@ -304,6 +311,7 @@ impl Controller {
             kafka_addresses,
             schedules,
             group_configs,
+            queue_groups,
             ..
         } = self;
         match command {
@@ -357,6 +365,7 @@ impl Controller {
                     settings.remove(&topic_restore_setting(*topic), changes);
                     replica_sets.delete(shards, changes);
                     moves.delete(shards, changes);
+                    queue_groups.delete_topic(at, *topic, changes);
                     schedules.delete(|schedule| schedule.definition.topic == *topic, changes);
                 }
             }),
@@ -411,6 +420,9 @@ impl Controller {
                 Ok(Outcome::ScheduleSet)
             }
             Command::SetGroupConfigs { group, values } => group_configs.set(group, values, changes),
+            Command::SetQueueGroup { group, record } => {
+                queue_groups.set(at, (group, record), |topic| topics.by_id(topic).is_some(), changes)
+            }
             Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, changes),
             Command::ConfigureSubject { subject, settings } => {
                 Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, changes)
@@ -461,6 +473,7 @@ impl Controller {
         self.kafka_addresses.rows(out);
         self.schedules.rows(out);
         self.group_configs.rows(out);
+        self.queue_groups.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -476,6 +489,7 @@ impl Controller {
             RowKind::KafkaAddress => self.kafka_addresses.load(row),
             RowKind::Schedule | RowKind::ScheduleProgress => self.schedules.load(row),
             RowKind::GroupConfigs => self.group_configs.load(row),
+            RowKind::QueueDefinition => self.queue_groups.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token

@@ -434,7 +434,7 @@ impl Partition {
     fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
         let Head { log_time: now, log_start, next_offset, .. } = self.head;
         let is_compacted = self.compacted_end() > log_start;
-        queue::Step { at: at.index, now, log_start, next_offset, is_compacted, changes }
+        queue::Step { at: at.index, term: at.term, now, log_start, next_offset, is_compacted, changes }
     }
 
     fn trim(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {
@@ -568,6 +568,7 @@ impl Partition {
         self.chunks.rows(out);
         self.message_ids.start_row(out);
         self.chunks.remote_rows(out);
+        self.queues.tracked_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -591,6 +592,9 @@ impl Partition {
             | RowKind::QueueDropped
             | RowKind::QueuePause
             | RowKind::QueuePending
+            | RowKind::QueueTracking
+            | RowKind::QueueLease
+            | RowKind::QueueFate
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             RowKind::MaxTimestamp => self.max_timestamp.load(row),

@@ -1,39 +1,45 @@
 //! Queue groups: workers share a partition, and each record is one worker's for a while, until it is settled.
 //!
-//! Replicated is what outlives a leader: which records are settled, how often others failed, until when they are
-//! delayed, which ones have to become dead letters. Hand-outs are the memory of the leader. A hand-out is named by the
-//! record's offset and the entry by which the record became available ([`Record::since`]). A leader never hands a record
-//! out twice under one name, also not one that an earlier leader may have handed out, so that the latest holder alone can
-//! settle it, and its settlement counts whatever became of the leader that gave it the record.
+//! The partition replicates which records are settled, leased, delayed or dead, and how often they have failed. A delivery
+//! is identified by the record's offset and the entry that made it available ([`Record::since`]). No leader delivers a
+//! record twice under one identity, so only its latest holder can settle it, also after a leader change.
 //!
 //! Start with [`Command`], then [`Queue`], one group's state in one partition. [`Policy`] is what a group asks for.
 
 mod command;
+mod definition;
 mod group;
 mod outcome;
 mod policy;
 mod ranges;
 mod record;
+mod rows;
+mod runs;
 mod settings;
 mod staged;
+mod tracking;
 
 pub use command::{Command, End, Settlement};
-pub use group::{DEAD_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
+pub use definition::Definition;
+pub use group::{DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
 pub use outcome::{Outcome, Refusal, Settled};
 pub use policy::{
     Backoff, DELAY_MAX_MS, DELIVERIES_MAX, IN_FLIGHT_MAX, InvalidPolicy, LEASE_MAX_MS, LEASE_MIN_MS, Policy,
 };
 pub use record::{Cause, Death, Record};
-pub use settings::{Setting, Settings};
+pub use settings::{Setting, Settings, filter_hash, settings_digest};
 pub use staged::{Pending, Resolved, Stage, Staged, TRANSACTION_ABORTED};
+pub use tracking::{
+    CONNECTION_LOST, CONSUMER_CLOSED, Details, Fate, LEASE_EXPIRED, Lease, Tracking, is_crash,
+};
 
 pub(crate) use settings::settings_level_after;
 
-use crate::outcome::Broken;
-use crate::row::{self, Row, RowKind};
-use bytes::Bytes;
+use crate::row::{self, RowKind};
+use flotilla_types::Term;
 use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, ProducerId, TimestampMs};
 use group::{Head, Touched};
+use rows::offset_key;
 use std::collections::BTreeMap;
 
 /// Most queue groups of one partition.
@@ -48,6 +54,7 @@ pub struct Queues(BTreeMap<GroupId, Queue>);
 pub(crate) struct Step<'a> {
     /// The command's entry.
     pub at: LogIndex,
+    pub term: Term,
     /// Log time.
     pub now: TimestampMs,
     /// Of the first record kept.
@@ -75,6 +82,11 @@ impl Queues {
         self.0.is_empty()
     }
 
+    /// Whether a group relies on all its records, which rules out compaction.
+    pub fn prevent_compaction(&self) -> bool {
+        self.0.values().any(|queue| queue.settings.holds_retention())
+    }
+
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Outcome {
         let answer = match command {
             Command::Configure { .. }
@@ -94,6 +106,7 @@ impl Queues {
                 )
             }),
             Command::Configure { group, policy, .. } => self.configure(step, group, policy.as_ref()),
+            Command::Define { group, definition, start, .. } => self.define(step, group, definition, *start),
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
             Command::Pause { group, until, .. } => self.pause(step, group, *until),
             Command::CreatePaused { group, policy, until, .. } => {
@@ -102,17 +115,19 @@ impl Queues {
             Command::Create { group, settings, policy, paused_until, .. } => {
                 self.create(step, group, (policy, settings), *paused_until)
             }
-            Command::Update { group, changes, .. } => self.change_settings(step, group, changes),
+            Command::Update { group, changes, .. } => {
+                self.change_settings(step, group, |old| old.with(changes))
+            }
             Command::Skip { group, filter_hash, ranges, .. } => {
                 self.update(step, group, |queue, step, touched| {
-                    let is_current = queue.settings.filter_hash() == Some(*filter_hash);
+                    let is_current = settings::filter_hash(&queue.settings) == Some(*filter_hash);
                     queue.skip(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
             Command::Cancel { group, created, ranges, .. } => {
                 self.update(step, group, |queue, step, touched| {
                     let is_current = queue.head.created == *created;
-                    queue.skip(step, if is_current { ranges } else { &[] }, touched)
+                    queue.cancel(step, if is_current { ranges } else { &[] }, touched)
                 })
             }
             Command::CreateAt { group, settings, policy, paused_until, start, .. } => {
@@ -200,7 +215,7 @@ impl Queues {
             return Ok(Outcome::Configured { created: queue.head.created });
         }
         self.configure(step, group, Some(policy))?;
-        self.change_settings(step, group, &settings.entries())?;
+        self.change_settings(step, group, |_| settings.clone())?;
         self.pause(step, group, paused_until)
     }
 
@@ -220,14 +235,38 @@ impl Queues {
         Ok(outcome)
     }
 
+    fn define(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        definition: &Definition,
+        start: Offset,
+    ) -> Result<Outcome, Refusal> {
+        let Definition { policy, settings, paused_until } = definition;
+        let is_new = !self.0.contains_key(group);
+        if is_new && step.is_compacted && settings.holds_retention() {
+            return Err(Refusal::Compacted);
+        }
+        let configured = self.configure(step, group, Some(policy))?;
+        self.update(step, group, |queue, step, touched| {
+            // Only the filter distinguishes an excluded record from an acknowledged one.
+            if queue.tracking.is_none() || queue.settings.filter != settings.filter {
+                queue.restart_fates(step, touched);
+            }
+            if is_new { queue.seek(step, start, false, touched) } else { configured }
+        })?;
+        self.change_settings(step, group, |_| settings.clone())?;
+        self.pause(step, group, *paused_until)
+    }
+
     fn change_settings(
         &mut self,
         step: &mut Step<'_>,
         group: &GroupId,
-        changes: &[Setting],
+        change: impl FnOnce(Settings) -> Settings,
     ) -> Result<Outcome, Refusal> {
         let queue = self.0.get_mut(group).ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
-        let settings = queue.settings.clone().with(changes);
+        let settings = change(queue.settings.clone());
         if settings != queue.settings {
             let name = group.as_str().as_bytes();
             if settings.is_empty() {
@@ -314,6 +353,9 @@ impl Queues {
         for (group, queue) in &mut self.0 {
             for (offset, record) in &mut queue.returned {
                 record.ready_at = record.ready_at.saturating_sub(shift);
+                if let Some(due) = record.due() {
+                    record.details_mut().due = Some(due.saturating_sub(shift));
+                }
                 if let Some(death) = &mut record.dead {
                     death.at = death.at.min(now);
                 }
@@ -321,101 +363,4 @@ impl Queues {
             }
         }
     }
-
-    pub(crate) fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        let all = || self.0.iter().map(|(group, queue)| (group, group.as_str().as_bytes(), queue));
-        out.extend(all().map(|(_, name, queue)| row::row(RowKind::Queue, name, &queue.head)));
-        let own = all().filter(|(_, _, queue)| queue.policy != Policy::default());
-        out.extend(own.map(|(_, name, queue)| row::row(RowKind::QueuePolicy, name, &queue.policy)));
-        all().for_each(|(group, _, queue)| queue.settled_rows(group, out));
-        all().for_each(|(group, _, queue)| queue.record_rows(group, out));
-        let dropped = all().filter(|(_, _, queue)| queue.dropped > 0);
-        out.extend(dropped.map(|(_, name, queue)| row::row(RowKind::QueueDropped, name, &queue.dropped)));
-    }
-
-    /// Separate from `rows`, because the partition's time resets sort between the two.
-    pub(crate) fn pause_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        for (group, queue) in &self.0 {
-            if let Some(until) = queue.paused_until {
-                out.push(row::row(RowKind::QueuePause, group.as_str().as_bytes(), &until));
-            }
-        }
-    }
-
-    pub(crate) fn settings_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        for (group, queue) in self.0.iter().filter(|(_, queue)| !queue.settings.is_empty()) {
-            out.push(row::row(RowKind::QueueSettings, group.as_str().as_bytes(), &queue.settings));
-        }
-    }
-
-    pub(crate) fn pending_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        for (group, queue) in &self.0 {
-            for (offset, pending) in &queue.pending {
-                out.push(row::row(RowKind::QueuePending, &offset_key(group, *offset), pending));
-            }
-        }
-    }
-
-    pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
-        match row.kind {
-            RowKind::Queue => {
-                self.0.insert(group_id(&row, row.id)?, Queue::new(row.value()?));
-            }
-            RowKind::QueuePolicy => {
-                let group = group_id(&row, row.id)?;
-                self.loaded(&group)?.policy = row.value()?;
-            }
-            RowKind::QueueDropped => {
-                let group = group_id(&row, row.id)?;
-                self.loaded(&group)?.dropped = row.value()?;
-            }
-            RowKind::QueuePause => {
-                let group = group_id(&row, row.id)?;
-                self.loaded(&group)?.paused_until = Some(row.value()?);
-            }
-            RowKind::QueueSettings => {
-                let group = group_id(&row, row.id)?;
-                self.loaded(&group)?.settings = row.value()?;
-            }
-            RowKind::QueueSettled => {
-                let (group, from) = record_id(&row)?;
-                self.loaded(&group)?.settled.load(from, row.value()?);
-            }
-            RowKind::QueueRecord => {
-                let (group, offset) = record_id(&row)?;
-                self.loaded(&group)?.load_record(offset, row.value()?);
-            }
-            RowKind::QueuePending => {
-                let (group, offset) = record_id(&row)?;
-                self.loaded(&group)?.pending.insert(offset, row.value()?);
-            }
-            _ => return Err(row.misplaced()),
-        }
-        Ok(())
-    }
-
-    fn loaded(&mut self, group: &GroupId) -> Result<&mut Queue, Broken> {
-        let unknown = || Broken::new(format!("state row refers to unknown queue group {group}"));
-        self.0.get_mut(group).ok_or_else(unknown)
-    }
-
-    pub(crate) fn check_loaded(&self, end: Offset) -> Result<(), Broken> {
-        self.0.iter().try_for_each(|(group, queue)| queue.check_loaded(group, end))
-    }
-}
-
-/// Names have no zero byte, so that keys sort as groups and offsets do.
-fn offset_key(group: &GroupId, offset: Offset) -> Vec<u8> {
-    [group.as_str().as_bytes(), &[0], &offset.get().to_be_bytes()].concat()
-}
-
-fn group_id(row: &Row<'_>, name: &[u8]) -> Result<GroupId, Broken> {
-    let group = std::str::from_utf8(name).ok().and_then(|name| GroupId::new(name).ok());
-    group.ok_or_else(|| row.bad_key())
-}
-
-fn record_id(row: &Row<'_>) -> Result<(GroupId, Offset), Broken> {
-    let (rest, offset) = row.id.split_last_chunk::<8>().ok_or_else(|| row.bad_key())?;
-    let name = rest.strip_suffix(&[0]).ok_or_else(|| row.bad_key())?;
-    Ok((group_id(row, name)?, Offset(u64::from_be_bytes(*offset))))
 }

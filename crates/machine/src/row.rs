@@ -45,7 +45,8 @@
 //! | 52 Kafka rule | principal, 0, resource | operations that only Kafka has | by `ChangeKafkaRule` |
 //! | 53 schedule | name | topic id, partition, record, rule, creator | by `CreateSchedule`, until it or its topic is deleted |
 //! | 54 schedule progress | name | next time, last run, last error | with row 53, and by `SetScheduleProgress` |
-//! | 55 group configs | group | Kafka configs that are not part of a queue policy | by `SetGroupConfigs`, until the last one is removed |
+//! | 55 group configs | group | Kafka configs, as they were set | by `SetGroupConfigs`, until the last one is removed |
+//! | 56 queue definition | group | revision, policy, settings, pause, topics | by `SetQueueGroup`, until its last topic is detached or deleted |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -76,6 +77,9 @@
 //! | 116 chunk | end offset | id, range, times, size, record count, hash | by `Seal`, until it is replaced, trimmed or dropped |
 //! | 117 start of message ids | | first offset whose ids count, which is below the log start | by `TrimKeepingIds`, until another kind of trim |
 //! | 118 remote chunk | end offset | as row 116 | by `SealRemote`, until it is replaced or trimmed |
+//! | 119 queue tracking | group | entry and reach at its start, first offset with known fates | by the first `Define` |
+//! | 120 queue lease | group, 0, end offset | first offset, term, worker, times | before a delivery or an extension, until the delivery ends |
+//! | 121 queue fate | group, 0, end offset | first offset; cancelled, skipped, or dead with its last row 27 | when settled, until trimmed, reopened or evicted |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -128,6 +132,7 @@ pub enum RowKind {
     Schedule = 53,
     ScheduleProgress = 54,
     GroupConfigs = 55,
+    QueueDefinition = 56,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -158,10 +163,13 @@ pub enum RowKind {
     Chunk = 116,
     MessageIdsStart = 117,
     RemoteChunk = 118,
+    QueueTracking = 119,
+    QueueLease = 120,
+    QueueFate = 121,
 }
 
 impl RowKind {
-    const ALL: [Self; 72] = [
+    const ALL: [Self; 76] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -204,6 +212,7 @@ impl RowKind {
         Self::Schedule,
         Self::ScheduleProgress,
         Self::GroupConfigs,
+        Self::QueueDefinition,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,
@@ -234,6 +243,9 @@ impl RowKind {
         Self::Chunk,
         Self::MessageIdsStart,
         Self::RemoteChunk,
+        Self::QueueTracking,
+        Self::QueueLease,
+        Self::QueueFate,
     ];
 }
 

@@ -45,6 +45,7 @@ pub mod offset;
 pub mod plural;
 pub mod position;
 pub mod principal;
+pub mod queue_settings;
 pub mod quota;
 pub mod random;
 pub mod rate;

@@ -85,6 +85,7 @@ mutants! {
     ReleaseUnverified = "release_unverified": "records leave the log although their remote chunk was not read back",
     FindingsIgnored = "findings_ignored": "the damage that a verification of the archive finds is not stored",
     AckIdsRepeat = "ack_ids_repeat": "every subscription numbers its records from the same ID",
+    LeasesForgotten = "leases_forgotten": "a new leader ignores the leases that its predecessor granted",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

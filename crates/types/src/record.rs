@@ -10,7 +10,7 @@ mod locate;
 mod parts;
 mod validate;
 
-pub use find::{find_header, find_key, find_shared_header, find_value};
+pub use find::{find_header, find_key, find_message_id, find_shared_header, find_value};
 pub use key::RecordKey;
 pub use locate::{Located, locate, sparse_body};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};

@@ -75,8 +75,12 @@ fn released(partition: &Partition, settings: &ResolvedSettings, now: Option<Time
     if !has_local_retention(settings) {
         return Vec::new();
     }
-    let unsettled =
-        partition.queues().iter().map(|(_, queue)| queue.start()).min().unwrap_or(Offset(u64::MAX));
+    let unsettled = partition
+        .queues()
+        .iter()
+        .filter_map(|(_, queue)| queue.retained_from())
+        .min()
+        .unwrap_or(Offset(u64::MAX));
     let horizon =
         now.zip(settings.local_retention).map(|(now, keep)| now.saturating_sub(keep.as_millis() as i64));
     let is_due = |chunk: &&Chunk| {

@@ -107,7 +107,7 @@ impl Guard<'_> {
             return Err(Error::Interrupted("the leader or the topic has changed"));
         }
         // The `Seal` would be refused after all the work.
-        if self.led.read(|partition| !partition.queues().is_empty()) {
+        if self.led.read(|partition| partition.queues().prevent_compaction()) {
             return Err(SealRefusal::QueueGroups.into());
         }
         // A pass continues on a nearly full disk, because it frees space.

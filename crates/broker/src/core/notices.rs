@@ -42,6 +42,8 @@ pub(crate) struct Notices {
     pub full_coordinators: Mutex<BTreeSet<ShardId>>,
     /// The groups that throttle a partition led by this node, and make no progress.
     pub stalled_groups: Mutex<Vec<(ShardId, GroupId)>>,
+    /// The queue groups that keep expired records only because of jobs that are not due yet.
+    pub delayed_groups: Mutex<BTreeSet<(ShardId, GroupId)>>,
     /// The nodes that this node cannot reach, although others can.
     pub cut_links: Mutex<BTreeSet<NodeId>>,
     /// The replicas that have not been in sync since the start. `None` until that is known.

@@ -160,7 +160,10 @@ impl Core {
 
     fn plan_trim(&self, shard: &Shard, log_start: Offset, now: TimestampMs) -> PlannedTrim {
         let unsettled = of_queues(shard, |queue| {
-            (queue.start() < log_start).then(|| (queue.open(log_start), queue.dropped()))
+            queue
+                .retained_from()
+                .is_some_and(|from| from < log_start)
+                .then(|| (queue.open(log_start), queue.dropped()))
         });
         let has_ids =
             shard.read(|state| state.partition().is_some_and(|state| !state.message_ids().is_empty()));
@@ -199,7 +202,17 @@ impl Core {
     /// The groups that keep records of a partition led here beyond its retention time, each with their number.
     pub(crate) fn past_retention(&self, shard: &Shard) -> Vec<(GroupId, u64)> {
         let Some(expired) = self.expired.lock().get(&shard.id()).copied() else { return Vec::new() };
-        of_queues(shard, |queue| (queue.start() < expired).then(|| expired.get() - queue.start().get()))
+        of_queues(shard, |queue| {
+            queue.retained_from().filter(|from| *from < expired).map(|from| expired.get() - from.get())
+        })
+    }
+
+    /// Like `past_retention`, without the groups that only wait for delayed jobs.
+    pub(crate) fn late_past_retention(&self, shard: &Shard) -> Vec<(GroupId, u64)> {
+        let mut groups = self.past_retention(shard);
+        groups
+            .retain(|(group, _)| !self.notices.delayed_groups.lock().contains(&(shard.id(), group.clone())));
+        groups
     }
 }
 

@@ -4,7 +4,9 @@
 //! repeated there.
 
 use super::chunks::ATTEMPTS_MAX;
+use super::decoded::DecodedBatch;
 use super::read::Page;
+use super::records::Decoded;
 use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Isolation, Reader};
 use crate::memory::IfFull;
@@ -12,6 +14,7 @@ use flotilla_machine::partitions::Fate;
 use flotilla_raft::Shard;
 use flotilla_types::{BatchFormat, IndexRow, LogIndex, Offset, TimestampMs};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Reads that may find nothing to give before the reader is told how far it got.
 pub(super) const ROUNDS_MAX: usize = 64;
@@ -19,6 +22,40 @@ pub(super) const ROUNDS_MAX: usize = 64;
 const LOOK_BYTES: usize = 1 << 20;
 
 impl Reader {
+    /// Decodes records from the last stable offset on, without those of aborted transactions. Also returns the base offsets
+    /// of the batches whose transaction is open. The batches bypass the cache, which holds only committed ones.
+    #[crate::boxed]
+    pub(crate) async fn read_unstable(
+        &self,
+        shard: &Shard,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<(Decoded, Vec<Offset>), Error> {
+        let request = ReadRequest::new(shard.id(), from..shard.progress().high_watermark, max_bytes);
+        let mut page = self.read_isolated(shard, request, Isolation::ReadUncommitted).await?;
+        let (mut batches, mut open, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for batch in std::mem::take(&mut page.batches) {
+            match shard.read(|state| Some(state.partition()?.fate(&row(&batch)))) {
+                Some(Fate::Kept) => {}
+                Some(Fate::Open) => open.push(batch.base_offset),
+                Some(Fate::Sealed) => return Err(Error::Unconfirmed),
+                _ => continue,
+            }
+            let memory = match self
+                .reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait.after(!batches.is_empty()))
+                .await
+            {
+                Ok(memory) if bytes < max_bytes => memory,
+                Err(error) if batches.is_empty() => return Err(error),
+                _ => return Ok(((batches, batch.base_offset), open)),
+            };
+            let decoded = self.run_sized(memory.bytes(), move || DecodedBatch::new(&batch, memory)).await?;
+            bytes += decoded.size_from(from);
+            batches.push(Arc::new(decoded));
+        }
+        Ok(((batches, page.end.max(from)), open))
+    }
+
     /// Reads about `room` bytes of committed batches in `format`, and at least one.
     pub(crate) async fn read_committed(
         &self,

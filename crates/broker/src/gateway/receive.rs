@@ -7,7 +7,7 @@ use super::{Gateway, Partition, failed, unavailable};
 use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
-use crate::queue::policy::{PolicyDto, to_dtos};
+use crate::queue::policy::PolicyDto;
 use crate::queue::{self, Delivery, Event, Open, Receiver, Room, StreamOptions};
 use bytes::Bytes;
 use flotilla_filter::Filter;
@@ -221,7 +221,7 @@ impl Gateway {
             Event::Idle(is_idle) => EventDto::Idle(is_idle),
             Event::Group { created, policy, settings } => {
                 let mut policy = PolicyDto::from(&policy);
-                policy.settings = to_dtos(&settings.entries());
+                policy.settings = settings.entries();
                 EventDto::Group { created, policy }
             }
         }))

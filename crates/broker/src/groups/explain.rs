@@ -60,6 +60,10 @@ pub mod cause {
     pub const RESTORING: &str = "RESTORING";
     /// Every tenant that has available records has reached its limit of leased records.
     pub const TENANT_LIMIT: &str = "TENANT_LIMIT";
+    /// Workers have paused tenants whose jobs keep failing.
+    pub const TENANT_FAILING: &str = "TENANT_FAILING";
+    /// A job that has crashed workers is delivered alone.
+    pub const ISOLATED: &str = "ISOLATED";
     /// A limit keeps records from overtaking those of another priority, tenant or key.
     pub const LOG_ORDER: &str = "LOG_ORDER";
     /// A schedule cannot produce its record to one of a queue group's topics.

@@ -1,6 +1,6 @@
 //! Keeps the names of consumer groups and queue groups distinct.
 //!
-//! Only partitions store queue groups, so a coordinator queries their leaders before it creates a consumer group.
+//! Until the controller has a record of every queue group, a coordinator queries the leaders of all partitions.
 
 use super::lead::look;
 use super::{Error, GroupCoordinator};
@@ -21,6 +21,15 @@ declare_request! {
 }
 
 impl GroupCoordinator {
+    /// Whether a queue group has this name. Without a controller, the result may be outdated.
+    pub(crate) async fn has_queue(&self, group: &GroupId) -> Result<bool, String> {
+        if !self.has_queue_records() {
+            return Ok(self.find_queue(group).await?.is_some());
+        }
+        self.refresh_queue_records().await;
+        Ok(!self.queue_record(group).topics.is_empty())
+    }
+
     /// Refuses to make a consumer group under the name of a queue group.
     pub(super) async fn check_name(
         &self,
@@ -32,9 +41,9 @@ impl GroupCoordinator {
         if is_there {
             return Ok(());
         }
-        match self.find_queue(group).await {
-            Ok(None) => Ok(()),
-            Ok(Some(_)) => Err(Error::OtherType(group.clone(), instead)),
+        match self.has_queue(group).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(Error::OtherType(group.clone(), instead)),
             Err(why) => Err(Error::Loading { group: group.clone(), why }),
         }
     }

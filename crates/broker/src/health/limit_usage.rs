@@ -172,6 +172,7 @@ fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
         (PASSWORDS, access.passwords().len(), controller::PASSWORDS_MAX),
         (QUOTAS, access.quotas().len(), controller::QUOTAS_MAX),
         (SCHEDULES, state.schedules().len(), controller::SCHEDULES_MAX),
+        (QUEUE_GROUPS, state.queue_groups().all().len(), controller::QUEUE_GROUPS_MAX),
         (GROUP_CONFIGS, state.group_configs().len(), controller::CONFIGURED_GROUPS_MAX),
         (NODE_IDS, state.nodes().len(), controller::NODES_MAX),
         (SCHEMA_BYTES, state.schemas().bytes(), controller::schemas::REGISTRY_MAX_BYTES),

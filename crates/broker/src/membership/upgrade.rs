@@ -13,6 +13,7 @@ use super::leaders::TransferLeadership;
 use crate::context::Context;
 use crate::core::INITIAL;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
+use crate::core::queue_groups::QUEUE_MIGRATION;
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
@@ -202,6 +203,13 @@ impl MembershipManager {
 
     async fn raise(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {
         if level > features.level {
+            if features.level < FeatureLevel::V0_3
+                && level >= FeatureLevel::V0_3
+                && self.core.read_controller(|state| !state.topics().is_empty())?
+            {
+                self.set(QUEUE_MIGRATION, Some(String::new())).await?;
+            }
+
             self.core
                 .command(Command::SetFeature { name: CLUSTER_FEATURE.to_owned(), level: level.get() })
                 .await?;

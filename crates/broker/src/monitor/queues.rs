@@ -63,12 +63,14 @@ impl Monitor {
     /// Queries only the partitions of the group's topics. Returns `None` if no responding node has the group, or if a node
     /// needs an upgrade to report its topics.
     pub async fn queue_group(&self, context: &Context, group: &GroupId) -> Option<QueueGroup> {
-        let (report, missing) = self.load_queues(Some(group)).await;
-        if report.sources.is_empty() || missing.values().any(|failure| *failure == NodeFailure::NeedsUpgrade)
-        {
-            return None;
+        let mut topics = self.queues.topics_of(&self.queue_record(group));
+        if !self.has_queue_records() {
+            let (report, missing) = self.load_queues(Some(group)).await;
+            if missing.values().any(|failure| *failure == NodeFailure::NeedsUpgrade) {
+                return None;
+            }
+            topics.extend(report.sources.into_iter().map(|(_, topic, _)| topic));
         }
-        let topics: BTreeSet<TopicName> = report.sources.into_iter().map(|(_, topic, _)| topic).collect();
         let (partitions, _) =
             self.queues.stats_within(group, Some(&topics), Some(NODE_TIMEOUT)).await.ok()?;
         self.queues.describe_partitions(context, group, partitions).await.ok()?
@@ -104,10 +106,11 @@ impl Monitor {
         let routes = self.routes();
         let (report, missing) = self.load_queues(None).await;
         for (group, source, stored_in) in &report.sources {
-            if source == name {
+            let definition = self.queue_record(group).definition;
+            if source == name && definition.settings.holds_retention() {
                 return Ok(Some(format!("queue group {group} reads it; delete the group first")));
             }
-            if stored_in == name {
+            if stored_in == name && definition.stores_dead_letters() {
                 return Ok(Some(format!(
                     "it is the dead-letter topic of queue group {group}; use another topic"
                 )));

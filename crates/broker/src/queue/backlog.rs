@@ -8,6 +8,7 @@ use super::partition::read_queue;
 use super::request::Side;
 use super::survey::Survey;
 use crate::fetch::Isolation;
+use flotilla_machine::queue::filter_hash;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
 use parking_lot::Mutex;
@@ -36,8 +37,7 @@ impl QueueManager {
             return None;
         }
         let term = shard.leadership().term;
-        let epoch =
-            read_queue(shard, group, |queue| (term, queue.created(), queue.settings().filter_hash()))?;
+        let epoch = read_queue(shard, group, |queue| (term, queue.created(), filter_hash(queue.settings())))?;
         let survey = Arc::clone(self.local.surveys.lock().entry((shard.id(), group.clone())).or_default());
         let mut current = survey.lock();
         if current.epoch != epoch {

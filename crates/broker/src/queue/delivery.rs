@@ -1,20 +1,20 @@
-//! Delivers records to a worker. The leader scans ahead in the log, leases the ready records, and replicates an upper
-//! bound of the delivered offsets before it sends a record for the first time.
+//! Prepares a delivery: scans ahead in the log, reserves the ready records in the lease table, and loads them. `offer`
+//! then commits the leases.
 
 use super::QueueManager;
 use super::batch::{DecodedBatch, LogRecord};
 use super::error::Error;
-use super::partition::{QueuePartition, Version, read_queue};
+use super::offer::{Offer, Sampled};
+use super::partition::{QueuePartition, Version};
 use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use crate::fetch;
 use crate::memory::{IfFull, TOTAL_WAIT_MAX};
 use flotilla_machine::queue::{Cause, DEAD_MAX, End, Queue, Settlement};
-use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext, correlation_of};
-use flotilla_types::{GroupId, LogIndex, Offset, ShardId, TimestampMs};
+use flotilla_types::trace::correlation_of;
+use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,46 +42,19 @@ pub(super) struct AcquireRequest {
     pub stream: Option<u64>,
     /// The lease duration. Defaults to that of the group's policy.
     pub lease: Option<Duration>,
+    /// See [`Acquire::min_priority`].
+    pub min_priority: u8,
     pub options: StreamOptions,
 }
 
-/// A delivery of a sampled record, with the data for its span.
-struct Sampled {
-    parent: TraceContext,
-    correlation_id: Option<String>,
-    offset: Offset,
-    attempt: u32,
-    /// Of the record's batch.
-    base_offset: Offset,
-    append_time: TimestampMs,
-}
-
-/// Leased records that have not been sent yet. Dropping the guard returns the remaining ones to the table.
-struct Unsent<'a> {
-    queue: &'a QueuePartition,
-    offsets: Vec<Offset>,
-}
-
-impl Drop for Unsent<'_> {
-    fn drop(&mut self) {
-        if !self.offsets.is_empty() {
-            let now = self.queue.now();
-            let mut table = self.queue.table.lock();
-            self.offsets.iter().for_each(|offset| table.put_back(*offset, now));
-            drop(table);
-            self.queue.notify();
-        }
-    }
-}
-
 impl QueueManager {
-    /// Delivers the records that are ready now. Cancel safe: if the future is dropped, no record stays leased.
-    pub(super) async fn deliver(
+    /// Reserves the records that are ready now. Cancel safe: if the future is dropped, no record stays leased.
+    pub(super) async fn offer(
         &self,
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
-    ) -> Result<Vec<Delivery>, Error> {
-        self.with_delivery_lock(queue, self.deliver_locked(queue, request).boxed()).await
+    ) -> Result<Offer, Error> {
+        self.with_delivery_lock(queue, self.offer_locked(queue, request).boxed()).await
     }
 
     /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
@@ -102,18 +75,18 @@ impl QueueManager {
         self.memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
     }
 
-    async fn deliver_locked(
+    async fn offer_locked(
         &self,
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
-    ) -> Result<Vec<Delivery>, Error> {
+    ) -> Result<Offer, Error> {
         let is_replaced = |number| !queue.table.lock().is_latest(request.holder, number);
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
         let side = request.options.side;
         if !queue.admit_poll(side) || self.is_restoring(queue) {
-            return Ok(Vec::new());
+            return Ok(Offer::new(queue, &[], (0, 0)));
         }
         queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
@@ -125,27 +98,22 @@ impl QueueManager {
         if !picked.records.is_empty() {
             queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
         }
-        let offsets = picked.records.iter().map(|record| record.offset).collect();
-        let mut unsent = Unsent { queue, offsets };
+        let mut offer = Offer::new(queue, &picked.records, (now, expires));
         queue.dead_letter_expired(picked.expired).await?;
-        if let Some(last) = unsent.offsets.iter().max() {
-            queue.reach(*last).await?;
+        if let Some(last) = picked.records.iter().map(|record| record.offset).max() {
+            queue.reach(last).await?;
         }
         let (deliveries, sampled) = self.deliveries(queue, (&picked.records, expires), request).await?;
-        if deliveries.is_empty() {
+        // The commit of the leases confirms the leadership.
+        if deliveries.is_empty() || queue.is_tracked() {
             self.check_led(queue)?;
         } else {
             self.confirm_led(queue).await?;
         }
-        let sent: BTreeSet<Offset> = deliveries.iter().map(|delivery| delivery.offset).collect();
-        unsent.offsets.retain(|offset| !sent.contains(offset));
-        drop(unsent);
         queue.permits(side).spend(deliveries.len());
+        offer.fill(deliveries, sampled);
         queue.note_empty(version);
-        self.metrics.queue_deliveries.inc_by(deliveries.len() as u64);
-        self.traffic.record_delivery(deliveries.iter().map(|delivery| delivery.record.len()).sum());
-        self.trace_deliveries(queue, &sampled);
-        Ok(deliveries)
+        Ok(offer)
     }
 
     /// Whether a worker would get a record now.
@@ -160,29 +128,6 @@ impl QueueManager {
             Ok(queue.table.lock().has_ready(side, now))
         };
         self.with_delivery_lock(queue, check.boxed()).await
-    }
-
-    /// Orders partitions that this node leads by the priority of their next record, if the group has priorities.
-    pub(super) async fn by_priority(&self, group: &GroupId, shards: &[ShardId], side: Side) -> Vec<ShardId> {
-        let has_priorities = |id: &ShardId| {
-            read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some())
-        };
-        if shards.len() < 2 || shards.iter().find_map(has_priorities) != Some(true) {
-            return shards.to_vec();
-        }
-        let mut ranked = Vec::with_capacity(shards.len());
-        for shard in shards {
-            let mut priority = None;
-            // The delivery reports the error of a partition.
-            if let Ok(queue) = self.queue_partition(*shard, group, true).await
-                && self.has_records(&queue, side).await == Ok(true)
-            {
-                priority = queue.table.lock().top_priority(side);
-            }
-            ranked.push((*shard, priority));
-        }
-        ranked.sort_by_key(|(_, priority)| std::cmp::Reverse(*priority));
-        ranked.into_iter().map(|(shard, _)| shard).collect()
     }
 
     /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
@@ -207,9 +152,9 @@ impl QueueManager {
         let by_policy = Duration::from_millis(queue.table.lock().policy().lease_ms);
         let lease = request.lease.unwrap_or(by_policy);
         let lease_until = self.clock.monotonic().plus(lease);
-        let AcquireRequest { holder, records, is_idle, stream, options, .. } = *request;
+        let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
         let expires = self.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
-        (Acquire { holder, records, is_idle, is_stream: stream.is_some(), lease_until, options }, expires)
+        (Acquire { holder, records, is_idle, min_priority, lease_until, options }, expires)
     }
 
     /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.
@@ -224,7 +169,7 @@ impl QueueManager {
         let (mut bytes, started) = (0, self.clock.monotonic());
         let max_bytes = request.bytes.min(self.memory.response_limit());
         let mut last: Option<Arc<DecodedBatch>> = None;
-        for Assignment { offset, since, failures, returns, confirm_start, trace, .. } in
+        for Assignment { offset, since, failures, returns, confirm_start, trace, priority, tenant } in
             records.iter().copied()
         {
             let is_first = request.allow_oversized && deliveries.is_empty();
@@ -242,9 +187,11 @@ impl QueueManager {
             let Some((batch, size)) =
                 last.as_deref().and_then(|batch| Some((batch, batch.record(offset)?.len())))
             else {
-                // Retention has deleted the record, and the replicated state already reflects that.
-                let now = queue.now();
-                queue.table.lock().settled(offset, now);
+                // Retention or compaction has removed the record. The scan settles a gap.
+                let (now, mut table) = (queue.now(), queue.table.lock());
+                table.settled(offset, now);
+                table.rescan(offset);
+                queue.notify();
                 continue;
             };
             bytes += size;
@@ -275,38 +222,11 @@ impl QueueManager {
                 record,
                 schema_id,
                 confirm_start,
+                priority,
+                tenant,
             });
         }
         Ok((deliveries, sampled))
-    }
-
-    /// Records a span for each delivery of a sampled record, from the commit of its batch until now. Redeliveries and
-    /// delayed records also start at the commit.
-    ///
-    /// The commit time is not stored. If this node does not remember it, the span has no duration: the producer's
-    /// timestamp and the append time both precede the commit and may come from another machine's clock, so either
-    /// could start the span before its parent. `queue_ms` is then estimated from the append time.
-    fn trace_deliveries(&self, queue: &QueuePartition, sampled: &[Sampled]) {
-        for record in sampled {
-            let Some(started) = self.tracer.begin(Some(record.parent), 0.0) else { continue };
-            let now = self.clock.monotonic();
-            let committed = self.reader.deliveries.committed(queue.shard.id(), record.base_offset);
-            let waited = match committed {
-                Some(committed) => now.since(committed).as_millis() as u64,
-                None => self.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
-            };
-            let since = committed.unwrap_or(now);
-            let name = format!("deliver {}", queue.place.topic);
-            let span = self
-                .span(name, SpanKind::Internal, started.place, (since, now))
-                .with("messaging.operation.name", "deliver");
-            let span = queue
-                .annotate(span, record.offset)
-                .with_some(CONVERSATION_ID, record.correlation_id.clone())
-                .with("messaging.flotilla.attempt", record.attempt)
-                .with("messaging.flotilla.queue_ms", waited);
-            self.tracer.record(span);
-        }
     }
 }
 

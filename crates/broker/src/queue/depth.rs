@@ -36,7 +36,7 @@ pub struct Depth {
     pub blocked: u64,
     /// Expired or failed, and not yet stored as dead letters.
     pub archiving: u64,
-    /// The time since the oldest one was appended; `None` if there is none.
+    /// The longest time for which one of them has been due; `None` if there is none, or if it is unknown.
     pub oldest_age: Option<Duration>,
     /// Part of an open transaction, or after its first record.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -102,7 +102,7 @@ impl QueueManager {
         let start = read_queue(shard, group, Queue::start)?;
         let aborted = self.find_aborted(shard, (stable.max(start), end), INDEX_READS_MAX).await;
         let (depth, oldest) = self.count_unsettled(shard, group, (stable, end), aborted)?;
-        Some(Depth { oldest_age: self.age_of(shard, oldest, end).await, ..depth })
+        Some(Depth { oldest_age: self.oldest_age(shard, group, (oldest, end)).await, ..depth })
     }
 
     /// The depth that a new group would have. The records are not read, so they all count as unscanned.
@@ -132,7 +132,11 @@ impl QueueManager {
         let log_time = shard.read(|state| state.log_time()).map_or(now, |time| time.max(now));
         let mut table = self.table_view(shard, group);
         // A new leader may not have a lease table yet.
-        read_queue(shard, group, |queue| table.leased.extend(queue.pending_offsets()))?;
+        read_queue(shard, group, |queue| {
+            table
+                .leased
+                .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)))
+        })?;
         let inputs = Inputs { undecided, aborted, table, now, log_time };
         let has_backlog = read_queue(shard, group, |queue| queue.start() < undecided.0)?;
         let survey = has_backlog.then(|| self.survey_of(shard, group)).flatten().unwrap_or_default();
@@ -155,7 +159,7 @@ impl QueueManager {
     }
 
     /// The time since a record was appended; `None` if there is no such record.
-    async fn age_of(&self, shard: &Shard, offset: Offset, end: Offset) -> Option<Duration> {
+    pub(super) async fn age_of(&self, shard: &Shard, offset: Offset, end: Offset) -> Option<Duration> {
         let offset = offset.max(shard.progress().log_start);
         if offset >= end {
             return None;

@@ -106,7 +106,9 @@ impl QueueGroup {
                 );
                 (cause::TENANT_LIMIT, detail)
             }
-            Obstacle::Ranges => (
+            Obstacle::FailingTenants { tenants } => (cause::TENANT_FAILING, format!("{available} available, but workers have paused {tenants} of the tenants after consecutive failures")),
+Obstacle::Isolation => (cause::ISOLATED, "a job whose workers crashed or lost its lease is delivered alone, to a worker without other jobs".to_owned()),
+Obstacle::Ranges => (
                 cause::LOG_ORDER,
                 format!(
                     "too many records have overtaken the unsettled offset {}, so delivery follows the log until the gaps close",

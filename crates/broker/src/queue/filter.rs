@@ -16,6 +16,7 @@ use super::timeline::{RUNS_MAX, Run};
 use crate::core::of_queues;
 use crate::fetch;
 use flotilla_filter::Filter;
+use flotilla_machine::queue::filter_hash;
 use flotilla_machine::queue::{Command, Outcome, Settings};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset};
@@ -50,7 +51,7 @@ impl QueueManager {
         from: Offset,
         batches: &[Arc<DecodedBatch>],
     ) -> Result<Excluded, Error> {
-        let filter_hash = settings.filter_hash();
+        let filter_hash = filter_hash(&settings);
         let Some(text) = settings.filter.filter(|_| !batches.is_empty()) else {
             return Ok(Excluded { filter_hash, runs: Vec::new() });
         };

@@ -1,25 +1,17 @@
-//! Queue groups as a whole: their policy, which every partition has, and their end.
+//! The requests that describe, change and delete a queue group.
 
 use super::QueueManager;
-use super::classes::check_classes;
 use super::error::Error;
-use super::names::{check_group, topic_of};
-use super::partition::QueuePartition;
-use super::policy::{PolicyDto, to_dtos};
-use super::routing::PartitionLeader;
+use super::names::check_group;
+use super::registry::{Edit, Edited};
 use super::stats::PartitionStats;
 use super::warnings::{Facts, Warning, of_divergence, warnings};
 use crate::context::Context;
-use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
 use crate::groups::DeleteOffsets;
-use flotilla_machine::queue::{Command, Policy, Refusal, Setting, Settings};
-use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
-use futures::future::join_all;
+use flotilla_filter::Filter;
+use flotilla_machine::queue::{Definition, Policy, Refusal, Setting, Settings};
+use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-
-/// Partitions that are told at once.
-const TOLD_AT_ONCE: usize = 64;
 
 /// A queue group as people see it.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,12 +31,8 @@ pub struct QueueGroup {
 impl QueueGroup {
     /// The end of the group's pause, if it is paused in any partition.
     pub fn paused_until(&self) -> Option<TimestampMs> {
-        paused_until(&self.partitions)
+        self.partitions.iter().filter_map(|partition| partition.summary.as_ref().ok()?.paused_until).max()
     }
-}
-
-fn paused_until(partitions: &[PartitionStats]) -> Option<TimestampMs> {
-    partitions.iter().filter_map(|partition| partition.summary.as_ref().ok()?.paused_until).max()
 }
 
 fn check_unused(group: &GroupId, partitions: &[PartitionStats]) -> Result<(), Error> {
@@ -72,26 +60,6 @@ pub struct UpdateQueue {
     pub changes: Vec<Setting>,
 }
 
-declare_request! {
-    struct Configure { group: GroupId, shard: ShardId, policy: PolicyDto }
-    wire: Wire::queue("Configure", "Done"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> () {
-        queues.configure_here(request.shard, request.group, request.policy).await
-    }
-}
-
-declare_request! {
-    struct DeleteQueue { group: GroupId, shard: ShardId }
-    wire: Wire::queue("Delete", "Done"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> () {
-        queues.delete_queue_here(request.shard, request.group).await
-    }
-}
-
 impl QueueManager {
     pub async fn get_queue_group(
         &self,
@@ -103,20 +71,23 @@ impl QueueManager {
         self.describe_partitions(context, group, partitions).await
     }
 
-    /// Adds the policy and the warnings to a group's statistics. Returns `None` if no partition has the group.
+    /// Adds the policy and the warnings to a group's statistics. Returns `None` if the group does not exist.
     pub(crate) async fn describe_partitions(
         &self,
         context: &Context,
         group: &GroupId,
         partitions: Vec<PartitionStats>,
     ) -> Result<Option<QueueGroup>, Error> {
-        let known =
-            partitions.iter().find_map(|p| p.summary.as_ref().ok().filter(|summary| summary.is_there));
-        let Some(shard) = known.map(|summary| summary.shard) else { return Ok(None) };
-        let (policy, settings) = self.definition_of(group, shard).await?.unwrap_or_default();
+        let record = self.queue_record(group);
+        let definition = if record.topics.is_empty() {
+            self.definition_among(group, &partitions).await?
+        } else {
+            Some(record.definition)
+        };
+        let Some(Definition { policy, settings, .. }) = definition else { return Ok(None) };
         let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
         let routes = self.routes();
-        let mut warnings = warnings(|name| Facts::of(&routes, name), group, &policy, topics);
+        let mut warnings = warnings(|name| Facts::of(&routes, name), group, &policy, &settings, topics);
         warnings.extend(of_divergence(group, &partitions));
         warnings.retain(|of| self.may(context, Operation::Describe, &Resource::topic(of.topic.as_str())));
         Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))
@@ -127,51 +98,68 @@ impl QueueManager {
         context: &Context,
         update: UpdateQueue,
     ) -> Result<QueueGroup, Error> {
-        check_group(&update.group)?;
-        update.policy.check().map_err(Refusal::from)?;
-        self.check_settings(&update.changes)?;
-        // An unavailable partition of another topic must not prevent the creation of a group.
-        let (known, _) = self.collect_stats(&update.group, None).await?;
-        if known.is_empty() {
-            self.check_name(&update.group).await?;
-        }
-        let mut policy = PolicyDto::from(&update.policy);
-        policy.paused_until = paused_until(&known);
-        let settings = self.settings_among(&update.group, &known).await?.with(&update.changes);
-        check_classes(&update.policy, &settings)?;
-        policy.settings = to_dtos(&settings.entries());
-        let topics = known.into_iter().map(|partition| partition.topic).chain(update.topics);
-        let topics: BTreeSet<TopicName> = topics.collect();
-        if update.policy.dead_letter_topic.is_some() {
-            // Copies of their records go where the caller says.
-            let read = topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str())));
-            self.permit(context, read)?;
-        }
-        for topic in &topics {
-            self.check_uncompacted(topic)?;
-            self.check_uncompacted(&topic_of(&update.policy, topic, &update.group))?;
-        }
-        let shards = self.shards_of(topics.into_iter())?;
-        if shards.is_empty() {
-            let expected = "the topics in which to create the group";
-            return Err(Error::invalid("group.topics", "", expected));
-        }
-        let call = |shard| Configure { group: update.group.clone(), shard, policy: policy.clone() };
-        self.call_all(&shards, call).await?;
-        self.send_settings(&update.group, &shards, &update.changes).await?;
-        tracing::info!(group = %update.group, client = %context.client, "queue group policy set");
-        let found = self.get_queue_group(context, &update.group).await?;
-        found.ok_or_else(|| Refusal::UnknownGroup(update.group.clone()).into())
+        let UpdateQueue { group, topics, policy, changes } = update;
+        let edit = Edit {
+            initial: Some(Definition::default()),
+            topics,
+            policy: Some(policy),
+            changes,
+            ..Edit::default()
+        };
+        let found = self.change_group(context, &group, &edit).await?;
+        found.ok_or_else(|| Refusal::UnknownGroup(group).into())
     }
 
-    /// The group's settings, from the first of these partitions that has the group.
-    async fn settings_among(&self, group: &GroupId, known: &[PartitionStats]) -> Result<Settings, Error> {
-        let first =
-            known.iter().filter_map(|stats| stats.summary.as_ref().ok()).find(|summary| summary.is_there);
-        match first.filter(|summary| summary.settings_digest.is_some()) {
-            Some(summary) => Ok(self.definition_of(group, summary.shard).await?.unwrap_or_default().1),
-            None => Ok(Settings::default()),
+    /// Returns `None` if there is no such queue group.
+    pub async fn set_queue_filter(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        filter: Option<Filter>,
+    ) -> Result<Option<QueueGroup>, Error> {
+        let changes = vec![Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))];
+        self.change_group(context, group, &Edit { changes, ..Edit::default() }).await
+    }
+
+    pub async fn change_queue_settings(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        changes: Vec<Setting>,
+    ) -> Result<QueueGroup, Error> {
+        if let Some(updated) = self.change_group(context, group, &Edit { changes, ..Edit::default() }).await?
+        {
+            return Ok(updated);
         }
+        self.check_name(group).await?;
+        Err(Refusal::UnknownGroup(group.clone()).into())
+    }
+
+    /// Stops deliveries until a time, or resumes them. Settlements, lease expiry and dead-lettering continue. Returns `None`
+    /// if there is no such queue group.
+    pub async fn pause_queue_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        until: Option<TimestampMs>,
+    ) -> Result<Option<QueueGroup>, Error> {
+        self.change_group(context, group, &Edit { sets_pause: true, paused_until: until, ..Edit::default() })
+            .await
+    }
+
+    /// Returns once all partitions have the change. If one fails, it applies the change when it has a leader again.
+    pub(super) async fn change_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        edit: &Edit,
+    ) -> Result<Option<QueueGroup>, Error> {
+        let Some(Edited { record, .. }) = self.edit_group(context, group, edit).await? else {
+            return Ok(None);
+        };
+        self.sync_topics(group, record.topics.into_keys().collect()).await?;
+        tracing::info!(%group, changes = ?edit.changes, paused_until = edit.paused_until, client = %context.client, "group updated");
+        self.get_queue_group(context, group).await
     }
 
     pub async fn delete_queue_group(
@@ -185,11 +173,10 @@ impl QueueManager {
         if !force {
             check_unused(group, &stats)?;
         }
-        if stats.is_empty() {
+        if stats.is_empty() && self.queue_record(group).detaching.is_empty() {
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
-        let shards = self.shards_of(stats.into_iter().map(|partition| partition.topic))?;
-        self.call_all(&shards, |shard| DeleteQueue { group: group.clone(), shard }).await?;
+        self.detach(group, stats.into_iter().map(|partition| partition.topic).collect()).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");
         Ok(())
     }
@@ -203,83 +190,10 @@ impl QueueManager {
         let is_affected =
             |stats: &&PartitionStats| !stats.summary.as_ref().is_ok_and(|summary| !summary.is_there);
         let count = stats.iter().filter(is_affected).count();
-        if count > 0 {
-            let shards = self.shards_of([topic.clone()].into_iter())?;
-            self.call_all(&shards, |shard| DeleteQueue { group: group.clone(), shard }).await?;
+        if count > 0 || self.topics_of(&self.queue_record(group)).contains(topic) {
+            self.detach(group, BTreeSet::from([topic.clone()])).await?;
             tracing::info!(%group, %topic, client = %context.client, "queue group detached from a topic");
         }
         Ok(count as u32)
-    }
-
-    /// The partitions of these topics.
-    pub(super) fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
-        let mut shards = Vec::new();
-        for topic in topics.collect::<BTreeSet<_>>() {
-            let route = self.topic_route(&topic)?;
-            shards.extend(route.partitions.iter().map(|placed| placed.shard));
-        }
-        Ok(shards)
-    }
-
-    /// Each of these calls can be repeated: what a failure leaves undone, the next try does.
-    pub(super) async fn call_all<R>(
-        &self,
-        shards: &[ShardId],
-        request: impl Fn(ShardId) -> R,
-    ) -> Result<(), Error>
-    where
-        R: LeaderRequest<Component = Self, Response = ()>,
-    {
-        let requests: Vec<R> = shards.iter().copied().map(request).collect();
-        self.call_each(requests).await.into_iter().collect()
-    }
-
-    /// Sends all requests, even if some fail. Returns one result per request, in order.
-    pub(super) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
-    where
-        R: LeaderRequest<Component = Self>,
-    {
-        let mut results = Vec::with_capacity(requests.len());
-        for chunk in requests.chunks(TOLD_AT_ONCE) {
-            let mut calls = Vec::with_capacity(chunk.len());
-            for request in chunk {
-                calls.push(self.call(request.clone()));
-            }
-            results.extend(join_all(calls).await);
-        }
-        results
-    }
-
-    pub(super) async fn configure_here(
-        &self,
-        id: ShardId,
-        group: GroupId,
-        policy: PolicyDto,
-    ) -> Result<(), Error> {
-        let (place, shard) = self.led_place(id)?;
-        self.check_uncompacted(&place.topic)?;
-        let (creation, policy) = (self.creation(&shard, &group, &policy).await?, Policy::from(policy));
-        self.forget_deleted(&(id, group.clone())).await;
-        if let Some(creation) = creation {
-            self.configure_queue(&shard, creation).await?;
-        }
-        let command =
-            Command::Configure { group: group.clone(), policy: Some(policy.clone()), now: self.clock.wall() };
-        self.configure_queue(&shard, command).await?;
-        let is_other = |served: &Arc<QueuePartition>| *served.table.lock().policy() != policy;
-        match self.local.find(&(id, group)).filter(is_other) {
-            Some(served) => served.adopt().await,
-            None => Ok(()),
-        }
-    }
-
-    pub(super) async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {
-        let (_, shard) = self.led_place(id)?;
-        let command = Command::Delete { group: group.clone(), now: self.clock.wall() };
-        self.configure_queue(&shard, command).await?;
-        if let Some(served) = self.local.find(&(id, group)) {
-            self.forget_queue(&served).await;
-        }
-        Ok(())
     }
 }

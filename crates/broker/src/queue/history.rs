@@ -9,8 +9,8 @@ use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, Offset};
 use std::collections::VecDeque;
 
-/// The reason of an attempt that failed because its lease expired.
-pub(super) const LEASE_EXPIRED: &str = "lease expired";
+pub(super) use flotilla_machine::queue::LEASE_EXPIRED;
+
 /// The reason of a failed attempt that was a release.
 pub(super) const TOO_MANY_RELEASES: &str = "released too often without a result";
 /// Deliveries in each list: twice the default `max_in_flight`.
@@ -62,6 +62,7 @@ pub(super) fn requested_outcome(how: &End) -> Option<Outcome> {
         End::Released { .. } => Some(Outcome::Release),
         End::Failed { reason, .. } if reason == LEASE_EXPIRED || reason == TRANSACTION_ABORTED => None,
         End::Failed { reason, .. } if reason == TOO_MANY_RELEASES => Some(Outcome::Release),
+        End::Suspected { .. } => None,
         End::Failed { .. } => Some(Outcome::Retry),
         End::Rejected { cause, .. } => (*cause == Cause::Rejected).then_some(Outcome::Reject),
     }

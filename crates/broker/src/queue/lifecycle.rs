@@ -1,16 +1,17 @@
 //! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
 
 use super::error::Error;
-use super::filter::check_requested;
 use super::manager::{Key, QueueManager};
 use super::names::LETTERS_GROUP;
 use super::partition::{Environment, QueuePartition, await_applied, read_queue};
-use super::policy::{PolicyDto, to_dtos};
+use super::registry::Edit;
+use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_filter::Filter;
-use flotilla_machine::queue::{Command, Outcome, Policy, Refusal, Setting};
+use flotilla_machine::queue::{Command, Definition, Outcome, Refusal, Settings};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::Shard;
+use flotilla_types::FeatureLevel;
 use flotilla_types::{GroupId, ShardId};
 use std::sync::Arc;
 
@@ -50,15 +51,16 @@ impl QueueManager {
             }
             found.end().await;
         }
-        let queue = QueuePartition::new(group.clone(), place, led, self.environment())?;
+        let queue = QueuePartition::new(group.clone(), place, led, self.environment(group))?;
+        queue.inherit_leases()?;
         queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
         self.local.served.lock().insert(key, Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)
     }
 
-    /// Adds the group to a partition that lacks it, with the policy and pause that it has elsewhere. Returns whether the
-    /// group existed nowhere and was created with the default policy, which `must_exist` refuses.
+    /// Adds the group to a partition that lacks it, and to its topic. Returns whether the group was created with the default
+    /// policy, which `must_exist` refuses.
     pub(super) async fn ensure_group(
         &self,
         shard: ShardId,
@@ -77,41 +79,23 @@ impl QueueManager {
         filter: Option<&Filter>,
     ) -> Result<bool, Error> {
         let (place, led) = self.led_place(shard)?;
-        let is_there = || read_queue(&led, group, |_| ()).is_some();
-        if is_there() {
+        if read_queue(&led, group, |_| ()).is_some() {
             return Ok(false);
         }
-        self.check_uncompacted(&place.topic)?;
-        let is_own = group.as_str() == LETTERS_GROUP;
-        let mut policy = if is_own { None } else { self.policy_elsewhere(group).await? };
-        // If a policy was set here in the meantime, it is newer than the one just read.
-        if is_there() {
-            return Ok(false);
+        if group.as_str() == LETTERS_GROUP || !self.has_level(FeatureLevel::V0_3) {
+            return self.create_unregistered(shard, group, must_exist, filter).await;
         }
-        let is_new = policy.is_none();
-        if is_new && must_exist {
-            self.confirmed_place(shard).await?;
-            return Err(Refusal::UnknownGroup(group.clone()).into());
-        }
-        if let Some(existing) = &policy {
-            check_requested(group, &existing.settings(), filter)?;
-        } else if let Some(filter) = filter {
-            let settings = [Setting::Filter(Some(filter.as_str().to_owned()))];
-            self.check_settings(&settings)?;
-            policy.insert(PolicyDto::from(&Policy::default())).settings = to_dtos(&settings);
-        }
-        self.forget_deleted(&(shard, group.clone())).await;
-        let now = self.clock.wall();
-        let creation = match &policy {
-            Some(dto) => self.creation(&led, group, dto).await?,
-            None => None,
+        let settings =
+            Settings { filter: filter.map(|filter| filter.as_str().to_owned()), ..Settings::default() };
+        let edit = Edit {
+            initial: (!must_exist).then(|| Definition { settings, ..Definition::default() }),
+            expected_filter: filter.cloned(),
+            topics: vec![place.topic.clone()],
+            ..Edit::default()
         };
-        let command = creation.unwrap_or_else(|| Command::Configure {
-            group: group.clone(),
-            policy: policy.map(Policy::from),
-            now,
-        });
-        self.configure_queue(&led, command).await?;
+        let edited = self.edit_group(&Context::internal(), group, &edit).await?;
+        let is_new = edited.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?.is_new;
+        self.sync_group(shard, group).await?;
         tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
         Ok(is_new)
     }
@@ -147,15 +131,17 @@ impl QueueManager {
         }
     }
 
-    fn environment(&self) -> Environment {
+    fn environment(&self, group: &GroupId) -> Environment {
         Environment {
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             metrics: self.metrics.clone(),
+            counters: self.local.counters.of(group, &self.metrics),
             background: self.background.clone(),
             timeout: self.config.forward_timeout,
             grace: self.config.queues.reconnect_grace,
             maintenance: Arc::clone(&self.local.maintenance),
+            unsent: Arc::clone(&self.local.unsent),
         }
     }
 }

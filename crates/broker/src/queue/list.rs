@@ -1,4 +1,4 @@
-//! Lists queue groups by name, in pages. Only partitions store them, so every node is queried.
+//! Lists queue groups by name, in pages.
 
 use super::depth::Depth;
 use super::error::Error;
@@ -14,10 +14,13 @@ use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::Policy;
+use flotilla_machine::queue::Settings;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
 
 /// A queue group in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,7 +29,7 @@ pub struct ListedQueue {
     pub group: GroupId,
     /// The topics that it was used with.
     pub topics: BTreeSet<TopicName>,
-    /// Workers have records of it.
+    /// It has connected workers or leased records.
     pub is_used: bool,
     /// Records that are not settled. `None` = the filter does not ask for them, or a partition's leader cannot be
     /// asked.
@@ -47,6 +50,10 @@ impl ListedQueue {
         self.policy.clone().map(Policy::from)
     }
 
+    pub(crate) fn settings(&self) -> Settings {
+        self.policy.as_ref().map(PolicyDto::settings).unwrap_or_default()
+    }
+
     /// The state that a consumer group would have.
     pub const fn state(&self) -> GroupState {
         if self.is_used { GroupState::Stable } else { GroupState::Empty }
@@ -60,25 +67,19 @@ pub struct QueuePage {
     pub groups: Vec<ListedQueue>,
     /// For the next page; empty = this was the last.
     pub next_page_token: String,
-    /// The topics whose groups may be missing, because a partition has no leader that responds.
+    /// The topics whose groups may be missing, because the controller or a partition's leader did not respond.
     pub(crate) unchecked: BTreeSet<TopicName>,
 }
 
+/// Up to one more group than a page has, and the topics whose groups may be missing.
+pub(super) type Listing = (BTreeMap<GroupId, ListedQueue>, BTreeSet<TopicName>);
+
 declare_request! {
-    /// Lists up to `limit + 1` groups of the partitions that a node leads, ordered by name.
-    struct ListQueues {
-        after: Option<GroupId>,
-        limit: u32,
-        /// Only this partition, which the node must lead. Older nodes ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        shard: Option<ShardId>,
-    }
-    wire: Wire::queue("List", "Listed"),
-    handle: |request, queues: &QueueManager| -> Vec<ListedQueue> {
-        match request.shard {
-            Some(shard) => queues.list_partition(shard).await,
-            None => queues.list_here(request.after.as_ref(), request.limit as usize).await,
-        }
+    /// Returns those of the groups that have workers or leases at a node.
+    struct GetUsed { groups: BTreeSet<GroupId> }
+    wire: Wire::queue("Used", "Used"),
+    handle: |request, queues: &QueueManager| -> Vec<GroupId> {
+        Ok(queues.local.used().intersection(&request.groups).cloned().collect())
     }
 }
 
@@ -89,25 +90,11 @@ impl QueueManager {
         let (after, limit) = (list.after()?, list.size());
         self.require_id_levels(after.as_ref().map(GroupId::level))?;
         let timeout = context.remaining(self.clock.monotonic(), self.groups.report_timeout());
-        let (responses, missing) =
-            self.gather_all(self, timeout, ListQueues { after, limit, shard: None }).await.partial();
-        let is_unchecked = |placed| self.who_leads(placed).is_none_or(|node| missing.contains_key(&node));
-        let unchecked = routes.topics.values().filter(|topic| topic.partitions.iter().any(is_unchecked));
-        let unchecked = unchecked.map(|topic| topic.name.clone()).collect();
-        let mut found: BTreeMap<GroupId, ListedQueue> = BTreeMap::new();
-        for groups in responses.into_values() {
-            for group in groups {
-                match found.get_mut(&group.group) {
-                    Some(known) => {
-                        known.is_used |= group.is_used;
-                        known.paused_until = known.paused_until.max(group.paused_until);
-                        known.topics.extend(group.topics);
-                    }
-                    None => _ = found.insert(group.group.clone(), group),
-                }
-            }
-        }
-        // Each node has named its first ones, and one more than a page: up to here no name is missing.
+        let (found, unchecked) = if self.has_queue_records() {
+            self.list_records(after, limit, timeout).await?
+        } else {
+            self.list_in_partitions(after, limit, timeout).await
+        };
         let is_last = found.len() <= limit as usize;
         let mut page = QueuePage { unchecked, ..QueuePage::default() };
         for mut group in found.into_values().take(limit as usize) {
@@ -122,8 +109,13 @@ impl QueueManager {
             }
             if filter.takes_lag(group.lag) {
                 if let Some(policy) = group.policy() {
-                    group.warnings =
-                        warnings(|name| Facts::of(&routes, name), &group.group, &policy, &group.topics);
+                    group.warnings = warnings(
+                        |name| Facts::of(&routes, name),
+                        &group.group,
+                        &policy,
+                        &group.settings(),
+                        &group.topics,
+                    );
                     group.warnings.retain(|warning| {
                         self.may(context, Operation::Describe, &Resource::topic(warning.topic.as_str()))
                     });
@@ -132,6 +124,44 @@ impl QueueManager {
             }
         }
         Ok(page)
+    }
+
+    async fn list_records(
+        &self,
+        after: Option<GroupId>,
+        limit: u32,
+        timeout: Duration,
+    ) -> Result<Listing, Error> {
+        let (is_fresh, now) = (self.refresh_queue_records().await, self.clock.wall());
+        let mut found = BTreeMap::new();
+        self.read_controller(|state| {
+            let records = state.queue_groups().all().range((after.map_or(Unbounded, Excluded), Unbounded));
+            for (group, record) in
+                records.filter(|(_, record)| !record.topics.is_empty()).take(limit as usize + 1)
+            {
+                let listed = ListedQueue {
+                    group: group.clone(),
+                    topics: record
+                        .topics
+                        .keys()
+                        .filter_map(|id| Some(state.topic_by_id(*id)?.0.clone()))
+                        .collect(),
+                    is_used: false,
+                    lag: None,
+                    paused_until: record.definition.paused_until.filter(|until| *until > now),
+                    policy: Some((&record.definition).into()),
+                    warnings: Vec::new(),
+                };
+                found.insert(group.clone(), listed);
+            }
+        })?;
+        if !found.is_empty() {
+            let request = GetUsed { groups: found.keys().cloned().collect() };
+            for group in self.gather_all(self, timeout, request).await.partial().0.into_values().flatten() {
+                found.entry(group).and_modify(|listed| listed.is_used = true);
+            }
+        }
+        Ok((found, if is_fresh { BTreeSet::new() } else { self.routes().topics.keys().cloned().collect() }))
     }
 
     async fn lag_of(&self, context: &Context, group: &ListedQueue) -> Result<Option<u64>, Error> {
@@ -161,70 +191,6 @@ impl QueueManager {
         let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
         let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
         GroupStatus::of_queue(workers, is_used, paused_until.is_some())
-    }
-
-    /// The groups of one partition that this node leads.
-    pub(super) async fn list_partition(&self, id: ShardId) -> Result<Vec<ListedQueue>, Error> {
-        let (place, shard) = self.confirmed_place(id).await?;
-        let listed = |group| {
-            let topics = BTreeSet::from([place.topic.clone()]);
-            ListedQueue {
-                group,
-                topics,
-                is_used: false,
-                lag: None,
-                paused_until: None,
-                policy: None,
-                warnings: Vec::new(),
-            }
-        };
-        Ok(visible_groups(&shard).into_iter().map(listed).collect())
-    }
-
-    /// The first groups after a name in the partitions that this node leads, and one more than `limit`.
-    pub(super) async fn list_here(
-        &self,
-        after: Option<&GroupId>,
-        limit: usize,
-    ) -> Result<Vec<ListedQueue>, Error> {
-        let routes = self.routes();
-        let mut found: BTreeMap<GroupId, BTreeSet<TopicName>> = BTreeMap::new();
-        // A deposed leader could list a deleted group. A partition without groups adds nothing either way.
-        let has_groups = |id: &ShardId| {
-            let any = |partition: &Partition| partition.queues().iter().next().is_some();
-            self.led(*id).is_some_and(|shard| shard.read(|state| state.partition().is_some_and(any)))
-        };
-        let ids: Vec<_> = routes.partitions().map(|(_, _, placed)| placed.shard).filter(has_groups).collect();
-        let (count, led) = (ids.len(), self.confirmed_shards(ids).await);
-        if led.len() < count {
-            return Err(Error::Unavailable("the leadership of a partition is not confirmed".to_owned()));
-        }
-        for (topic, _, placed) in routes.partitions() {
-            let Some(shard) = led.get(&placed.shard) else { continue };
-            for name in
-                visible_groups(shard).into_iter().filter(|name| after.is_none_or(|after| name > after))
-            {
-                if found.len() > limit && found.last_key_value().is_some_and(|(last, _)| name > *last) {
-                    break;
-                }
-                found.entry(name).or_default().insert(topic.name.clone());
-                if found.len() > limit + 1 {
-                    found.pop_last();
-                }
-            }
-        }
-        let (used, now) = (self.local.used(), self.clock.wall());
-        let pauses = led.values().flat_map(|shard| of_queues(shard, |queue| queue.paused_until(now)));
-        let pauses: BTreeMap<GroupId, TimestampMs> = pauses.collect();
-        let policies =
-            led.values().flat_map(|shard| of_queues(shard, |queue| Some(PolicyDto::from(queue.policy()))));
-        let mut policies: BTreeMap<GroupId, PolicyDto> = policies.collect();
-        let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
-            let (is_used, paused_until) = (used.contains(&group), pauses.get(&group).copied());
-            let policy = policies.remove(&group);
-            ListedQueue { group, topics, is_used, lag: None, paused_until, policy, warnings: Vec::new() }
-        };
-        Ok(found.into_iter().map(listed).collect())
     }
 }
 

@@ -2,13 +2,10 @@
 
 use super::QueueManager;
 use super::delivery::released;
-use super::history::LEASE_EXPIRED;
 use super::names::{LABEL, LETTERS_GROUP};
 use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
-use super::table::Lease;
 use crate::core::{ForcedTrim, of_queues};
 use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
-use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{LogIndex, Offset};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +26,8 @@ impl QueueManager {
         tokio::join!(
             Arc::clone(&self).maintain_served(),
             self.run_sweeps(),
-            self.run_inheritance(),
+            self.run_sync(),
+            self.run_registry(),
             self.run_resolutions(),
             self.run_restore_wakeups()
         );
@@ -38,6 +36,10 @@ impl QueueManager {
     async fn maintain_served(self: Arc<Self>) {
         let (mut measured, mut canaries) = (None, BTreeSet::new());
         loop {
+            for request in std::mem::take(&mut *self.local.unsent.lock()) {
+                self.background.spawn(Arc::clone(&self).release_unsent(request));
+            }
+
             for queue in self.local.all() {
                 if queue.is_current() {
                     self.maintain(&queue);
@@ -55,6 +57,7 @@ impl QueueManager {
                 self.local.share_memory(self.config.queues.table_bytes.get());
                 self.update_queue_metrics().await;
                 self.update_canary_series(&mut canaries);
+                self.local.counters.remove_unused(&self.metrics);
                 self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
                 measured = Some(now);
             }
@@ -89,7 +92,8 @@ impl QueueManager {
         });
         if !overdue.is_empty() && !self.is_restoring(queue) {
             let queue = Arc::clone(queue);
-            self.background.spawn(async move { queue.expire_leases(overdue).await });
+            self.background
+                .spawn(async move { queue.expire_leases(overdue, now.plus(EXPIRY_BACKOFF)).await });
         }
     }
 
@@ -113,9 +117,19 @@ impl QueueManager {
             let Some(shard) = self.led(placed.shard) else { continue };
             let end = shard.progress().high_watermark;
             let states = of_queues(&shard, |queue| {
-                Some((queue.dead().next().is_some(), end.get().saturating_sub(queue.start().get())))
+                Some((
+                    queue.dead().next().is_some(),
+                    queue.leases(Offset(0)).next().is_some(),
+                    end.get().saturating_sub(queue.start().get()),
+                ))
             });
-            for (group, (has_dead, lag)) in states {
+            for (group, (has_dead, has_leases, lag)) in states {
+                // Inherited leases expire without a worker too.
+                if has_leases && self.local.current(placed.shard, &group).is_none() {
+                    let (manager, shard, group) = (Arc::clone(self), placed.shard, group.clone());
+                    self.background.spawn(async move { manager.serve(shard, &group, false).await.is_ok() });
+                }
+
                 if has_dead {
                     self.spawn_dead_lettering((placed.shard, group.clone()));
                 }
@@ -155,39 +169,5 @@ impl QueuePartition {
             self.table.lock().rescan(missed.0);
             self.notify();
         }
-    }
-
-    /// Settles overdue leases as failed attempts. The records are available to other workers without a backoff.
-    async fn expire_leases(self: Arc<Self>, overdue: Vec<(Offset, LogIndex, Lease)>) {
-        let end = |(offset, since, lease): &(Offset, LogIndex, Lease)| {
-            let how = if lease.is_unconfirmed {
-                // The worker had only prefetched the record.
-                self.release((*offset, *since), 0)
-            } else {
-                End::Failed {
-                    delay_ms: 0,
-                    reason: LEASE_EXPIRED.to_owned(),
-                    delivered_at: lease.delivered_at,
-                }
-            };
-            Settlement::End { offset: *offset, since: *since, how }
-        };
-        let results = self.settle(overdue.iter().map(end).collect()).await;
-        let mut ended = 0;
-        let mut table = self.table.lock();
-        for ((offset, since, lease), result) in overdue.into_iter().zip(results) {
-            match result {
-                Ok(_) => {
-                    ended += 1;
-                    table.lose(lease.holder, offset, since);
-                }
-                Err(error) => {
-                    tracing::debug!(group = %self.group, %offset, %error, "cannot expire a lease yet");
-                }
-            }
-        }
-        drop(table);
-        self.env.metrics.queue_leases_expired.inc_by(ended);
-        self.notify_all();
     }
 }

@@ -1,8 +1,10 @@
 //! The queue component of a node: the groups that it serves, and the checks that it still leads their partitions.
 
+use super::counters::Counters;
 use super::error::Error;
 use super::excluded::FilterCache;
 use super::limiter::Bucket;
+use super::offer::ReleaseUnsent;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::survey::Survey;
 use crate::admin::Admin;
@@ -12,6 +14,7 @@ use crate::groups::GroupCoordinator;
 use crate::transactions::TransactionCoordinator;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
+use flotilla_types::{Monotonic, NodeId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -69,14 +72,20 @@ pub(crate) struct Local {
     pub(super) filters: Arc<FilterCache>,
     /// The rate limits of the groups that this node coordinates.
     pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
-    /// The number of streams and pull requests so far.
+    /// The number of streams so far.
     numbers: AtomicU64,
     /// Wakes the maintenance task.
     pub(super) maintenance: Arc<Notify>,
+    pub(super) unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
+    /// One of them is held while a partition is compared with a group's record and updated.
+    pub(super) sync_locks: [tokio::sync::Mutex<()>; 32],
+    /// When each node last failed to report its priorities.
+    pub(super) silent_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
+    pub(super) counters: Counters,
 }
 
 impl Local {
-    /// A unique number for a stream or a pull request.
+    /// A unique number for a stream.
     pub(super) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -109,9 +118,12 @@ impl Local {
         self.all().into_iter().find(|queue| queue.group == *group && queue.is_current())
     }
 
-    /// The groups that have records in flight.
+    /// The groups that have workers, or records in flight.
     pub(super) fn used(&self) -> BTreeSet<GroupId> {
-        let is_used = |queue: &Arc<QueuePartition>| queue.table.lock().counts().acquired > 0;
+        let is_used = |queue: &Arc<QueuePartition>| {
+            let table = queue.table.lock();
+            table.counts().acquired + table.workers() > 0
+        };
         self.all().into_iter().filter(is_used).map(|queue| queue.group.clone()).collect()
     }
 

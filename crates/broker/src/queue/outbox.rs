@@ -18,7 +18,7 @@ const IN_FLIGHT_MAX: usize = 4;
 /// The maximum number of queued settlements per group and partition.
 const WAITING_MAX: usize = 50_000;
 
-type SettleResult = Result<Settled, Error>;
+pub(super) type SettleResult = Result<Settled, Error>;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -29,14 +29,7 @@ pub(super) struct Outbox {
 impl QueuePartition {
     /// Replicates settlements, batched with those of other callers. Returns one result per settlement, in order.
     pub(super) async fn settle(self: &Arc<Self>, settlements: Vec<Settlement>) -> Vec<SettleResult> {
-        let count = settlements.len();
-        let Some(responses) = self.enqueue(settlements) else {
-            let full =
-                || Err(Error::Full { what: "pending settlements for the partition", limit: WAITING_MAX });
-            return (0..count).map(|_| full()).collect();
-        };
-        let stopping = |_| Err(Error::outcome_unknown("the node is stopping"));
-        join_all(responses).await.into_iter().map(|response| response.unwrap_or_else(stopping)).collect()
+        join_all(self.enqueue(settlements)).await.into_iter().map(received).collect()
     }
 
     /// Like `settle`, but fails if any settlement could not be replicated. A refusal is not a failure: it means that
@@ -55,19 +48,24 @@ impl QueuePartition {
         Ok(())
     }
 
-    /// Returns `None` if the outbox is full.
-    fn enqueue(
+    /// The log has the settlements in the order of these calls.
+    pub(super) fn enqueue(
         self: &Arc<Self>,
         settlements: Vec<Settlement>,
-    ) -> Option<Vec<oneshot::Receiver<SettleResult>>> {
+    ) -> Vec<oneshot::Receiver<SettleResult>> {
         let mut responses = Vec::with_capacity(settlements.len());
         let mut outbox = self.outbox.lock();
-        if outbox.waiting.len() + settlements.len() > WAITING_MAX {
-            return None;
-        }
+        let is_full = outbox.waiting.len() + settlements.len() > WAITING_MAX;
         for settlement in settlements {
             let (response, receiver) = oneshot::channel();
-            outbox.waiting.push_back((settlement, response));
+            if is_full {
+                _ = response.send(Err(Error::Full {
+                    what: "pending settlements for the partition",
+                    limit: WAITING_MAX,
+                }));
+            } else {
+                outbox.waiting.push_back((settlement, response));
+            }
             responses.push(receiver);
         }
         let starts_flush = outbox.in_flight < IN_FLIGHT_MAX && !outbox.waiting.is_empty();
@@ -77,7 +75,7 @@ impl QueuePartition {
             let queue = Arc::clone(self);
             self.env.background.spawn(async move { queue.flush().await });
         }
-        Some(responses)
+        responses
     }
 
     /// Proposes one batch after another until the outbox is empty.
@@ -110,4 +108,8 @@ impl QueuePartition {
             }
         }
     }
+}
+
+pub(super) fn received(response: Result<SettleResult, oneshot::error::RecvError>) -> SettleResult {
+    response.unwrap_or_else(|_| Err(Error::outcome_unknown("the node is stopping")))
 }

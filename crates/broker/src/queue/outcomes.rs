@@ -37,7 +37,7 @@ impl SideStats {
             }
             End::Failed { reason, .. } if reason == LEASE_EXPIRED => (&mut self.lease_expired, lease_expired),
             End::Failed { .. } => (&mut self.retried, retry),
-            End::Released { .. } => (&mut self.released, release),
+            End::Released { .. } | End::Suspected { .. } => (&mut self.released, release),
             End::Rejected { cause: Cause::Rejected, .. } => (&mut self.rejected, reject),
             End::Rejected { .. } => return None,
         };

@@ -4,10 +4,11 @@ use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
 use super::limiter::Permits;
+use super::offer::ReleaseUnsent;
 use super::outbox::Outbox;
 use super::outcomes::SideStats;
 use super::request::Side;
-use super::table::{Lease, NO_STREAM, Table, Takeover};
+use super::table::{Table, Takeover};
 use crate::core::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
@@ -15,6 +16,7 @@ use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{Command, Outcome, Queue, Record, Refusal, Settled, Settlement};
+use flotilla_machine::queue::{End, is_crash};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
@@ -29,8 +31,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. A new leader cannot
-/// know whether workers hold the records in between.
+/// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. Below feature
+/// level 16, a new leader cannot know whether workers hold the records in between.
 const REACH_AHEAD: u64 = 1_024;
 /// The longest interval between maintenance rounds, and the interval between updates of the depth metrics.
 pub(super) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,13 +50,16 @@ pub(super) struct Environment {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub metrics: Metrics,
+    pub counters: super::counters::GroupCounters,
     pub background: Background,
     /// The timeout of a proposal.
     pub timeout: Duration,
-    /// How long a new leader waits for workers to report their records before it redelivers them.
+    /// The time that a new leader adds to the leases of its predecessor.
     pub grace: Duration,
     /// Wakes the maintenance task.
     pub maintenance: Arc<Notify>,
+    /// The requests that the maintenance task has yet to send.
+    pub unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
 }
 
 /// Identifies a partition by its topic and number.
@@ -94,7 +99,7 @@ pub(crate) struct QueuePartition {
     pub(super) shard: Arc<Shard>,
     pub(super) env: Environment,
     /// The Raft term in which this node took over.
-    term: Term,
+    pub(super) term: Term,
     pub(super) created: LogIndex,
     pub(super) table: Mutex<Table>,
     /// Held during a delivery. Only one task delivers at a time, so that no record has two delivery ids.
@@ -131,6 +136,7 @@ impl QueuePartition {
             let at = state.applied().map_or(LogIndex(0), |last| last.index);
             let queue = state.partition()?.queues().get(&group)?;
             let reach = queue.reach().min(state.partition()?.next_offset());
+            let (at, reach) = queue.tracking().map_or((at, reach), |start| (start.since, start.reach));
             Some((
                 at,
                 reach,
@@ -317,10 +323,16 @@ impl QueuePartition {
         found.flatten().ok_or_else(|| Refusal::UnknownGroup(self.group.clone()).into())
     }
 
+    /// Whether the group's leases are replicated.
+    pub(super) fn is_tracked(&self) -> bool {
+        self.read_state(|state| state.tracking().is_some()).unwrap_or(false)
+    }
+
     /// Ensures that the replicated upper bound of delivered offsets covers `last`.
     pub(super) async fn reach(&self, last: Offset) -> Result<(), Error> {
         self.delivered_to.fetch_max(last.get().saturating_add(1), Ordering::AcqRel);
-        if last.get() < self.reached.load(Ordering::Acquire) {
+        // The entry with the leases advances it too.
+        if last.get() < self.reached.load(Ordering::Acquire) || self.is_tracked() {
             return Ok(());
         }
         self.propose(Vec::new()).await.map(|_| ())
@@ -358,7 +370,7 @@ impl QueuePartition {
     }
 
     pub(super) fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
-        if settlements.is_empty() {
+        if settlements.iter().all(|settlement| matches!(settlement, Settlement::Lease { .. })) {
             return;
         }
         let now = self.now();
@@ -374,8 +386,24 @@ impl QueuePartition {
         let mut table = self.table.lock();
         self.count_outcomes(&table, settlements, settled, now);
         for (settlement, settled) in settlements.iter().zip(settled) {
+            if let (Settlement::End { offset, since, how }, Ok(_)) = (settlement, settled) {
+                match how {
+                    End::Acknowledged => table.record_result((*offset, *since), false, now),
+                    End::Failed { reason, .. } if !is_crash(reason) => {
+                        table.record_result((*offset, *since), true, now)
+                    }
+                    _ => {}
+                }
+            }
             match (settlement, settled) {
-                (Settlement::End { offset, .. }, Ok(Settled::Available(record))) => {
+                // It may have been evicted until its previous due time.
+                (Settlement::Reschedule { offset, .. }, Ok(_)) if table.known(*offset).is_none() => {
+                    table.rescan(*offset)
+                }
+                (
+                    Settlement::End { offset, .. } | Settlement::Reschedule { offset, .. },
+                    Ok(Settled::Available(record)),
+                ) => {
                     table.returned(*offset, &in_cluster_time(record.clone(), ahead), now);
                 }
                 // The guard excludes a record that has been reopened since.
@@ -409,7 +437,9 @@ impl QueuePartition {
                 self.table.lock().returned(offset, &in_cluster_time(record, ahead), now);
             }
         }
-        if self.table.lock().may_have_records(self.version().end) {
+        // A waiting worker must also set its timer for a new due time.
+        let has_due_time = settled.iter().any(|result| matches!(result, Ok(Settled::Available(_))));
+        if has_due_time || self.table.lock().may_have_records(self.version().end) {
             self.notify();
         }
     }
@@ -437,7 +467,8 @@ impl QueuePartition {
 
     pub(super) fn has_stale_settings(&self) -> bool {
         let table = self.table.lock();
-        self.read_state(|state| state.settings() != table.settings()).unwrap_or(false)
+        self.read_state(|state| state.settings() != table.settings() || state.policy() != table.policy())
+            .unwrap_or(false)
     }
 
     /// Like `adopt`, for a caller that holds the delivery lock.
@@ -452,39 +483,6 @@ impl QueuePartition {
         drop(table);
         self.notify();
         Ok(())
-    }
-
-    /// Ensures that those of the records that have a pending settlement are leased, also if an earlier leader delivered
-    /// them. The lease withholds the record and its key from other workers, and does not expire before the marker.
-    pub(super) fn lease_pending(&self, offsets: impl IntoIterator<Item = Offset>) {
-        for offset in offsets {
-            let mut table = self.table.lock();
-            if table.lease(offset).is_some() {
-                continue;
-            }
-            let found = self.read_state(|queue| {
-                Some((queue.pending(offset)?.delivered_at, queue.record(offset).cloned().unwrap_or_default()))
-            });
-            if let Ok(Some((delivered_at, record))) = found {
-                let until = self.env.clock.monotonic().plus(MAINTENANCE_INTERVAL);
-                let lease =
-                    Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false, side: None };
-                table.restore(offset, &Record { ready_at: 0, ..record }, lease);
-            }
-        }
-    }
-
-    /// Restores a lease that a worker claims. Returns `false` unless the replicated state confirms the delivery id and
-    /// the record has not been redelivered since.
-    pub(super) fn restore(&self, (offset, since): (Offset, LogIndex), lease: Lease) -> Result<bool, Error> {
-        let mut table = self.table.lock();
-        let record = self.read_state(|queue| {
-            let record = queue.record(offset).cloned().unwrap_or_default();
-            let is_held = !queue.is_settled(offset) && record.dead.is_none() && offset < queue.reach();
-            (is_held && record.since == since).then_some(record)
-        })?;
-        // It was delivered, so its backoff is over by any clock.
-        Ok(record.is_some_and(|record| table.restore(offset, &Record { ready_at: 0, ..record }, lease)))
     }
 }
 
@@ -501,7 +499,12 @@ pub(super) fn in_cluster_time(record: Record, ahead: i64) -> Record {
 /// The upper bound of delivered offsets that a settlement implies.
 fn last_of(settlement: &Settlement) -> u64 {
     match settlement {
-        Settlement::End { offset, .. } => offset.get().saturating_add(1),
+        Settlement::End { offset, .. } | Settlement::Reschedule { offset, .. } => {
+            offset.get().saturating_add(1)
+        }
+        Settlement::Lease { records, .. } => {
+            records.iter().map(|(offset, _)| offset.get().saturating_add(1)).max().unwrap_or(0)
+        }
         Settlement::Finish { .. } | Settlement::Reopen { .. } => 0,
     }
 }

@@ -1,17 +1,13 @@
-//! Reads a queue group's policy. Every partition of the group stores a copy.
+//! The wire format of a queue group's definition, and the request for a partition's copy.
 
 use super::QueueManager;
 use super::error::Error;
 use super::partition::read_queue;
 use super::routing::PartitionLeader;
-use crate::core::gather::NodeFailure;
 use crate::forward::{Component, Retry, Wire, declare_request};
-use crate::groups::NAME_CHECK_MAX;
-use crate::groups::describe::GetGroup;
-use flotilla_machine::queue::{Backoff, Command, Policy, Queue, Setting, Settings};
-use flotilla_raft::Shard;
+use flotilla_machine::queue::{Backoff, Definition, Policy, Queue, Setting, Settings};
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Rate, Reason, Selector, ShardId, Share, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Reason, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// The wire format of a policy.
@@ -32,17 +28,28 @@ pub(crate) struct PolicyDto {
     pub paused_until: Option<TimestampMs>,
     /// The group's settings, which are inherited in the same way.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub settings: Vec<SettingDto>,
+    pub settings: Vec<Setting>,
 }
 
 impl PolicyDto {
-    fn of(queue: &Queue, now: TimestampMs) -> Self {
-        let settings = to_dtos(&queue.settings().entries());
-        Self { paused_until: queue.paused_until(now), settings, ..Self::from(queue.policy()) }
+    pub(super) fn of(queue: &Queue, now: TimestampMs) -> Self {
+        Self { paused_until: queue.paused_until(now), ..Self::from(&queue.definition()) }
     }
 
     pub(crate) fn settings(&self) -> Settings {
-        Settings::default().with(&from_dtos(&self.settings))
+        Settings::default().with(&self.settings)
+    }
+}
+
+impl From<&Definition> for PolicyDto {
+    fn from(Definition { policy, settings, paused_until }: &Definition) -> Self {
+        Self { paused_until: *paused_until, settings: settings.entries(), ..Self::from(policy) }
+    }
+}
+
+impl From<PolicyDto> for Definition {
+    fn from(dto: PolicyDto) -> Self {
+        Self { settings: dto.settings(), paused_until: dto.paused_until, policy: dto.into() }
     }
 }
 
@@ -81,44 +88,6 @@ impl From<PolicyDto> for Policy {
     }
 }
 
-/// The wire format of a setting. A node rejects one that it does not know.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SettingDto {
-    Filter(Option<String>),
-    MaxRate(Option<Rate>),
-    Canary(Option<Share>),
-    PriorityBy(Option<Selector>),
-    FairBy(Option<Selector>),
-    MaxInFlightPerTenant(Option<u32>),
-    StartAfter(Option<TimestampMs>),
-}
-
-pub(crate) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
-    let convert = |setting| match setting {
-        Setting::Filter(filter) => SettingDto::Filter(filter),
-        Setting::MaxRate(rate) => SettingDto::MaxRate(rate),
-        Setting::Canary(share) => SettingDto::Canary(share),
-        Setting::PriorityBy(selector) => SettingDto::PriorityBy(selector),
-        Setting::FairBy(selector) => SettingDto::FairBy(selector),
-        Setting::MaxInFlightPerTenant(limit) => SettingDto::MaxInFlightPerTenant(limit),
-        Setting::StartAfter(time) => SettingDto::StartAfter(time),
-    };
-    settings.iter().cloned().map(convert).collect()
-}
-
-pub(super) fn from_dtos(dtos: &[SettingDto]) -> Vec<Setting> {
-    let convert = |dto| match dto {
-        SettingDto::Filter(filter) => Setting::Filter(filter),
-        SettingDto::MaxRate(rate) => Setting::MaxRate(rate),
-        SettingDto::Canary(share) => Setting::Canary(share),
-        SettingDto::PriorityBy(selector) => Setting::PriorityBy(selector),
-        SettingDto::FairBy(selector) => Setting::FairBy(selector),
-        SettingDto::MaxInFlightPerTenant(limit) => Setting::MaxInFlightPerTenant(limit),
-        SettingDto::StartAfter(time) => Setting::StartAfter(time),
-    };
-    dtos.iter().cloned().map(convert).collect()
-}
-
 declare_request! {
     /// Returns `None` if the partition has no such group.
     struct GetPolicy { group: GroupId, shard: ShardId }
@@ -131,31 +100,9 @@ declare_request! {
 }
 
 impl QueueManager {
-    /// The command that creates a group with its pause and settings. `None` if it has neither.
-    pub(super) async fn creation(
-        &self,
-        shard: &Shard,
-        group: &GroupId,
-        dto: &PolicyDto,
-    ) -> Result<Option<Command>, Error> {
-        let (group, policy, settings) = (group.clone(), Policy::from(dto.clone()), dto.settings());
-        let (paused_until, now) = (dto.paused_until, self.clock.wall());
-        if settings.is_empty() {
-            return Ok(paused_until.map(|until| Command::CreatePaused { group, policy, until, now }));
-        }
-        let Some(time) = settings.start_after else {
-            return Ok(Some(Command::Create { group, settings, policy, paused_until, now }));
-        };
-        // Records that are appended during the search must not be skipped.
-        let end = shard.progress().high_watermark;
-        let found = self.reader.offset_at(shard.id(), time.saturating_add(1)).await?;
-        let start = found.map_or(end, |(offset, _)| offset);
-        Ok(Some(Command::CreateAt { group, settings, policy, paused_until, start, now }))
-    }
-
     /// Requests a group's policy from a partition's leader. Returns `None` if the partition has no such group.
     pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
-        Ok(self.definition_of(group, shard).await?.map(|(policy, _)| policy))
+        Ok(self.definition_of(group, shard).await?.map(|definition| definition.policy))
     }
 
     /// Like `policy_of`, with the group's settings.
@@ -163,9 +110,9 @@ impl QueueManager {
         &self,
         group: &GroupId,
         shard: ShardId,
-    ) -> Result<Option<(Policy, Settings)>, Error> {
+    ) -> Result<Option<Definition>, Error> {
         match self.call(GetPolicy { group: group.clone(), shard }).await {
-            Ok(found) => Ok(found.map(|dto| (Policy::from(dto.clone()), dto.settings()))),
+            Ok(found) => Ok(found.map(Definition::from)),
             Err(error) if error.describe().reason == Reason::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -175,47 +122,5 @@ impl QueueManager {
         let (_, shard) = self.confirmed_place(id).await?;
         let now = self.clock.wall();
         Ok(read_queue(&shard, group, |queue| PolicyDto::of(queue, now)))
-    }
-
-    /// Finds the group's policy in other partitions, for a partition that does not have the group yet. Returns `None`
-    /// if no partition has it. Fails if the name belongs to a consumer group.
-    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
-        if let Some(queue) = self.local.find_any(group) {
-            // Drop the leader hint: it would refer to a different partition than the caller's.
-            let unconfirmed =
-                |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
-            self.confirm_led(&queue).await.map_err(unconfirmed)?;
-            let now = self.clock.wall();
-            if let Ok(policy) = queue.read_state(|state| PolicyDto::of(state, now)) {
-                return Ok(Some(policy));
-            }
-        }
-        let Some((node, shard)) = self.groups.find_queue(group).await.map_err(Error::Unavailable)? else {
-            return self.check_name(group).await.map(|()| None);
-        };
-        match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
-            Ok(policy) => Ok(policy),
-            Err(error) if node == self.info.id => Err(error),
-            Err(_) => Err(Error::Unavailable(format!("node {node} did not return the group's policy"))),
-        }
-    }
-
-    /// Rejects a new queue group's name if it belongs to a consumer group.
-    pub(super) async fn check_name(&self, group: &GroupId) -> Result<(), Error> {
-        let get = self.groups.call(GetGroup { group: group.clone() });
-        match tokio::time::timeout(NAME_CHECK_MAX, get).await {
-            Ok(Ok(_)) => Err(Error::OtherType(group.clone())),
-            Ok(Err(_)) => Ok(()),
-            Err(_) => {
-                let routes = self.routes();
-                let silent = routes.nodes.keys().map(|node| (*node, NodeFailure::NoResponse)).collect();
-                match routes.coordinator_of(group).and_then(|placed| self.silent_leader(placed, &silent)) {
-                    Some(node) => Err(Error::Unavailable(format!(
-                        "node {node} has not reported whether it has a consumer group of this name"
-                    ))),
-                    None => Ok(()),
-                }
-            }
-        }
     }
 }

@@ -9,19 +9,25 @@ use super::delivery::AcquireRequest;
 use super::depth::is_default;
 use super::error::Error;
 use super::names::check_group;
+use super::offer::{Offer, ReleaseUnsent, Worker};
 use super::partition::QueuePartition;
+use super::partition::read_queue;
+use super::priorities::Priorities;
 use super::request::{Delivery, Pull, Settlement, Side, StreamOptions};
+use super::routing::Leaders;
 use super::settle::{Settle, checked_id, checked_lease};
 use super::watch::Watch;
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::telemetry::metrics;
+use flotilla_types::FeatureLevel;
 use flotilla_types::Reason;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, NodeId, Operation, Resource, ShardId, TopicName, limits};
 use futures::future::{join_all, select_all};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,8 +53,6 @@ pub(super) fn record_budget(records: usize) -> usize {
     limits::RESPONSE_MAX_BYTES - records.min(RECORDS_MAX) * DELIVERY_OVERHEAD
 }
 
-type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
-
 declare_request! {
     /// Leases records that are available now.
     struct Take {
@@ -59,11 +63,38 @@ declare_request! {
         lease: Option<Duration>,
         #[serde(default, skip_serializing_if = "is_default")]
         side: Side,
+        /// Chosen by the worker's node, which releases the leases if it gets no response.
+        #[serde(default, skip_serializing_if = "is_default")]
+        holder: Option<u64>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        worker: String,
+        #[serde(default, skip_serializing_if = "is_default")]
+        min_priority: u8,
     }
     wire: Wire::queue("Take", "Taken"),
-    handle: |request, queues: &QueueManager| -> Vec<Delivery> {
-        let bounds = (request.records as usize, request.bytes);
-        queues.take_here(&request.group, &request.shards, bounds, request.lease, request.side).await
+    handle: |request, queues: &QueueManager| -> Vec<Delivery> { queues.take_here(request).await }
+}
+
+/// Releases the leases of a request when it is dropped, unless the response has arrived.
+struct Unanswered<'a> {
+    manager: &'a QueueManager,
+    request: Option<Take>,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(Take { group, shards, holder: Some(holder), .. }) = self.request.take()
+            && self.manager.has_level(FeatureLevel::V0_3)
+        {
+            let requests = shards.into_iter().map(|shard| ReleaseUnsent {
+                group: group.clone(),
+                shard,
+                holder,
+                only: None,
+            });
+            self.manager.local.unsent.lock().extend(requests);
+            self.manager.local.maintenance.notify_one();
+        }
     }
 }
 
@@ -107,8 +138,8 @@ impl QueueManager {
             // An ACL may have been removed during the wait. A check after leasing would cost the records an attempt.
             let read = [Resource::group(pull.group.as_str()), Resource::topic(pull.topic.as_str())];
             self.permit(context, read.map(|resource| (Operation::Read, resource)))?;
-            let leaders = self.queue_leaders(&pull.topic)?;
-            let taken = self.take_from(&leaders, pull, records).await;
+            let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
+            let taken = self.take_from(context, &leaders, pull, records).await;
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             match taken {
                 Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
@@ -129,21 +160,10 @@ impl QueueManager {
         }
     }
 
-    /// A topic's partitions, by the node that leads them.
-    fn queue_leaders(&self, topic: &TopicName) -> Result<Leaders, Error> {
-        let route = self.topic_route(topic)?;
-        let mut leaders = Leaders::new();
-        for placed in &route.partitions {
-            if let Some(node) = self.who_leads(placed) {
-                leaders.entry(node).or_default().push(placed.shard);
-            }
-        }
-        Ok(leaders)
-    }
-
     /// Asks one leader after the other until one has something. An error only if none could be asked.
     async fn take_from(
         &self,
+        context: &Context,
         leaders: &Leaders,
         pull: &Pull,
         records: usize,
@@ -151,6 +171,12 @@ impl QueueManager {
         let mut nodes: Vec<_> = leaders.iter().collect();
         let first = self.random.below(nodes.len() as u64) as usize;
         nodes.rotate_left(first);
+        let mut priorities = Priorities::default();
+        if nodes.len() > 1 && self.queue_record(&pull.group).definition.settings.priority_by.is_some() {
+            priorities = self.priorities(&pull.group, leaders.clone(), pull.side, None).await;
+            nodes.sort_by_cached_key(|(_, shards)| priorities.rank(shards));
+        }
+
         let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
         let mut overloaded = None;
         for (node, shards) in nodes {
@@ -158,6 +184,9 @@ impl QueueManager {
             let first = self.random.below(shards.len() as u64) as usize;
             shards.rotate_left(first);
             let take = Take {
+                holder: Some(self.random.bits()),
+                worker: context.client.to_string(),
+                min_priority: priorities.visit(&shards),
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
@@ -165,6 +194,7 @@ impl QueueManager {
                 lease: pull.lease,
                 side: pull.side,
             };
+            let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
             let deadline = self.clock.monotonic().plus(self.peers.timeout);
             let taken = self.send(*node, take).await.map_err(|error| match self.too_busy(*node, deadline) {
                 Some(busy) if *node != self.info.id => {
@@ -172,6 +202,9 @@ impl QueueManager {
                 }
                 _ => error,
             });
+            unanswered
+                .request
+                .take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
             match taken {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
                 Ok(deliveries) if *node == self.info.id => return Ok(deliveries),
@@ -226,55 +259,68 @@ impl QueueManager {
         select_all(asked).await;
     }
 
-    /// Records of the first of these partitions that have some.
-    pub(super) async fn take_here(
-        &self,
-        group: &GroupId,
-        shards: &[ShardId],
-        (records, bytes): (usize, usize),
-        lease: Option<Duration>,
-        side: Side,
-    ) -> Result<Vec<Delivery>, Error> {
-        let holder = self.local.next_number();
-        let mut taken: Vec<Delivery> = Vec::new();
-        let mut failed = None;
-        let mut served = Vec::new();
-        for shard in &self.by_priority(group, shards, side).await {
-            let size: usize = taken.iter().map(|delivery| delivery.record.len()).sum();
+    /// Leases records of the best partitions, or else of the first ones that have some.
+    async fn take_here(&self, mut take: Take) -> Result<Vec<Delivery>, Error> {
+        let (group, side, records) = (&take.group, take.side, take.records as usize);
+        let holder = take.holder.unwrap_or_else(|| self.random.bits());
+        let has_priorities = |id: &ShardId| {
+            read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some())
+        };
+        let mut priorities = Priorities::default();
+        if take.shards.len() > 1 && take.shards.iter().find_map(has_priorities) == Some(true) {
+            priorities = self
+                .priorities(group, Leaders::from([(self.info.id, take.shards.clone())]), side, None)
+                .await;
+            take.shards.sort_by_cached_key(|shard| priorities.rank(&[*shard]));
+        }
+        let (mut offers, mut served, mut failed) = (Vec::<Offer>::new(), Vec::new(), None);
+        let (mut count, mut size) = (0, 0);
+        for shard in &take.shards {
             // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
             // left for a later request.
-            if taken.len() >= records || (!taken.is_empty() && size + RECORD_ENCODED_MAX > bytes) {
+            if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
                 break;
             }
-            let queue = match self.queue_partition(*shard, group, true).await {
-                Ok(queue) => queue,
-                Err(error) => {
-                    failed = Some(error);
-                    continue;
-                }
-            };
-            let (records, bytes, is_idle) = (records - taken.len(), bytes - size, taken.is_empty());
-            let options = StreamOptions { side, ..StreamOptions::default() };
             let request = AcquireRequest {
                 holder,
-                records,
-                bytes,
-                allow_oversized: taken.is_empty(),
-                is_idle,
+                records: records - count,
+                bytes: take.bytes - size,
+                allow_oversized: count == 0,
+                is_idle: count == 0,
                 stream: None,
-                lease,
-                options,
+                lease: take.lease,
+                min_priority: take.min_priority.max(priorities.visit(&[*shard])),
+                options: StreamOptions { side, ..StreamOptions::default() },
             };
-            match self.deliver(&queue, &request).await {
-                Ok(deliveries) => {
-                    served.push(Arc::clone(&queue));
-                    taken.extend(deliveries);
-                    // A record that is handed out alone is the only one.
-                    if queue.table.lock().holdings(holder).1 {
+            let offered = async {
+                let queue = self.queue_partition(*shard, group, true).await?;
+                Ok::<_, Error>((self.offer(&queue, &request).await?, queue))
+            };
+            match offered.await {
+                Ok((offer, queue)) if offer.deliveries.is_empty() => served.push(queue),
+                Ok((offer, queue)) => {
+                    count += offer.deliveries.len();
+                    size += offer.deliveries.iter().map(|delivery| delivery.record.len()).sum::<usize>();
+                    offers.push(offer);
+                    let (now, table) = (queue.now(), queue.table.lock());
+                    if table.holdings(holder).1 {
                         break;
                     }
+                    if table.settings().priority_by.is_some() {
+                        take.min_priority =
+                            take.min_priority.max(table.top_priority(None, side, now).unwrap_or(0));
+                    }
                 }
-                Err(error) if error.lacks_memory() && taken.is_empty() => return Err(error),
+                Err(error) if error.lacks_memory() && count == 0 => return Err(error),
+                Err(error) => failed = Some(error),
+            }
+        }
+        let (worker, mut taken) =
+            (Worker { holder, name: take.worker, is_share_consumer: false }, Vec::new());
+        offers.iter_mut().for_each(|offer| offer.propose(&worker));
+        for mut offer in offers {
+            match offer.complete(self).await {
+                Ok(deliveries) => taken.extend(deliveries),
                 Err(error) => failed = Some(error),
             }
         }

@@ -1,15 +1,16 @@
 //! A worker's stream with the leader of its partitions: records as they become ready, and word of those it has lost.
 
+mod take;
+
 use super::QueueManager;
-use super::delivery::AcquireRequest;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::filter::check_requested;
 use super::names::check_group;
+use super::offer::{Offer, Worker};
 use super::partition::QueuePartition;
-use super::pull::{RECORDS_MAX, record_budget};
 use super::request::{Delivery, Open, StreamOptions};
-use super::table::{Holder, Lease};
+use super::table::Lease;
 use super::watch::Watch;
 use crate::context::Context;
 use crate::routes::RouteError;
@@ -20,10 +21,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A stream looks around this often, whatever happens.
@@ -69,7 +69,11 @@ pub struct Receiver {
     /// Who the worker is.
     context: Context,
     group: GroupId,
-    holder: Holder,
+    pub(super) worker: Worker,
+    /// The delivery whose leases are being committed. It outlives a caller that stops waiting.
+    offer: tokio::sync::Mutex<Option<Offer>>,
+    /// The number of consecutive requests in which another partition had a more urgent job for the worker.
+    outranked: AtomicU32,
     /// Which stream this is.
     number: u64,
     options: StreamOptions,
@@ -144,7 +148,14 @@ impl Receiver {
             manager: Arc::clone(manager),
             context: context.clone(),
             group,
-            holder: member.map_or(number, |member| xxh3_64(member.as_str().as_bytes())),
+            worker: Worker {
+                holder: member
+                    .map_or_else(|| manager.random.bits(), |member| xxh3_64(member.as_str().as_bytes())),
+                name: member.map_or_else(|| context.client.to_string(), ToString::to_string),
+                is_share_consumer: false,
+            },
+            offer: tokio::sync::Mutex::default(),
+            outranked: AtomicU32::new(0),
             number,
             options,
             queues: Vec::new(),
@@ -164,20 +175,21 @@ impl Receiver {
 
     /// Removes a partition. The worker's leases remain valid.
     pub(super) fn remove(&mut self, shard: ShardId) {
+        *self.offer.get_mut() = None;
         for queue in self.queues.extract_if(.., |queue| queue.id() == shard) {
-            queue.table.lock().leave(self.holder, self.number);
+            queue.table.lock().leave(self.worker.holder, self.number);
         }
     }
 
     /// The stream's state in a partition, unless another stream or another leader has taken over.
     pub(super) fn served(&self, shard: ShardId) -> Option<&Arc<QueuePartition>> {
         let queue = self.queues.iter().find(|queue| queue.id() == shard)?;
-        (queue.can_serve() && queue.table.lock().is_latest(self.holder, self.number)).then_some(queue)
+        (queue.can_serve() && queue.table.lock().is_latest(self.worker.holder, self.number)).then_some(queue)
     }
 
     /// Whether the worker may have to settle a record before it receives another.
     pub(super) fn may_block_itself(&self) -> bool {
-        let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.holder);
+        let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.worker.holder);
         let may_wait =
             |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
         self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait)
@@ -188,14 +200,14 @@ impl Receiver {
     async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
         // From here on nothing is handed out to the stream before.
         let _delivering = queue.delivery_lock.lock().await;
-        queue.table.lock().join(self.holder, self.number, self.options.side);
+        queue.table.lock().join(self.worker.holder, self.number, self.options, queue.now());
         queue.notify_all();
         let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
         let kept: BTreeMap<Offset, Bytes> = claimed.collect();
-        let all = queue.table.lock().held_by(self.holder);
+        let all = queue.table.lock().held_by(self.worker.holder);
         let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
         let release =
-            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
+            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since)) };
         queue.settle_all(others.map(release).collect()).await?;
         Ok(kept.into_values().collect())
     }
@@ -210,17 +222,18 @@ impl Receiver {
         let clock = &self.manager.clock;
         let until = clock.monotonic().plus(lease);
         let lease = Lease {
-            holder: self.holder,
+            holder: self.worker.holder,
             until,
             delivered_at: clock.wall(),
             is_unconfirmed: false,
             side: Some(self.options.side),
+            is_inherited: true,
         };
         let is_its = queue.restore((id.offset, id.since), lease).unwrap_or(false);
         is_its.then_some(id.offset)
     }
 
-    /// Waits until there is something for the worker. Dropped before it ends, it has handed out nothing.
+    /// Waits until there is something for the worker. If the future is dropped, no record is lost.
     pub(crate) async fn next(&self, room: Room) -> Result<Event, Error> {
         let is_hungry = room.records > 0 && room.bytes > 0;
         let mut first = None;
@@ -237,7 +250,7 @@ impl Receiver {
                 return Err(self.manager.redirect_error(moved).await);
             }
             let is_latest =
-                |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.holder, self.number);
+                |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.worker.holder, self.number);
             if !self.queues.iter().all(is_latest) {
                 return Err(Error::Replaced);
             }
@@ -257,7 +270,7 @@ impl Receiver {
                 Ok(records) if records.is_empty() => {
                     drop(first.take());
                     if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
-                        let is_idle = !self.is_scanning(&scans);
+                        let is_idle = !self.is_scanning(&scans) && self.outranked_backoff().is_none();
                         if is_idle != *self.is_idle.borrow() {
                             self.is_idle.send_replace(is_idle);
                             return Ok(Event::Idle(is_idle));
@@ -265,7 +278,7 @@ impl Receiver {
                     }
                     tokio::select! {
                         biased;
-                        woken = watch.changed(LOOK_EVERY) => first = woken,
+                        woken = watch.changed(self.outranked_backoff().unwrap_or(LOOK_EVERY)) => first = woken,
                         _ = reset.changed() => {}
                     }
                 }
@@ -321,75 +334,6 @@ impl Receiver {
         &self.group
     }
 
-    /// The records that are ready now in one of the selected partitions.
-    pub(super) async fn take(
-        &self,
-        room: Room,
-        is_selected: impl Fn(&QueuePartition) -> bool,
-    ) -> Result<Vec<Delivery>, Error> {
-        let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.holder));
-        let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
-        let must_drain =
-            |queue: &Arc<QueuePartition>| queue.table.lock().must_drain(self.holder, self.options.side);
-        if self.queues.is_empty() || is_alone || (held > 0 && self.queues.iter().any(must_drain)) {
-            return Ok(Vec::new());
-        }
-        let request = AcquireRequest {
-            holder: self.holder,
-            records: room.records.min(RECORDS_MAX),
-            bytes: room.bytes.min(record_budget(room.records)),
-            allow_oversized: true,
-            is_idle: held == 0,
-            stream: Some(self.number),
-            lease: None,
-            options: self.options,
-        };
-        let first = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
-        let (before, from) = self.queues.split_at(first);
-        let mut queues: Vec<_> = from.iter().chain(before).filter(|queue| is_selected(queue)).collect();
-        if queues.len() > 1 && queues[0].table.lock().settings().priority_by.is_some() {
-            let (manager, group, side) = (Arc::clone(&self.manager), self.group.clone(), self.options.side);
-            let shards: Vec<ShardId> = queues.iter().map(|queue| queue.id()).collect();
-            let order =
-                self.in_task(async move { Ok(manager.by_priority(&group, &shards, side).await) }).await?;
-            queues.sort_by_cached_key(|queue| order.iter().position(|shard| *shard == queue.id()));
-        }
-        for queue in queues {
-            let records = self.take_from(queue, request).await?;
-            if !records.is_empty() {
-                return Ok(records);
-            }
-        }
-        Ok(Vec::new())
-    }
-
-    async fn take_from(
-        &self,
-        queue: &Arc<QueuePartition>,
-        request: AcquireRequest,
-    ) -> Result<Vec<Delivery>, Error> {
-        let (manager, queue) = (Arc::clone(&self.manager), Arc::clone(queue));
-        let deliver = async move {
-            let deliveries = manager.deliver(&queue, &request).await?;
-            Ok(Awaited { queue, deliveries })
-        };
-        self.in_task(deliver).await.map(Awaited::arrive)
-    }
-
-    /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
-    /// others. The task ends with its caller.
-    async fn in_task<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = Result<T, Error>> + Send + 'static,
-    ) -> Result<T, Error> {
-        let mut task = JoinSet::new();
-        task.spawn_on(work, &self.manager.runtime);
-        match task.join_next().await {
-            Some(Ok(result)) => result,
-            _ => Err(Error::Unavailable("the node is stopping".to_owned())),
-        }
-    }
-
     /// The group's state, if the worker requested it and does not have the current policy.
     fn group_change(&self) -> Option<Event> {
         let queue = self.queues.first().filter(|_| self.options.report_group)?;
@@ -410,7 +354,7 @@ impl Receiver {
     pub(super) fn take_lost(&self) -> Vec<Bytes> {
         let mut lost = std::mem::take(&mut *self.lost.lock());
         for queue in &self.queues {
-            let of_queue = queue.table.lock().take_lost(self.holder);
+            let of_queue = queue.table.lock().take_lost(self.worker.holder);
             lost.extend(of_queue.into_iter().map(|record| queue.delivery_id(record).encode()));
         }
         let mut bytes = 0;
@@ -425,38 +369,8 @@ impl Receiver {
     }
 }
 
-/// Records that a worker waits for. If it is gone by then, they go back.
-struct Awaited {
-    queue: Arc<QueuePartition>,
-    deliveries: Vec<Delivery>,
-}
-
-impl Awaited {
-    fn arrive(mut self) -> Vec<Delivery> {
-        std::mem::take(&mut self.deliveries)
-    }
-}
-
-impl Drop for Awaited {
-    fn drop(&mut self) {
-        if self.deliveries.is_empty() {
-            return;
-        }
-        let now = self.queue.now();
-        let mut table = self.queue.table.lock();
-        for id in self.deliveries.iter().filter_map(|delivery| DeliveryId::decode(&delivery.id)) {
-            // Unless its lease has ended, and another worker has it.
-            if table.lease(id.offset).is_some_and(|(_, since)| since == id.since) {
-                table.put_back(id.offset, now);
-            }
-        }
-        drop(table);
-        self.queue.notify();
-    }
-}
-
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.queues.iter().for_each(|queue| queue.table.lock().leave(self.holder, self.number));
+        self.queues.iter().for_each(|queue| queue.table.lock().leave(self.worker.holder, self.number));
     }
 }

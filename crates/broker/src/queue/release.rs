@@ -15,16 +15,15 @@ pub(super) const IMMEDIATE_MAX: u32 = 3;
 pub(super) const RELEASES_MAX: u32 = 20;
 
 impl QueuePartition {
-    /// Counts that a worker returns a record without a result, and decides how that delivery ends. `delay_ms` is the
-    /// delay that the worker requests.
-    pub(super) fn release(&self, (offset, since): (Offset, LogIndex), delay_ms: u64) -> End {
+    /// Counts that a worker returns a record without a result or a delay, and decides how that delivery ends.
+    pub(super) fn release(&self, (offset, since): (Offset, LogIndex)) -> End {
         let mut table = self.table.lock();
         let releases = table.count_release(offset, since);
         if releases <= IMMEDIATE_MAX {
-            return End::Released { delay_ms };
+            return End::Released { delay_ms: 0 };
         }
-        let backoff_ms = table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.random.bits());
-        let delay_ms = delay_ms.max(backoff_ms);
+        let delay_ms = table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.random.bits());
+
         if releases <= RELEASES_MAX {
             return End::Released { delay_ms };
         }

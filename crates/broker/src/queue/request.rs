@@ -76,9 +76,26 @@ pub struct StreamOptions {
     pub require_group: bool,
     /// The worker tests whether an outage is over.
     pub probe: Option<Probe>,
+    /// Pauses the tenants whose jobs keep failing at this worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_breaker: Option<TenantBreaker>,
     /// The worker's side.
     pub side: Side,
 }
+
+/// The settings of a worker's circuit breaker for each tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantBreaker {
+    /// The number of consecutive failures that opens it.
+    pub failures: u32,
+    /// The first pause, which each failed probe doubles.
+    pub pause: Duration,
+    /// The longest pause.
+    pub pause_max: Duration,
+}
+
+/// The highest priority.
+pub(super) const PRIORITY_MAX: u8 = 9;
 
 /// Which records a probing worker accepts. A fresh record has no failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +134,12 @@ pub struct Delivery {
     /// The worker must extend the lease before it processes the record. Until then, lease expiry counts no attempt.
     #[serde(default)]
     pub confirm_start: bool,
+    /// Set if the group has priorities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u8>,
+    /// The hash of its tenant, if [`StreamOptions::tenant_breaker`] applies to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<u64>,
 }
 
 /// What a worker says of a record that it was given.

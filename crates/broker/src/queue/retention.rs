@@ -48,8 +48,7 @@ impl QueueManager {
         now: TimestampMs,
     ) -> bool {
         let choose = || {
-            let first_unsettled =
-                of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
+            let first_unsettled = of_queues(shard, Queue::retained_from).into_iter().map(|(_, at)| at).min();
             let progress = shard.progress();
             let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(forced.safe_end(shard));
             let log_start =
@@ -68,6 +67,21 @@ impl QueueManager {
             }
         });
         true
+    }
+
+    /// Finds the groups that keep expired records although no job has been due for as long as the retention.
+    #[crate::boxed]
+    pub(crate) async fn check_delays(&self, shard: &Shard, retention: Option<Duration>) {
+        let mut delayed = Vec::new();
+        for (group, _) in self.past_retention(shard) {
+            let depth = self.depth_here(shard, &group).await.unwrap_or_default();
+            if depth.delayed > 0 && depth.oldest_age < retention {
+                delayed.push((shard.id(), group));
+            }
+        }
+        let mut known = self.notices.delayed_groups.lock();
+        known.retain(|(id, _)| *id != shard.id());
+        known.extend(delayed);
     }
 
     /// Lets retention remove ordinary records at the start of a dead-letter topic, below `end`. They are never replayed or

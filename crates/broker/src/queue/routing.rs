@@ -1,8 +1,17 @@
 //! Where queue requests go: to the leader of a partition.
 
 use super::{Error, QueueManager};
+use crate::forward::LeaderRequest;
 use crate::forward::{Component, Leader, Peers, RequestError};
+use flotilla_types::TopicName;
 use flotilla_types::{Action, Failure, NodeId, Reason, ShardId};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of partitions with a request in flight.
+pub(super) const CONCURRENCY: usize = 64;
+
+pub(super) type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
 
 impl Component for QueueManager {
     type Error = Error;
@@ -25,6 +34,58 @@ impl Leader<QueueManager> for PartitionLeader {
 }
 
 impl QueueManager {
+    /// The partitions of these topics.
+    pub(super) fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
+        let mut shards = Vec::new();
+        for topic in topics.collect::<BTreeSet<_>>() {
+            let route = self.topic_route(&topic)?;
+            shards.extend(route.partitions.iter().map(|placed| placed.shard));
+        }
+        Ok(shards)
+    }
+
+    /// Sends an idempotent request to each partition, and returns the first error.
+    pub(super) async fn call_all<R>(
+        &self,
+        shards: &[ShardId],
+        request: impl Fn(ShardId) -> R,
+    ) -> Result<(), Error>
+    where
+        R: LeaderRequest<Component = Self, Response = ()>,
+    {
+        let requests: Vec<R> = shards.iter().copied().map(request).collect();
+        self.call_each(requests).await.into_iter().collect()
+    }
+
+    /// Sends all requests, even if some fail. Returns one result per request, in order.
+    pub(super) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
+    where
+        R: LeaderRequest<Component = Self>,
+    {
+        let mut results = Vec::with_capacity(requests.len());
+        for chunk in requests.chunks(CONCURRENCY) {
+            let mut calls = Vec::with_capacity(chunk.len());
+            for request in chunk {
+                calls.push(self.call(request.clone()));
+            }
+            results.extend(join_all(calls).await);
+        }
+        results
+    }
+
+    /// The partitions of these topics that have a leader, by that leader.
+    pub(super) fn leaders_of(&self, topics: &BTreeSet<&TopicName>) -> Result<Leaders, Error> {
+        let mut leaders = Leaders::new();
+        for topic in topics {
+            for placed in &self.topic_route(topic)?.partitions {
+                if let Some(node) = self.who_leads(placed) {
+                    leaders.entry(node).or_default().push(placed.shard);
+                }
+            }
+        }
+        Ok(leaders)
+    }
+
     /// The last known leader of a partition.
     pub(super) fn leader_of(&self, id: ShardId) -> Result<Option<NodeId>, Error> {
         if self.led(id).is_some() {

@@ -5,7 +5,7 @@ use super::batch::DecodedBatch;
 use super::error::Error;
 use super::excluded::Excluded;
 use super::partition::{QueuePartition, in_cluster_time};
-use super::request::Side;
+use super::request::{PRIORITY_MAX, Side};
 use super::table::{Class, RecordFields};
 use super::timeline::Run;
 use crate::fetch::Isolation;
@@ -202,6 +202,7 @@ impl QueuePartition {
                 if record.is_replayed {
                     (fields.deliver_at, fields.expire_at, fields.is_excluded) = (None, None, false);
                 }
+                fields.deliver_at.take_if(|_| record.due().is_some());
                 table.learn(offset, fields, &in_cluster_time(record, ahead), now);
             }
         });
@@ -244,9 +245,7 @@ fn fields(
 fn class(record: &[u8], settings: &Settings) -> Class {
     let priority = settings.priority_by.as_ref().and_then(|selector| selector.find(record));
     let tenant = settings.fair_by.as_ref().and_then(|selector| selector.find(record));
-    let priority = match priority {
-        Some(&[digit @ b'0'..=b'9']) => digit - b'0',
-        _ => DEFAULT_PRIORITY,
-    };
+    let priority = priority.and_then(|text| std::str::from_utf8(text).ok()?.trim().parse::<i128>().ok());
+    let priority = priority.map_or(DEFAULT_PRIORITY, |number| number.clamp(0, PRIORITY_MAX.into()) as u8);
     Class { tenant: tenant.map_or(0, xxh3_64), priority }
 }

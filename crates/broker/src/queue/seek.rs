@@ -73,8 +73,9 @@ impl QueueManager {
     ) -> Result<Option<Vec<PartitionStats>>, Error> {
         check_group(&seek.group)?;
         if seek.validate_only {
+            let topics = self.has_queue_records().then(|| self.topics_of(&self.queue_record(&seek.group)));
             let (partitions, _) =
-                self.stats_within(&seek.group, None, Some(self.groups.report_timeout())).await?;
+                self.stats_within(&seek.group, topics.as_ref(), Some(self.groups.report_timeout())).await?;
             if !partitions.is_empty() {
                 return Ok(Some(partitions));
             }

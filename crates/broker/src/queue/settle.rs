@@ -6,8 +6,8 @@ use super::error::Error;
 use super::partition::QueuePartition;
 use super::request::{Outcome, Settlement};
 use super::routing::PartitionLeader;
-use super::table::{Lease, NO_STREAM};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
+use flotilla_machine::queue::is_crash;
 use flotilla_machine::queue::{
     Cause, DELAY_MAX_MS, End, LEASE_MAX_MS, LEASE_MIN_MS, Refusal, Settlement as Decision,
 };
@@ -15,6 +15,7 @@ use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
 use flotilla_types::{Failure, GroupId, Monotonic, ShardId, TransactionalId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A settlement, and the hand-out that it is for.
@@ -61,13 +62,23 @@ impl QueueManager {
         let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
         let decisions = prepared.iter().filter_map(|one| one.as_ref().ok()?.clone()).collect();
         let mut decided = queue.settle(decisions).await.into_iter();
-        // Lease extensions, and refusals that precede a proposal, are decided in memory.
+        let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
+        let has_moved = |result: &Result<_, Error>| {
+            result
+                .as_ref()
+                .is_err_and(|error| *error == Error::Moved || (is_repeatable && !queue.can_serve()))
+        };
+        if decided.len() > 0 && decided.as_slice().iter().all(has_moved) {
+            return Err(Error::Moved);
+        }
+        // Refusals that precede a proposal are decided in memory, and so are extensions below feature level 16.
         let is_all_replicated = prepared.iter().all(|one| matches!(one, Ok(Some(_))));
         let confirmed = if is_all_replicated { Ok(()) } else { self.confirm_led(&queue).await };
         if decided.len() == 0 {
             // Nothing was written, so the caller can retry all of it at the new leader.
             confirmed.clone()?;
         }
+        let mut counts = BTreeMap::new();
         let mut answers = Vec::with_capacity(settlements.len());
         for ((prepared, (id, said)), trace) in prepared.into_iter().zip(settlements).zip(traces) {
             let answer = match prepared {
@@ -76,10 +87,13 @@ impl QueueManager {
                 Ok(Some(_)) => {
                     let no_answer = || Err(Error::outcome_unknown("no response was received"));
                     let settled = decided.next().unwrap_or_else(no_answer);
-                    if settled.is_ok() {
-                        self.metrics.queue_settled(said.outcome.name());
+                    if said.outcome != Outcome::Extend {
+                        if settled.is_ok() {
+                            self.metrics.queue_settled(said.outcome.name());
+                            *counts.entry(said.outcome.name()).or_default() += 1;
+                        }
+                        self.trace_settlement(&queue, (id, said.outcome), &settled, (begun, trace), None);
                     }
-                    self.trace_settlement(&queue, (id, said.outcome), &settled, (begun, trace), None);
                     settled.map(|_| ())
                 }
             };
@@ -90,6 +104,9 @@ impl QueueManager {
             } else {
                 answer
             });
+        }
+        for (outcome, count) in counts {
+            queue.count(outcome, count);
         }
         Ok(answers)
     }
@@ -140,15 +157,18 @@ impl QueuePartition {
             return Err(Refusal::Stale { offset }.into());
         }
         let how = match said.outcome {
-            Outcome::Extend => return self.extend(id, said.delay).map(|()| None),
+            Outcome::Extend => return self.extend(id, said.delay),
             Outcome::Acknowledge => End::Acknowledged,
             Outcome::Release => {
                 let delay_ms = delay_ms(said.delay)?.unwrap_or(0);
-                if said.unprocessed {
+                if said.unprocessed || delay_ms > 0 {
                     End::Released { delay_ms }
                 } else {
-                    self.release((offset, since), delay_ms)
+                    self.release((offset, since))
                 }
+            }
+            Outcome::Retry if is_crash(&said.reason) && self.spares(offset) => {
+                End::Suspected { reason: said.short_reason() }
             }
             Outcome::Retry => {
                 let delay_ms = delay_ms(said.delay)?.unwrap_or_else(|| self.backoff_ms(id));
@@ -178,26 +198,6 @@ impl QueuePartition {
 
     pub(super) fn trace_of(&self, id: &DeliveryId) -> Option<TraceContext> {
         self.table.lock().known(id.offset).and_then(|(_, _, trace)| trace)
-    }
-
-    /// A worker holds its record for longer, also one that an earlier leader gave it.
-    fn extend(&self, id: &DeliveryId, lease: Option<Duration>) -> Result<(), Error> {
-        let by_policy = Duration::from_millis(self.table.lock().policy().lease_ms);
-        let lease = checked_lease("settlement.delay", lease)?.unwrap_or(by_policy);
-        let until = self.env.clock.monotonic().plus(lease);
-        let DeliveryId { offset, since, .. } = *id;
-        self.wake_for(lease);
-        if self.table.lock().extend(offset, since, until) {
-            return Ok(());
-        }
-        let delivered_at = self.env.clock.wall();
-        let claimed = Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false, side: None };
-        if self.restore((offset, since), claimed)? {
-            return Ok(());
-        }
-        let is_settled = self.read_state(|queue| queue.is_settled(offset))?;
-        let refusal = if is_settled { Refusal::Settled { offset } } else { Refusal::Stale { offset } };
-        Err(refusal.into())
     }
 }
 

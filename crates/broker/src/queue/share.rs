@@ -14,12 +14,12 @@ pub use session::{AckBatch, Acquired, SharePartition, ShareSession};
 
 use super::QueueManager;
 use super::error::Error;
-use super::groups::UpdateQueue;
 use super::names::check_group;
+use super::registry::Edit;
 use crate::context::Context;
 use crate::forward::RequestError;
-use flotilla_machine::queue::{Policy, Setting};
 use flotilla_types::{FeatureLevel, GroupId, TimestampMs, TopicName};
+use flotilla_types::{Operation, Resource};
 use members::Members;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -27,11 +27,13 @@ use std::time::Duration;
 
 /// The interval at which members are checked for expiry.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a heartbeat waits for the partitions of a new topic.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct ShareGroups {
     queues: Arc<QueueManager>,
     members: Mutex<Members>,
-    /// Held while a group is created, so that its partitions agree on its policy and start.
+    /// Held while a group without a record is created, so that its partitions agree on its policy and start.
     creation: tokio::sync::Mutex<()>,
 }
 
@@ -79,34 +81,48 @@ impl ShareGroups {
         Ok(self.members.lock().describe(group))
     }
 
-    /// Creates the queue group from its configs unless it exists. Without a `since`, it starts at the first record.
+    /// Creates the queue group from its configs, and adds the topics that it lacks. `since` is the time of the subscription;
+    /// without it, they start at their first record.
+    #[crate::boxed]
     pub async fn ensure_exists(
         &self,
         context: &Context,
         group: &GroupId,
-        topics: Vec<TopicName>,
+        mut topics: Vec<TopicName>,
         since: Option<TimestampMs>,
     ) -> Result<(), Error> {
         let queues = &self.queues;
-        topics.iter().try_for_each(|topic| queues.check_uncompacted(topic))?;
-        if queues.groups.find_queue(group).await.map_err(Error::Unavailable)?.is_some() {
+        let known = queues.topics_of(&queues.queue_record(group));
+        // A principal must not make an existing group hold back a topic that it cannot read.
+        let may_add =
+            |topic: &TopicName| queues.may(context, Operation::Read, &Resource::topic(topic.as_str()));
+        topics.retain(|topic| known.is_empty() || (!known.contains(topic) && may_add(topic)));
+        if topics.is_empty() {
             return Ok(());
         }
-        let _creating = self.creation.lock().await;
-        if queues.get_queue_group(context, group).await?.is_some() {
-            return Ok(());
+        let has_records = queues.has_level(FeatureLevel::V0_3);
+        if !has_records && queues.groups.has_queue(group).await.map_err(Error::Unavailable)? {
+            return topics.iter().try_for_each(|topic| queues.check_uncompacted(topic));
         }
-        let stored = configs::stored(queues, group).await?;
-        let policy = configs::apply(Policy::default(), &stored)?;
-        let start = match since {
-            Some(since) => configs::start_after(&stored, since)?,
-            None => None,
-        };
-        let changes = start.map(Some).map(Setting::StartAfter).into_iter().collect();
-        queues
-            .update_queue_group(context, UpdateQueue { group: group.clone(), topics, policy, changes })
-            .await?;
-        configs::remove_policy(queues, group, &stored).await
+        let creating = if has_records { None } else { Some(self.creation.lock().await) };
+        let (stored, record) = (configs::stored(queues, group).await?, queues.current_record(group).await?);
+        let initial = configs::apply(configs::defaults(queues), &stored)?;
+        if record.topics.is_empty() && initial.policy.dead_letter_topic.is_some() {
+            queues.permit(
+                context,
+                topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str()))),
+            )?;
+        }
+        let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
+        let start_after =
+            since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();
+        let edit = Edit { initial: Some(initial), topics, start_after, ..Edit::default() };
+        let edited = queues.edit_group(context, group, &edit).await?;
+        drop(creating);
+        let topics = edited.into_iter().flat_map(|edited| edited.record.topics.into_keys()).collect();
+        // A partition without a leader gets the same start later.
+        _ = tokio::time::timeout(SYNC_TIMEOUT, queues.sync_topics(group, topics)).await;
+        Ok(())
     }
 
     pub async fn run_expiry(self: Arc<Self>) {

@@ -115,6 +115,7 @@ impl QueueManager {
                     && queue.created == resolved.created
                 {
                     queue.apply_results(&resolved.settlements, &resolved.results);
+                    committed_outcomes(&resolved).for_each(|outcome| queue.count(outcome, 1));
                 }
             }
         }
@@ -125,14 +126,15 @@ impl QueueManager {
             return self.metrics.transaction_settlements("aborted", resolved.settlements.len());
         }
         self.metrics.transaction_settlements("committed", resolved.settlements.len());
-        for settlement in &resolved.settlements {
-            if let Decision::End { how, .. } = settlement
-                && let Some(outcome) = requested_outcome(how)
-            {
-                self.metrics.queue_settled(outcome.name());
-            }
-        }
+        committed_outcomes(resolved).for_each(|outcome| self.metrics.queue_settled(outcome));
     }
+}
+
+fn committed_outcomes(resolved: &Resolved) -> impl Iterator<Item = &'static str> {
+    resolved.settlements.iter().filter_map(|settlement| match settlement {
+        Decision::End { how, .. } if resolved.commit => requested_outcome(how).map(super::Outcome::name),
+        _ => None,
+    })
 }
 
 impl QueuePartition {

@@ -10,7 +10,9 @@ use crate::admin::partitions::Placed;
 use crate::context::Context;
 use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
+use flotilla_machine::queue::settings_digest;
 use flotilla_raft::Shard;
+use flotilla_types::FeatureLevel;
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
@@ -113,7 +115,12 @@ impl QueueManager {
         group: &GroupId,
         topic: Option<&TopicName>,
     ) -> Result<Vec<PartitionStats>, Error> {
-        let (stats, is_complete) = self.collect_stats(group, topic).await?;
+        let topics = match topic {
+            Some(topic) => Some(BTreeSet::from([self.topic_route(topic)?.name.clone()])),
+            None if self.has_level(FeatureLevel::V0_3) => Some(self.find_topics(group).await?),
+            None => None,
+        };
+        let (stats, is_complete) = self.stats_within(group, topics.as_ref(), None).await?;
         // An empty result means that the group does not exist, which requires a response for every partition.
         if stats.is_empty() && !is_complete {
             let why = format!("cannot look up queue group {group} while a partition has no reachable leader");
@@ -122,20 +129,8 @@ impl QueueManager {
         Ok(stats)
     }
 
-    /// Returns the statistics, and whether the leaders of all queried partitions responded.
-    pub(super) async fn collect_stats(
-        &self,
-        group: &GroupId,
-        topic: Option<&TopicName>,
-    ) -> Result<(Vec<PartitionStats>, bool), Error> {
-        if let Some(topic) = topic {
-            self.topic_route(topic)?;
-        }
-        let topics = topic.map(|topic| BTreeSet::from([topic.clone()]));
-        self.stats_within(group, topics.as_ref(), None).await
-    }
-
-    /// Like `collect_stats`, for several topics. With a `timeout` for each remote leader, it also skips offline ones.
+    /// Returns the statistics of these topics, or else of all that have the group, and whether all leaders responded. With a
+    /// `timeout` for each remote leader, it also skips offline ones.
     pub(crate) async fn stats_within(
         &self,
         group: &GroupId,
@@ -143,9 +138,16 @@ impl QueueManager {
         timeout: Option<Duration>,
     ) -> Result<(Vec<PartitionStats>, bool), Error> {
         let routes = self.serving_routes()?;
-        let wanted =
-            routes.partitions().filter(|(of, _, _)| topics.is_none_or(|topics| topics.contains(&of.name)));
-        let wanted: Vec<_> = wanted.collect();
+        let selected: Vec<_> = match topics {
+            Some(names) => names.iter().filter_map(|name| routes.topics.get(name)).collect(),
+            None => routes.topics.values().collect(),
+        };
+        let mut wanted: Vec<Placed<'_>> = Vec::new();
+        for topic in selected {
+            for (number, placed) in (0..).zip(&topic.partitions) {
+                wanted.push((topic, PartitionId(number), placed));
+            }
+        }
         let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for (_, _, placed) in &wanted {
             if let Some(node) = self.who_leads(placed) {
@@ -227,11 +229,15 @@ impl QueueManager {
                 dropped,
                 transaction: oldest_transaction(shard).filter(|_| is_there && depth.in_transaction > 0),
                 paused_until: read_queue(shard, group, |queue| queue.paused_until(now)).flatten(),
-                settings_digest: read_queue(shard, group, |queue| queue.settings().digest()).flatten(),
+                settings_digest: read_queue(shard, group, |queue| settings_digest(queue.settings()))
+                    .flatten(),
                 is_throttled,
                 pending_commit: pending_commit(shard, group),
                 is_restoring: self.check_writable(*id).is_err(),
-                obstacle: served.as_ref().and_then(|queue| queue.table.lock().obstacle(end)),
+                obstacle: served
+                    .as_ref()
+                    .and_then(|queue| queue.table.lock().obstacle(end))
+                    .filter(|found| self.has_level(found.level())),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),

@@ -38,6 +38,8 @@ pub(super) struct Survey {
     gaps: Timeline,
     delays: Timeline,
     expiries: Timeline,
+    /// Whether any record that was read has a delivery time.
+    pub has_delays: bool,
 }
 
 /// The work that is due for a group.
@@ -98,6 +100,7 @@ impl Survey {
         {
             self.expiries.push(if at > now { at } else { PAST }, run);
         }
+        self.has_delays |= parts.deliver_at_ms.is_some();
         // Expiry ends a delay.
         let until = parts.deliver_at_ms.map(|at| at.min(parts.expire_at_ms.unwrap_or(at)));
         if let Some(until) = until.filter(|until| *until > now) {
@@ -150,9 +153,18 @@ impl Survey {
         self.gaps.due(PAST)
     }
 
+    /// The records that their producers have delayed beyond `now`.
+    pub fn delays(&self, now: TimestampMs) -> impl Iterator<Item = Run> {
+        self.delays.pending(now)
+    }
+
     /// The number of unsettled records from `first` on that their producers have delayed.
     pub fn delayed(&self, state: &Queue, first: Offset, now: TimestampMs) -> u64 {
-        let known = self.delays.pending(now).map(|(from, to)| state.open_between(from.max(first), to));
+        let known = self.delays(now).map(|(from, to)| {
+            let rescheduled =
+                state.records_between(from.max(first), to).filter(|record| record.due().is_some());
+            state.open_between(from.max(first), to).saturating_sub(rescheduled.count() as u64)
+        });
         known.sum::<u64>() + self.delays.evicted()
     }
 

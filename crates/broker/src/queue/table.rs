@@ -2,10 +2,11 @@
 //! holder of each lease. It uses neither a clock nor the log, so its rules are tested without them.
 //!
 //! 1. The leader scans records in log order ([`Table::learn`]). Each one is ready, delayed, blocked by an earlier
-//!    record of its key, or doubtful because an earlier leader may have delivered it.
+//!    record of its key, or doubtful because an earlier leader may have delivered it without replicating the lease.
 //! 2. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
 //! 3. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
+mod breakers;
 mod leases;
 mod order;
 mod pick;
@@ -17,13 +18,14 @@ pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
 
 use super::request::Side;
+use super::request::StreamOptions;
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use split::{Lane, Split};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Identifies a lease holder: the hash of a worker's member id, or the number of a stream or pull request.
+/// Identifies a lease holder: the hash of a worker's member id, or a random number.
 pub(super) type Holder = u64;
 
 /// The holder of a lease that was restored without a stream.
@@ -35,7 +37,7 @@ const KNOWN_MAX: usize = 100_000;
 /// The scan stops before new records once the settled offsets form this many ranges. The remaining ranges suffice to
 /// settle the records that are in flight or ready by then.
 const PIECES_MAX: usize = RANGES_MAX - 3 * IN_FLIGHT_MAX as usize;
-/// After this many failures, a record is delivered alone, so that it cannot fail other records by crashing its worker.
+/// After this many crashes, a record is delivered alone, so that it cannot fail other records by crashing its worker.
 const ALONE_FROM: u32 = 3;
 
 /// The fields of a record that affect its delivery.
@@ -68,6 +70,8 @@ pub(super) struct Lease {
     pub is_unconfirmed: bool,
     /// The holder's side. It is unknown for a lease that was reclaimed without a stream.
     pub side: Option<Side>,
+    /// An earlier leader granted it.
+    pub is_inherited: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,9 +87,10 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// A copy of the replicated state, like the next three fields.
+    /// A copy of the replicated state, like the next four fields.
     since: LogIndex,
     failures: u32,
+    crashes: u32,
     returns: u32,
     ready_at: TimestampMs,
     fields: RecordFields,
@@ -111,7 +116,10 @@ pub(super) struct Takeover {
 #[derive(Debug)]
 struct Stream {
     number: u64,
-    side: Side,
+    options: StreamOptions,
+    /// When it last requested records, if the group has priorities.
+    polled_at: TimestampMs,
+    breakers: breakers::Breakers,
     /// Expired leases that have not been reported to the worker yet.
     lost: Vec<(Offset, LogIndex)>,
 }
@@ -158,6 +166,8 @@ pub(super) struct Table {
     held: BTreeMap<Holder, BTreeSet<Offset>>,
     /// The leased records that are delivered alone.
     held_alone: BTreeSet<(Holder, Offset)>,
+    /// The holders that have had several leases at once since they last had none.
+    crowded: BTreeSet<Holder>,
     /// Records that are not settled, by key.
     keys: BTreeMap<u64, BTreeSet<Offset>>,
     /// The leased record of each key.
@@ -197,6 +207,7 @@ impl Table {
             leases: BTreeSet::new(),
             held: BTreeMap::new(),
             held_alone: BTreeSet::new(),
+            crowded: BTreeSet::new(),
             keys: BTreeMap::new(),
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -234,20 +245,21 @@ impl Table {
         table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
-            let Some(Entry { since, failures, returns, ready_at, state, .. }) = self.entries.get(offset)
-            else {
-                continue;
-            };
-            let record = Record {
-                since: *since,
-                failures: *failures,
-                returns: *returns,
-                ready_at: *ready_at,
-                ..Record::default()
-            };
-            table.enter(*offset, None, &record);
-            table.set(*offset, *state);
+            let Some(entry) = self.entries.get(offset) else { continue };
+            table.blocked += 1;
+            table.entries.insert(
+                *offset,
+                Entry {
+                    fields: RecordFields::default(),
+                    is_seen: false,
+                    offered_at: 0,
+                    state: State::Blocked,
+                    ..*entry
+                },
+            );
+            table.set(*offset, entry.state);
         }
+        table.crowded = std::mem::take(&mut self.crowded);
         table
     }
 
@@ -357,7 +369,17 @@ impl Table {
         let Record { since, failures, returns, ready_at, .. } = *record;
         self.blocked += 1;
         let (is_seen, fields, state) = (fields.is_some(), fields.unwrap_or_default(), State::Blocked);
-        let entry = Entry { since, failures, returns, ready_at, fields, is_seen, offered_at: 0, state };
+        let entry = Entry {
+            since,
+            failures,
+            crashes: record.crashes(),
+            returns,
+            ready_at,
+            fields,
+            is_seen,
+            offered_at: 0,
+            state,
+        };
         self.entries.insert(offset, entry);
     }
 
@@ -393,11 +415,11 @@ impl Table {
 
     fn set(&mut self, offset: Offset, state: State) {
         let Some(entry) = self.entries.get_mut(&offset) else { return };
-        let goes_alone = goes_alone(entry.failures, self.policy.max_deliveries);
+        let goes_alone = entry.goes_alone(self.policy.max_deliveries);
         let (key, offer) = (entry.fields.key, (entry.offered_at, offset));
         let (class, previous) = (entry.fields.class, std::mem::replace(&mut entry.state, state));
         if self.is_ranked() {
-            self.rank(offset, class, (previous, state), goes_alone);
+            self.rank(offset, class, (previous, state));
         }
         match previous {
             State::Ready(side) => {
@@ -412,6 +434,9 @@ impl Table {
                     held.remove(&offset);
                     if held.is_empty() {
                         self.held.remove(&lease.holder);
+                        if !matches!(state, State::Leased(next) if next.holder == lease.holder) {
+                            self.crowded.remove(&lease.holder);
+                        }
                     }
                 }
                 if let Some(key) = key.filter(|key| self.out.get(key) == Some(&offset)) {
@@ -423,16 +448,18 @@ impl Table {
             State::Blocked => self.blocked -= 1,
         }
         match state {
-            State::Ready(side) if goes_alone => _ = self.lanes[side as usize].alone.insert(offset),
             State::Ready(side) => {
                 self.lanes[side as usize].ready.insert(offset);
+                self.lanes[side as usize].alone.extend(goes_alone.then_some(offset));
                 if side == Side::Canary {
                     self.split.offered.insert(offer);
                 }
             }
             State::Leased(lease) => {
                 self.leases.insert((lease.until, offset));
-                self.held.entry(lease.holder).or_default().insert(offset);
+                let held = self.held.entry(lease.holder).or_default();
+                held.insert(offset);
+                self.crowded.extend((held.len() > 1).then_some(lease.holder));
                 self.held_alone.extend(goes_alone.then_some((lease.holder, offset)));
                 self.out.extend(key.map(|key| (key, offset)));
             }
@@ -443,7 +470,7 @@ impl Table {
     }
 
     /// Updates the rankings for a record's change of state.
-    fn rank(&mut self, offset: Offset, class: Class, (previous, state): (State, State), goes_alone: bool) {
+    fn rank(&mut self, offset: Offset, class: Class, (previous, state): (State, State)) {
         if let State::Ready(side) | State::Doubtful(side) = previous {
             self.lanes[side as usize].ranking.remove(class, offset);
         }
@@ -453,13 +480,9 @@ impl Table {
             (_, State::Leased(_)) => self.count_lease(class.tenant, 1),
             _ => {}
         }
-        match state {
-            State::Ready(_) if goes_alone => {}
-            State::Ready(side) | State::Doubtful(side) => {
-                let leases = self.leases_of(class.tenant);
-                self.lanes[side as usize].ranking.insert(class, offset, leases);
-            }
-            _ => {}
+        if let State::Ready(side) | State::Doubtful(side) = state {
+            let leases = self.leases_of(class.tenant);
+            self.lanes[side as usize].ranking.insert(class, offset, leases);
         }
     }
 
@@ -527,6 +550,8 @@ impl Table {
         }
         let Record { since, failures, returns, ready_at, .. } = *record;
         (entry.since, entry.failures, entry.returns, entry.ready_at) = (since, failures, returns, ready_at);
+        entry.crashes = record.crashes();
+        entry.fields.deliver_at.take_if(|_| record.due().is_some());
         // End the lease first, so that the record no longer counts as the leased one of its key.
         self.set(offset, State::Blocked);
         self.place(offset, now);
@@ -591,9 +616,11 @@ impl Table {
     }
 }
 
-/// Whether a record must be delivered alone. This includes the last attempt of a record that has failed before.
-const fn goes_alone(failures: u32, max_deliveries: u32) -> bool {
-    failures >= ALONE_FROM || (failures > 0 && failures + 1 >= max_deliveries)
+impl Entry {
+    /// Whether it must be delivered alone. After any crash, this includes its last attempt.
+    const fn goes_alone(&self, max_deliveries: u32) -> bool {
+        self.crashes >= ALONE_FROM || (self.crashes > 0 && self.failures + 1 >= max_deliveries)
+    }
 }
 
 #[cfg(test)]

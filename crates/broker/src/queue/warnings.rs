@@ -5,6 +5,7 @@ use super::names::topic_of;
 use super::stats::PartitionStats;
 use crate::routes::Routes;
 use flotilla_machine::queue::Policy;
+use flotilla_machine::queue::Settings;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{GroupId, TopicName, duration};
@@ -40,12 +41,15 @@ pub(crate) fn warnings<'a>(
     facts: impl Fn(&TopicName) -> Option<Facts>,
     group: &GroupId,
     policy: &Policy,
+    settings: &Settings,
     topics: impl IntoIterator<Item = &'a TopicName>,
 ) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for source in topics.into_iter().filter_map(&facts) {
         let about = |topic: &TopicName, message| Warning { topic: topic.clone(), message };
-        warnings.extend(of_source(group, policy, &source).into_iter().map(|text| about(&source.name, text)));
+        warnings.extend(
+            of_source(group, policy, settings, &source).into_iter().map(|text| about(&source.name, text)),
+        );
         if let Some(letters) = facts(&topic_of(policy, &source.name, group)) {
             warnings.extend(of_letters(&source, &letters).into_iter().map(|text| about(&letters.name, text)));
         }
@@ -72,10 +76,18 @@ pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> O
     Some(Warning { topic: topic.clone(), message })
 }
 
-fn of_source(group: &GroupId, policy: &Policy, source: &Facts) -> Vec<String> {
+fn of_source(group: &GroupId, policy: &Policy, settings: &Settings, source: &Facts) -> Vec<String> {
     let (name, config) = (&source.name, &source.resolved);
     let mut found = Vec::new();
-    if let Some(bytes) = config.retention_bytes {
+    if let Some(limit) = settings.max_in_flight_per_tenant.filter(|_| source.partitions > 1)
+        && settings.fair_by != Some(flotilla_types::Selector::Key)
+    {
+        found.push(format!(
+            "max_in_flight_per_tenant of group {group} applies to each of the {} partitions of topic {name}, so a tenant can \
+             have {} jobs in flight instead of {limit}; use the tenant as the records' key, or a topic with one partition",
+            source.partitions, source.partitions * limit as usize));
+    }
+    if let Some(bytes) = config.retention_bytes.filter(|_| settings.holds_retention()) {
         found.push(format!(
             "topic {name} has retention_bytes {}: beyond that, records are dropped even if group {group} has not settled \
              them; to keep them, set it to unlimited",

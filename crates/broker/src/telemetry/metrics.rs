@@ -107,6 +107,15 @@ pub struct OutcomeLabel {
     pub outcome: &'static str,
 }
 
+/// Labels of the outcomes of any queue group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct GroupOutcomeLabels {
+    /// The group's name.
+    pub group: String,
+    /// What happened to a job.
+    pub outcome: &'static str,
+}
+
 /// Labels of the outcomes of a queue group with a canary.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct CanaryLabels {
@@ -356,6 +365,8 @@ flotilla_types::metrics! {
         register("flotilla_queue_settlements", "Records that workers settled, by outcome");
     queue_transaction_settlements: Family<OutcomeLabel, Counter> =
         register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome");
+    queue_group_outcomes: Family<GroupOutcomeLabels, Counter> =
+        register("flotilla_queue_group_outcomes", "Settlements, expired leases, dead letters and cancellations, by queue group");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
         register("flotilla_queue_canary_outcomes", "Completed deliveries of a queue group with a canary, by side and outcome");
     queue_cancelled: Counter = register("flotilla_queue_cancelled_records", "Records that were cancelled before their delivery");

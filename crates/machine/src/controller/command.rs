@@ -1,6 +1,7 @@
 //! Commands for the controller. A command that may be proposed again, because its answer was lost, gives the
 //! same answer again.
 
+use super::GroupRecord;
 use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
@@ -195,6 +196,8 @@ pub enum Command {
     DeleteSchedule { created: LogIndex },
     /// Sets or removes some Kafka configs of a share group. Only the broker interprets them.
     SetGroupConfigs { group: GroupId, values: BTreeMap<String, Option<String>> },
+    /// Replaces a queue group's record, unless its revision has changed. A record without topics is deleted.
+    SetQueueGroup { group: GroupId, record: Arc<GroupRecord> },
 }
 
 /// A node as an operator describes it.
@@ -253,6 +256,7 @@ mod kind {
     pub const SET_SCHEDULE_PROGRESS: u8 = 133;
     pub const DELETE_SCHEDULE: u8 = 134;
     pub const SET_GROUP_CONFIGS: u8 = 135;
+    pub const SET_QUEUE_GROUP: u8 = 136;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -343,6 +347,7 @@ impl Command {
             Self::SetGroupConfigs { group, values } => {
                 put!(out, kind::SET_GROUP_CONFIGS, group, values);
             }
+            Self::SetQueueGroup { group, record } => put!(out, kind::SET_QUEUE_GROUP, group, record),
             Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
             Self::ConfigureSubject { subject, settings } => {
                 put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
@@ -402,6 +407,7 @@ impl Command {
             kind::SET_SCHEDULE_PROGRESS => take!(r, SetScheduleProgress { name, created, next, progress }),
             kind::DELETE_SCHEDULE => take!(r, DeleteSchedule { created }),
             kind::SET_GROUP_CONFIGS => take!(r, SetGroupConfigs { group, values }),
+            kind::SET_QUEUE_GROUP => take!(r, SetQueueGroup { group, record }),
             _ => return Ok(None),
         }))
     }

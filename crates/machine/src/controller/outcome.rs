@@ -162,6 +162,8 @@ pub enum Refusal {
     ScheduleExists { name: String },
     #[error("schedule {name} was changed at the same time; retry the request")]
     ScheduleChanged { name: String },
+    #[error("the queue group was changed at the same time; retry the request")]
+    QueueGroupChanged,
 }
 
 impl Describe for Refusal {
@@ -185,7 +187,9 @@ impl Describe for Refusal {
             Self::RegistryFull { .. } => {
                 return Failure::new(Reason::QuotaExceeded, self.to_string()).action(Action::Fail);
             }
-            Self::SubjectChanged { .. } | Self::ScheduleChanged { .. } => Reason::Overloaded,
+            Self::SubjectChanged { .. } | Self::ScheduleChanged { .. } | Self::QueueGroupChanged => {
+                Reason::Overloaded
+            }
             Self::NodeUnknown { .. }
             | Self::TopicUnknown { .. }
             | Self::ShardUnknown { .. }

@@ -58,6 +58,7 @@ impl Controller {
             schemas,
             schedules,
             group_configs,
+            queue_groups,
             ..
         } = std::mem::take(self);
         *self = Self {
@@ -70,6 +71,7 @@ impl Controller {
             schemas,
             schedules,
             group_configs,
+            queue_groups,
             ..Self::default()
         };
         self.nodes.register(&cluster.node, cluster.store, changes)?;

@@ -101,7 +101,7 @@ impl Partition {
     }
 
     pub(super) fn seal(&mut self, term: Term, seal: &Seal, tier: Tier) -> Ruled {
-        if tier == Tier::Local && !self.queues.is_empty() {
+        if tier == Tier::Local && self.queues.prevent_compaction() {
             return Ruled::unchanged(Outcome::SealRefused(SealRefusal::QueueGroups));
         }
         if let Err(refusal) = self.check_seal(term, seal) {

@@ -5,8 +5,10 @@ use super::policy::Policy;
 use super::record::Cause;
 use super::settings::{Setting, Settings};
 use super::staged::Stage;
+use super::{Definition, Lease};
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::{GroupId, LogIndex, Offset, TimestampMs};
+use std::sync::Arc;
 
 /// A command for a queue group.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,6 +127,16 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Creates a group or replaces its definition, and starts its [`super::Tracking`]. From feature level 16, it replaces
+    /// all other commands that create, configure or pause a user's group.
+    Define {
+        group: GroupId,
+        definition: Box<Definition>,
+        /// The first offset that a new group delivers, which is clamped to the log.
+        start: Offset,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
     /// Like `Create`, for a group that starts at an offset.
     CreateAt {
         /// The group.
@@ -162,6 +174,10 @@ pub enum Settlement {
         /// The one after the last.
         to: Offset,
     },
+    /// Grants or extends the leases of these deliveries.
+    Lease { records: Vec<(Offset, LogIndex)>, lease: Arc<Lease> },
+    /// Makes a record that no worker holds due after a delay, regardless of its earlier delay or backoff.
+    Reschedule { offset: Offset, delay_ms: u64 },
     /// A settled record is handed out again, with no failures.
     Reopen {
         /// The record.
@@ -189,6 +205,8 @@ pub enum End {
         /// When this attempt began.
         delivered_at: TimestampMs,
     },
+    /// The worker was lost, and another record may have been the cause. This counts a crash, but no attempt.
+    Suspected { reason: String },
     /// The record becomes a dead letter now.
     Rejected {
         /// Why.
@@ -215,6 +233,9 @@ mod kind {
     pub const STAGE: u8 = 122;
     pub const CANCEL: u8 = 123;
     pub const CREATE_AT: u8 = 124;
+    pub const DEFINE: u8 = 125;
+    /// Like `SETTLE`, with a settlement that only tracked groups use.
+    pub const SETTLE_TRACKED: u8 = 126;
 }
 
 /// Writes the number and the fields in the order given.
@@ -240,6 +261,7 @@ impl Command {
             | Self::Update { now, .. }
             | Self::Cancel { now, .. }
             | Self::CreateAt { now, .. }
+            | Self::Define { now, .. }
             | Self::Skip { now, .. } => *now,
             Self::Stage(stage) => stage.now,
         }
@@ -249,9 +271,12 @@ impl Command {
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         match self {
             Self::Settle { group, settlements, reach, now } => {
-                put!(out, kind::SETTLE, group, settlements, reach, now);
+                put!(out, settle_kind(settlements), group, settlements, reach, now);
             }
             Self::Configure { group, policy, now } => put!(out, kind::CONFIGURE, group, policy, now),
+            Self::Define { group, definition, start, now } => {
+                put!(out, kind::DEFINE, group, definition, start, now)
+            }
             Self::Stage(stage) => put!(out, kind::STAGE, stage),
             Self::Delete { group, now } => put!(out, kind::DELETE, group, now),
             Self::Pause { group, until, now } => put!(out, kind::PAUSE, group, until, now),
@@ -279,10 +304,17 @@ impl Command {
     /// The fields of a command of this kind; `None` if no such kind is known here.
     pub(crate) fn take(kind: u8, r: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
         Ok(Some(match kind {
-            kind::SETTLE => Self::Settle {
+            kind::SETTLE | kind::SETTLE_TRACKED => {
+                let (group, settlements): (GroupId, Vec<Settlement>) = Field::take(r)?;
+                if settle_kind(&settlements) != kind {
+                    return Err(Bad("a kind that does not match its fields"));
+                }
+                Self::Settle { group, settlements, reach: Field::take(r)?, now: Field::take(r)? }
+            }
+            kind::DEFINE => Self::Define {
                 group: Field::take(r)?,
-                settlements: Field::take(r)?,
-                reach: Field::take(r)?,
+                definition: Box::new(Field::take(r)?),
+                start: Field::take(r)?,
                 now: Field::take(r)?,
             },
             kind::CONFIGURE => {
@@ -343,12 +375,27 @@ impl Command {
     }
 }
 
+/// The oldest kind of command that can carry these settlements.
+fn settle_kind(settlements: &[Settlement]) -> u8 {
+    let needs_tracking = |settlement: &Settlement| {
+        matches!(
+            settlement,
+            Settlement::Lease { .. }
+                | Settlement::Reschedule { .. }
+                | Settlement::End { how: End::Suspected { .. }, .. }
+        )
+    };
+    if settlements.iter().any(needs_tracking) { kind::SETTLE_TRACKED } else { kind::SETTLE }
+}
+
 impl Field for Settlement {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::End { offset, since, how } => put!(out, 1, offset, since, how),
             Self::Finish { from, to } => put!(out, 2, from, to),
             Self::Reopen { offset } => put!(out, 3, offset),
+            Self::Lease { records, lease } => put!(out, 4, records, lease),
+            Self::Reschedule { offset, delay_ms } => put!(out, 5, offset, delay_ms),
         }
     }
 
@@ -357,6 +404,8 @@ impl Field for Settlement {
             1 => Self::End { offset: Field::take(r)?, since: Field::take(r)?, how: Field::take(r)? },
             2 => Self::Finish { from: Field::take(r)?, to: Field::take(r)? },
             3 => Self::Reopen { offset: Field::take(r)? },
+            4 => Self::Lease { records: Field::take(r)?, lease: Field::take(r)? },
+            5 => Self::Reschedule { offset: Field::take(r)?, delay_ms: Field::take(r)? },
             _ => return Err(Bad("a settlement unknown to this build")),
         })
     }
@@ -371,6 +420,7 @@ impl Field for End {
                 put!(out, 3, delay_ms, reason, delivered_at);
             }
             Self::Rejected { cause, reason, delivered_at } => put!(out, 4, cause, reason, delivered_at),
+            Self::Suspected { reason } => put!(out, 5, reason),
         }
     }
 
@@ -388,6 +438,7 @@ impl Field for End {
                 reason: Field::take(r)?,
                 delivered_at: Field::take(r)?,
             },
+            5 => Self::Suspected { reason: Field::take(r)? },
             _ => return Err(Bad("a delivery outcome unknown to this build")),
         })
     }

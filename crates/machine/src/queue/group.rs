@@ -4,16 +4,20 @@ mod pending;
 mod room;
 mod seek;
 mod skip;
+mod tracked;
 
 pub use pending::PENDING_MAX;
+pub use tracked::{ERROR_MAX_BYTES, FATES_MAX};
 
 use super::command::{End, Settlement};
 use super::outcome::{Refusal, Settled};
 use super::policy::Policy;
 use super::ranges::Ranges;
 use super::record::{Cause, Death, Record};
+use super::runs::Runs;
 use super::settings::Settings;
 use super::staged::Pending;
+use super::{Definition, Fate, Lease, Tracking};
 use super::{Step, offset_key};
 use crate::encoding::fields;
 use crate::outcome::Broken;
@@ -21,6 +25,7 @@ use crate::row::{self, RowKind};
 use bytes::Bytes;
 use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Most records that came back to the partition and are not settled: delayed ones among them.
 pub const RETURNED_MAX: usize = 100_000;
@@ -47,6 +52,9 @@ pub struct Queue {
     pub(super) dropped: u64,
     /// The end of the latest pause, which may have passed.
     pub(super) paused_until: Option<TimestampMs>,
+    pub(super) tracking: Option<Tracking>,
+    pub(super) leases: Runs<Arc<Lease>>,
+    pub(super) fates: Runs<Fate>,
 }
 
 /// What most commands change.
@@ -70,6 +78,9 @@ pub(super) struct Touched {
     ranges: BTreeSet<Offset>,
     records: BTreeSet<Offset>,
     pending: BTreeSet<Offset>,
+    leases: BTreeSet<Offset>,
+    fates: BTreeSet<Offset>,
+    tracking: bool,
 }
 
 impl Queue {
@@ -86,6 +97,9 @@ impl Queue {
             pending: BTreeMap::new(),
             dropped: 0,
             paused_until: None,
+            tracking: None,
+            leases: Runs::new(),
+            fates: Runs::new(),
         }
     }
 
@@ -112,6 +126,23 @@ impl Queue {
     /// Its optional settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// The partition's copy of the group's definition.
+    pub fn definition(&self) -> Definition {
+        Definition {
+            policy: self.policy.clone(),
+            settings: self.settings.clone(),
+            paused_until: self.paused_until,
+        }
+    }
+
+    /// The first offset that retention by time must keep. Every group keeps the records that it owes a dead letter.
+    pub fn retained_from(&self) -> Option<Offset> {
+        if self.settings.holds_retention() {
+            return Some(self.head.start);
+        }
+        self.dead().take(1).chain(self.replayed(Offset(u64::MAX)).take(1)).map(|(offset, _)| offset).min()
     }
 
     /// Records of the partition that became dead letters.
@@ -222,6 +253,8 @@ impl Queue {
             }
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),
             Settlement::Reopen { offset } => self.reopen(step, *offset, touched),
+            Settlement::Lease { records, lease } => self.grant(step, records, lease, touched),
+            Settlement::Reschedule { offset, delay_ms } => self.reschedule(step, *offset, *delay_ms, touched),
         }
     }
 
@@ -272,11 +305,17 @@ impl Queue {
         how: &End,
         touched: &mut Touched,
     ) -> Settled {
+        self.end_lease(step, (offset, &mut record), how, touched);
         match how {
             End::Acknowledged => {
                 self.close((offset, offset.next()), touched);
                 Settled::Done
             }
+            _ if record.is_cancelled() => {
+                self.close_as((offset, offset.next()), &Fate::Cancelled, touched);
+                Settled::Done
+            }
+            End::Suspected { .. } => self.give_back(step, (offset, record), 0, touched),
             End::Released { delay_ms } => self.give_back(step, (offset, record), *delay_ms, touched),
             End::Failed { delay_ms, reason, delivered_at } => {
                 record.failures = record.failures.saturating_add(1);
@@ -345,6 +384,7 @@ impl Queue {
         }
         let from = from.max(self.head.start);
         if from < to {
+            self.keep_dead((from, to), touched);
             self.close((from, to), touched);
         }
         Ok(Settled::Done)
@@ -373,6 +413,7 @@ impl Queue {
             self.settled.remove(offset, &mut touched.ranges);
         }
         self.head.reach = self.head.reach.max(offset.next());
+        self.fates.remove((offset, offset.next()), &mut touched.fates);
         let record = Record { since: step.at, ready_at: step.now, is_replayed: true, ..Record::default() };
         touched.records.insert(offset);
         self.returned.insert(offset, record.clone());
@@ -382,6 +423,7 @@ impl Queue {
     /// Nothing is left to do from the first offset up to the second one, which is above it.
     fn close(&mut self, (from, to): (Offset, Offset), touched: &mut Touched) {
         self.discard_pending(from..to, touched);
+        self.leases.remove((from, to), &mut touched.leases);
         let gone: Vec<Offset> = self.returned.range(from..to).map(|(offset, _)| *offset).collect();
         for offset in gone {
             self.forget(offset, touched);
@@ -408,6 +450,7 @@ impl Queue {
     /// The partition does not have records below its log start any more. At most `rows` rows of what is below the start
     /// are removed.
     pub(super) fn trim(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
+        self.trim_tracked(log_start, rows, touched);
         if self.head.start < log_start {
             self.discard_pending(..log_start, touched);
             self.head.start = log_start;
@@ -429,6 +472,11 @@ impl Queue {
         if self.head != *before {
             row::put(changes, RowKind::Queue, id.as_str().as_bytes(), &self.head);
         }
+        if let Some(tracking) = self.tracking.filter(|_| touched.tracking) {
+            row::put(changes, RowKind::QueueTracking, id.as_str().as_bytes(), &tracking);
+        }
+        self.leases.write(RowKind::QueueLease, id, &touched.leases, changes);
+        self.fates.write(RowKind::QueueFate, id, &touched.fates, changes);
         for from in &touched.ranges {
             let key = offset_key(id, *from);
             match self.settled.get(*from) {
@@ -454,6 +502,11 @@ impl Queue {
 
     /// Deletes all rows but the group's own and its policy's.
     pub(super) fn delete(&self, id: &GroupId, changes: &mut ChangeSet) {
+        if self.tracking.is_some() {
+            row::delete(changes, RowKind::QueueTracking, id.as_str().as_bytes());
+        }
+        self.leases.delete(RowKind::QueueLease, id, changes);
+        self.fates.delete(RowKind::QueueFate, id, changes);
         for (from, _) in self.settled.iter() {
             row::delete(changes, RowKind::QueueSettled, &offset_key(id, from));
         }
@@ -488,6 +541,8 @@ impl Queue {
     pub(super) fn check_loaded(&self, id: &GroupId, end: Offset) -> Result<(), Broken> {
         let is_sound = self.head.start <= end
             && self.settled.is_sound(end)
+            && self.leases.is_sound(end)
+            && self.fates.is_sound(end)
             && self.pending_offsets().all(|offset| offset < end && !self.is_settled(offset))
             && self.settled.touching(self.head.start).is_none()
             && self.returned.last_key_value().is_none_or(|(offset, _)| *offset < end);

@@ -48,6 +48,8 @@ pub enum Settled {
     Available(Record),
     /// The record has to be written to the dead-letter topic.
     Dead,
+    /// The leases were granted or extended.
+    Leased,
 }
 
 /// Why nothing was done.

@@ -26,6 +26,11 @@ impl Ranges {
         self.0.first_key_value().map(|(from, _)| *from)
     }
 
+    /// The start of the first range after an offset that no range holds.
+    pub fn first_after(&self, offset: Offset) -> Option<Offset> {
+        self.0.range(offset..).next().map(|(from, _)| *from)
+    }
+
     /// The range that holds an offset, or ends right before it.
     pub fn touching(&self, offset: Offset) -> Option<(Offset, Offset)> {
         let (from, to) = self.0.range(..=offset).next_back()?;

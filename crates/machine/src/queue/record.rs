@@ -1,7 +1,9 @@
 //! What is replicated of a record that is not settled and came back, or is on its way to the dead letters.
 
+use super::Details;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{LogIndex, TimestampMs};
+use std::sync::Arc;
 
 /// A record that is not settled. One that never came back to its partition has the default values, and no row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,9 +23,62 @@ pub struct Record {
     pub dead: Option<Death>,
     /// An operator replayed it: its producer's delay and expiry do not count any more.
     pub is_replayed: bool,
+    /// Absent unless the group is tracked.
+    pub details: Option<Arc<Details>>,
 }
 
-fields!(Record { since, failures, returns, ready_at, first_delivery, dead, is_replayed });
+/// Precedes the details, which older formats lack. A record is therefore always the last field of its row.
+const DETAILS: u8 = 1;
+
+impl Record {
+    /// See [`Details::due`].
+    pub fn due(&self) -> Option<TimestampMs> {
+        self.details.as_ref()?.due
+    }
+
+    /// See [`Details::crashes`]. Without details, any failure may have been one.
+    pub fn crashes(&self) -> u32 {
+        self.details.as_ref().map_or(self.failures, |details| details.crashes)
+    }
+
+    /// See [`Details::is_cancelled`].
+    pub fn is_cancelled(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_cancelled)
+    }
+
+    pub(super) fn details_mut(&mut self) -> &mut Details {
+        Arc::make_mut(self.details.get_or_insert_default())
+    }
+}
+
+impl Field for Record {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.since.put(out);
+        self.failures.put(out);
+        self.returns.put(out);
+        self.ready_at.put(out);
+        self.first_delivery.put(out);
+        self.dead.put(out);
+        self.is_replayed.put(out);
+        if let Some(details) = &self.details {
+            out.push(DETAILS);
+            details.put(out);
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Ok(Self {
+            since: Field::take(reader)?,
+            failures: Field::take(reader)?,
+            returns: Field::take(reader)?,
+            ready_at: Field::take(reader)?,
+            first_delivery: Field::take(reader)?,
+            dead: Field::take(reader)?,
+            is_replayed: Field::take(reader)?,
+            details: reader.skip(DETAILS).then(|| Field::take(reader)).transpose()?,
+        })
+    }
+}
 
 /// Why a record becomes a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]

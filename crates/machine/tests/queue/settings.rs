@@ -82,7 +82,7 @@ fn a_skip_requires_the_current_filter_and_loses_no_dead_letter() {
     }
     world.settle(Settlement::Reopen { offset: Offset(4) }).unwrap();
     world.tell(update(filter("a")));
-    let hash = world.queue().settings().filter_hash().unwrap();
+    let hash = flotilla_machine::queue::filter_hash(world.queue().settings()).unwrap();
     for (command, records) in [(skip(!hash, 0, 8), 0), (skip(hash, 8, 0), 0), (skip(hash, 0, u64::MAX), 5)] {
         assert_eq!(world.tell(command), Outcome::Skipped { records });
     }

@@ -144,7 +144,7 @@ fn a_filter_does_not_skip_a_pending_record() {
     let mut world = world_with(&rejected());
     let changes = vec![Setting::Filter(Some("key = 'a'".to_owned()))];
     world.tell(Command::Update { group: group(), changes, now: 1_000 });
-    let filter_hash = world.queue().settings().filter_hash().unwrap();
+    let filter_hash = flotilla_machine::queue::filter_hash(world.queue().settings()).unwrap();
     world.tell(Command::Skip {
         group: group(),
         filter_hash,

@@ -8008,7 +8008,8 @@ pub struct Schedule {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    /// Defaults to the partition of the key, or else of the name. It never changes.
+    /// Defaults to the partition of the key, or else of the name. A schedule with a key then follows
+    /// that key when partitions are added.
     #[prost(int32, optional, tag = "3")]
     pub partition: ::core::option::Option<i32>,
     /// Minute, hour, day of month, month and day of week, such as `0 3 * * *`. Set this or `every`.
@@ -8028,6 +8029,10 @@ pub struct Schedule {
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, repeated, tag = "9")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// If set, each record expires this long after it was produced, so that runs do not pile up without
+    /// workers. From 1 second to 366 days. Requires feature level 16.
+    #[prost(message, optional, tag = "15")]
+    pub expire_after: ::core::option::Option<::prost_types::Duration>,
     /// The principal whose permissions and quota apply to each run.
     #[prost(string, tag = "10")]
     pub creator: ::prost::alloc::string::String,
@@ -8050,6 +8055,11 @@ pub struct CreateScheduleRequest {
     /// If true, return the schedule with its next times without creating it.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+    /// If true, an existing schedule of this name is updated, and then runs as the caller. It keeps its
+    /// pause, and its next time unless the rule changes. Requires feature level 16. If false, the call
+    /// fails with ALREADY_EXISTS.
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSchedulesRequest {
@@ -8097,8 +8107,8 @@ pub struct DeleteScheduleResponse {}
 /// The lease, retry, ordering and dead-letter settings of a queue group.
 ///
 /// A record moves through the states
-/// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Deliveries are tracked
-/// in the leader's memory, and settlements are replicated through Raft.
+/// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Leases and settlements
+/// are replicated through Raft.
 ///
 /// A settlement in a transaction moves the record from ACQUIRED to TX_PENDING, where its lease does
 /// not expire. A commit applies the settlement. An abort ends the delivery as a failed attempt, or
@@ -8245,9 +8255,26 @@ pub mod receive_request {
         /// GroupState.report_idle.
         #[prost(bool, tag = "13")]
         pub report_idle: bool,
+        /// In a group with fair_by, the leader stops delivering a tenant's records to this worker after
+        /// consecutive failures. Delivery.tenant is set if it does so.
+        #[prost(message, optional, tag = "14")]
+        pub tenant_breaker: ::core::option::Option<TenantBreaker>,
+    }
+    /// A circuit breaker for each tenant and partition. After a pause, one record is the probe.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct TenantBreaker {
+        /// The number of consecutive failures that opens it. 0 disables it.
+        #[prost(int32, tag = "1")]
+        pub failures: i32,
+        /// The first pause, which each failed probe doubles. Defaults to 1 second; at most 1 hour.
+        #[prost(message, optional, tag = "2")]
+        pub pause: ::core::option::Option<::prost_types::Duration>,
+        /// The longest pause. Defaults to 1 minute; at most 1 hour.
+        #[prost(message, optional, tag = "3")]
+        pub pause_max: ::core::option::Option<::prost_types::Duration>,
     }
     /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
-    /// at a time, avoiding the oldest, which may be a poison record.
+    /// at a time from the next priority and tenant, avoiding the oldest, which may be a poison record.
     #[derive(
         Clone,
         Copy,
@@ -8336,6 +8363,11 @@ pub mod receive_response {
         pub fair_by: ::prost::alloc::string::String,
         #[prost(int32, tag = "10")]
         pub max_in_flight_per_tenant: i32,
+        #[prost(map = "string, string", tag = "11")]
+        pub queue_settings: ::std::collections::HashMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -8391,6 +8423,13 @@ pub struct Delivery {
     /// Open.confirms_start.
     #[prost(bool, tag = "11")]
     pub confirm_start: bool,
+    /// From 0 to 9, if the group has priority_by. Start prefetched records with a higher one first.
+    #[prost(int32, optional, tag = "12")]
+    pub priority: ::core::option::Option<i32>,
+    /// A hash of the record's tenant, if Open.tenant_breaker applies to it. A breaker for the whole
+    /// worker should then count each tenant only once in a series of failures.
+    #[prost(fixed64, optional, tag = "13")]
+    pub tenant: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseLost {
@@ -8440,7 +8479,8 @@ pub mod settle_request {
         pub delivery_id: ::prost::bytes::Bytes,
         #[prost(enumeration = "Outcome", tag = "2")]
         pub outcome: i32,
-        /// For RELEASE and RETRY, overrides the backoff. For EXTEND, the new lease duration.
+        /// For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
+        /// snoozes the record: it never uses an attempt, however often it is repeated.
         #[prost(message, optional, tag = "3")]
         pub delay: ::core::option::Option<::prost_types::Duration>,
         /// The failure reason, which is stored with the dead letter.
@@ -8529,8 +8569,8 @@ pub struct CancelRequest {
     pub group_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    /// Set exactly one of key, filter and positions. Only the records that were committed before the
-    /// first call are affected.
+    /// Set exactly one of key, filter, positions and message_id. Only the records that were stored
+    /// before the first call are affected.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, optional, tag = "4")]
@@ -8543,6 +8583,9 @@ pub struct CancelRequest {
     pub validate_only: bool,
     #[prost(string, tag = "7")]
     pub page_token: ::prost::alloc::string::String,
+    /// Requires feature level 16.
+    #[prost(string, tag = "8")]
+    pub message_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `CancelRequest`.
 pub mod cancel_request {
@@ -8561,13 +8604,14 @@ pub struct CancelResponse {
     /// call has cancelled are not counted by its retry.
     #[prost(int64, tag = "1")]
     pub cancelled: i64,
-    /// Not cancelled, because a worker holds them.
+    /// A worker holds them and may still acknowledge them. From feature level 16, any other outcome
+    /// cancels them.
     #[prost(int64, tag = "2")]
     pub leased: i64,
-    /// Not cancelled, because an open transaction has a settlement for them.
+    /// Like `leased`, but an open transaction has a settlement for them.
     #[prost(int64, tag = "3")]
     pub pending_commit: i64,
-    /// Not cancelled, because they are replayed dead letters.
+    /// Replayed dead letters, which cannot be cancelled below feature level 16.
     #[prost(int64, tag = "4")]
     pub replayed: i64,
     /// Not cancelled, because they wait to be stored as dead letters.
@@ -8575,6 +8619,222 @@ pub struct CancelResponse {
     pub archiving: i64,
     /// Empty once all partitions have been searched.
     #[prost(string, tag = "6")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// True if the records in `leased` and `pending_commit` are not delivered again.
+    #[prost(bool, tag = "7")]
+    pub covers_leased: bool,
+}
+/// Selects jobs. Set at most one field. All except `positions` make the leaders scan the topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JobSelector {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(string, tag = "2")]
+    pub message_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub filter: ::core::option::Option<Filter>,
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "4")]
+    pub positions: ::prost::alloc::vec::Vec<cancel_request::Position>,
+}
+/// A record and its state in one queue group. To get its value, read its position.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Job {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    #[prost(enumeration = "job::State", tag = "4")]
+    pub state: i32,
+    /// The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs,
+    /// like the next two fields.
+    #[prost(int32, tag = "5")]
+    pub attempts: i32,
+    /// The first 256 bytes of the reason of the last failed attempt.
+    #[prost(string, tag = "6")]
+    pub last_error: ::prost::alloc::string::String,
+    /// The member ID or the address of the worker that holds it, or else of the last one that failed.
+    #[prost(string, tag = "7")]
+    pub worker: ::prost::alloc::string::String,
+    /// When a waiting, delayed or retrying job became or becomes due.
+    #[prost(message, optional, tag = "8")]
+    pub due: ::core::option::Option<::prost_types::Timestamp>,
+    /// Set while it is running.
+    #[prost(message, optional, tag = "9")]
+    pub lease_expires: ::core::option::Option<::prost_types::Timestamp>,
+    /// It was cancelled while running, so this attempt is its last.
+    #[prost(bool, tag = "10")]
+    pub cancel_requested: bool,
+    /// The first 1,024 bytes of its key.
+    #[prost(bytes = "bytes", optional, tag = "11")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(string, tag = "12")]
+    pub message_id: ::prost::alloc::string::String,
+    /// The trace in which it was produced.
+    #[prost(string, tag = "13")]
+    pub trace_id: ::prost::alloc::string::String,
+    /// When it was stored.
+    #[prost(message, optional, tag = "14")]
+    pub enqueued: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// Nested message and enum types in `Job`.
+pub mod job {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It is due, and waits for a worker or for an earlier job with the same key.
+        Waiting = 1,
+        /// Its producer has delayed it, or it was snoozed or rescheduled.
+        Delayed = 2,
+        /// A worker holds it.
+        Running = 3,
+        /// It has failed, and waits for its next attempt.
+        Retrying = 4,
+        /// It was rejected, or has used all its attempts.
+        Dead = 5,
+        Cancelled = 6,
+        /// A worker has acknowledged it.
+        Finished = 7,
+        /// Its expiry time passed before it was processed.
+        Expired = 8,
+        /// The group's filter excludes it, or the group started or was moved after it.
+        Skipped = 9,
+        /// It is not delivered again, but the partition no longer knows why.
+        Settled = 10,
+        /// Its producer's transaction is open.
+        Uncommitted = 11,
+        /// Retention or a trim has deleted it.
+        Deleted = 12,
+        /// There is no record at this position.
+        Unknown = 13,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Waiting => "STATE_WAITING",
+                Self::Delayed => "STATE_DELAYED",
+                Self::Running => "STATE_RUNNING",
+                Self::Retrying => "STATE_RETRYING",
+                Self::Dead => "STATE_DEAD",
+                Self::Cancelled => "STATE_CANCELLED",
+                Self::Finished => "STATE_FINISHED",
+                Self::Expired => "STATE_EXPIRED",
+                Self::Skipped => "STATE_SKIPPED",
+                Self::Settled => "STATE_SETTLED",
+                Self::Uncommitted => "STATE_UNCOMMITTED",
+                Self::Deleted => "STATE_DELETED",
+                Self::Unknown => "STATE_UNKNOWN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_WAITING" => Some(Self::Waiting),
+                "STATE_DELAYED" => Some(Self::Delayed),
+                "STATE_RUNNING" => Some(Self::Running),
+                "STATE_RETRYING" => Some(Self::Retrying),
+                "STATE_DEAD" => Some(Self::Dead),
+                "STATE_CANCELLED" => Some(Self::Cancelled),
+                "STATE_FINISHED" => Some(Self::Finished),
+                "STATE_EXPIRED" => Some(Self::Expired),
+                "STATE_SKIPPED" => Some(Self::Skipped),
+                "STATE_SETTLED" => Some(Self::Settled),
+                "STATE_UNCOMMITTED" => Some(Self::Uncommitted),
+                "STATE_DELETED" => Some(Self::Deleted),
+                "STATE_UNKNOWN" => Some(Self::Unknown),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// If unset, all jobs are selected.
+    #[prost(message, optional, tag = "3")]
+    pub selector: ::core::option::Option<JobSelector>,
+    /// If empty, jobs in all states are listed.
+    #[prost(enumeration = "job::State", repeated, tag = "4")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Defaults to 100; at most 1,000.
+    #[prost(int32, tag = "5")]
+    pub page_size: i32,
+    #[prost(string, tag = "6")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    /// The jobs of each partition are in log order, also across pages.
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<Job>,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RescheduleRequest {
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Required.
+    #[prost(message, optional, tag = "3")]
+    pub selector: ::core::option::Option<JobSelector>,
+    /// Set one of `due` and `delay`, at most 366 days ahead. It replaces the producer's delivery time
+    /// and any backoff, but not the expiry time. A time in the past makes the jobs due now.
+    #[prost(message, optional, tag = "4")]
+    pub due: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "5")]
+    pub delay: ::core::option::Option<::prost_types::Duration>,
+    /// If true, only count the jobs.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+    #[prost(string, tag = "7")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// The unsettled jobs that this call has matched.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleResponse {
+    #[prost(int64, tag = "1")]
+    pub rescheduled: i64,
+    /// Not changed, because a worker holds them.
+    #[prost(int64, tag = "2")]
+    pub leased: i64,
+    /// Empty once all partitions have been searched.
+    #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8839,7 +9099,7 @@ pub mod stats_response {
         /// Records that have expired or failed and are not yet stored in the dead-letter topic.
         #[prost(int64, tag = "8")]
         pub archiving: i64,
-        /// The time since the first unsettled record was appended. Unset if all records are settled.
+        /// The longest time for which an unsettled record has been due. Unset if all are settled.
         #[prost(message, optional, tag = "9")]
         pub oldest_age: ::core::option::Option<::prost_types::Duration>,
         /// Records that the group keeps beyond the topic's retention time.
@@ -9147,9 +9407,79 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Stats"));
             self.inner.unary(req, path, codec).await
         }
-        /// Cancels records that no worker holds: the group settles them without a delivery or a dead
-        /// letter. Repeat the call with each next_page_token. This call and the following ones require
-        /// feature level 15.
+        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/flotilla.v1.Queue/GetJob");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "GetJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
+        /// empty although there is a next one. Requires feature level 16.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the due time of jobs that no worker holds. Repeat the call with each next_page_token.
+        /// Requires feature level 16.
+        pub async fn reschedule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RescheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Queue/Reschedule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Queue", "Reschedule"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
+        /// next_page_token. This call and the following ones require feature level 15.
         pub async fn cancel(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequest>,
@@ -9367,9 +9697,31 @@ pub mod queue_server {
             &self,
             request: tonic::Request<super::StatsRequest>,
         ) -> std::result::Result<tonic::Response<super::StatsResponse>, tonic::Status>;
-        /// Cancels records that no worker holds: the group settles them without a delivery or a dead
-        /// letter. Repeat the call with each next_page_token. This call and the following ones require
-        /// feature level 15.
+        /// Returns the state of the job at a position, without a scan. Requires feature level 16.
+        async fn get_job(
+            &self,
+            request: tonic::Request<super::GetJobRequest>,
+        ) -> std::result::Result<tonic::Response<super::Job>, tonic::Status>;
+        /// Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
+        /// empty although there is a next one. Requires feature level 16.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the due time of jobs that no worker holds. Repeat the call with each next_page_token.
+        /// Requires feature level 16.
+        async fn reschedule(
+            &self,
+            request: tonic::Request<super::RescheduleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleResponse>,
+            tonic::Status,
+        >;
+        /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
+        /// next_page_token. This call and the following ones require feature level 15.
         async fn cancel(
             &self,
             request: tonic::Request<super::CancelRequest>,
@@ -9784,6 +10136,135 @@ pub mod queue_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StatsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/GetJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetJobSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::GetJobRequest>
+                    for GetJobSvc<T> {
+                        type Response = super::Job;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::get_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetJobSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Queue/Reschedule" => {
+                    #[allow(non_camel_case_types)]
+                    struct RescheduleSvc<T: Queue>(pub Arc<T>);
+                    impl<T: Queue> tonic::server::UnaryService<super::RescheduleRequest>
+                    for RescheduleSvc<T> {
+                        type Response = super::RescheduleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RescheduleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queue>::reschedule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RescheduleSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10398,6 +10879,14 @@ pub struct Group {
     /// The limit on one tenant's leased records per partition, or 0 for none. Requires fair_by.
     #[prost(int32, tag = "22")]
     pub max_in_flight_per_tenant: i32,
+    /// Queue groups only: every setting that is set, by name, as text. Besides those above (filter,
+    /// max_rate, canary, priority_by, fair_by and max_in_flight_per_tenant), there are hold_retention,
+    /// dead_letters and close_uses_attempt from feature level 16.
+    #[prost(map = "string, string", tag = "23")]
+    pub queue_settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
@@ -10604,8 +11093,8 @@ pub struct UpdateGroupRequest {
     /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
     ///
     /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent (from
-    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). A
-    /// setting that is unset is removed.
+    /// feature level 7), and priority_by, fair_by and max_in_flight_per_tenant (from level 15). The
+    /// path queue_settings.NAME selects an entry of that map. A setting that is unset is removed.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -10718,7 +11207,8 @@ pub mod explain_group_response {
         pub partition: i32,
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
         /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
-        /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, LOG_ORDER or SCHEDULE_FAILING.
+        /// UNACKNOWLEDGED, MAX_BACKLOG, ARCHIVING, RESTORING, TENANT_LIMIT, TENANT_FAILING, ISOLATED,
+        /// LOG_ORDER or SCHEDULE_FAILING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or

@@ -1,6 +1,7 @@
 //! `flotilla.v1.Queue`: records for the workers of queue groups, their settlements, dead letters and schedules.
 
 pub(super) mod groups;
+mod jobs;
 mod receive;
 mod schedules;
 pub(super) mod wire;
@@ -129,12 +130,48 @@ impl Queue for Api {
         self.calls.unary("Stats", &context, Changes::Nothing, work).await
     }
 
+    async fn get_job(&self, request: Request<v1::GetJobRequest>) -> Result<Response<v1::Job>, Status> {
+        let (context, (group, topic, position)) =
+            self.calls.accept("GetJob", request, |wire| jobs::get(&wire))?;
+        let work = async {
+            self.broker
+                .get_job(&context, &group, &topic, position)
+                .await
+                .map(|job| jobs::to_wire(&topic, job))
+        };
+        self.calls.unary("GetJob", &context, Changes::Nothing, work).await
+    }
+
+    async fn list_jobs(
+        &self,
+        request: Request<v1::ListJobsRequest>,
+    ) -> Result<Response<v1::ListJobsResponse>, Status> {
+        let (context, (group, topic, list)) = self.calls.accept("ListJobs", request, jobs::list)?;
+        let work = async {
+            let page = self.broker.list_jobs(&context, &group, &topic, &list).await?;
+            let jobs = page.jobs.into_iter().map(|job| jobs::to_wire(&topic, job)).collect();
+            Ok::<_, Error>(v1::ListJobsResponse { jobs, next_page_token: page.next_page_token })
+        };
+        self.calls.unary("ListJobs", &context, Changes::Nothing, work).await
+    }
+
+    async fn reschedule(
+        &self,
+        request: Request<v1::RescheduleRequest>,
+    ) -> Result<Response<v1::RescheduleResponse>, Status> {
+        let (context, (selection, due)) = self.calls.accept("Reschedule", request, jobs::reschedule)?;
+        let work = async {
+            self.broker.reschedule_jobs(&context, &selection, due).await.map(jobs::rescheduled_to_wire)
+        };
+        self.calls.unary("Reschedule", &context, Changes::State, work).await
+    }
+
     async fn cancel(
         &self,
         request: Request<v1::CancelRequest>,
     ) -> Result<Response<v1::CancelResponse>, Status> {
-        let (context, cancel) = self.calls.accept("Cancel", request, wire::cancel)?;
-        let work = async { self.broker.cancel_records(&context, &cancel).await.map(wire::cancelled_to_wire) };
+        let (context, cancel) = self.calls.accept("Cancel", request, jobs::cancel)?;
+        let work = async { self.broker.cancel_records(&context, &cancel).await.map(jobs::cancelled_to_wire) };
         self.calls.unary("Cancel", &context, Changes::State, work).await
     }
 

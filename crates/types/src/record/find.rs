@@ -13,6 +13,11 @@ pub fn find_value(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
     find_bytes(record, field::VALUE)
 }
 
+/// The record's message ID, if it has one.
+pub fn find_message_id(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
+    find_bytes(record, super::MESSAGE_ID_FIELD)
+}
+
 fn find_bytes(record: &[u8], wanted: u64) -> Result<Option<&[u8]>, WalkError> {
     let mut cursor = Cursor { bytes: record, at: 0 };
     let mut found = None;

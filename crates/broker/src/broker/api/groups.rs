@@ -84,9 +84,9 @@ impl Broker {
             .map_err(|error| if is_not_found(&error) { not_found } else { Error::remote(error.describe()) })
     }
 
-    /// Whether a queue group has this name, according to the partition leaders that respond in time.
+    /// Whether a queue group has this name.
     pub(crate) async fn is_queue_group(&self, id: &GroupId) -> bool {
-        matches!(self.groups.find_queue(id).await, Ok(Some(_)))
+        self.groups.has_queue(id).await == Ok(true)
     }
 
     /// For requests that only consumer groups support: replaces `NOT_FOUND` with a type mismatch if `id` is a queue group.

@@ -9,10 +9,12 @@ use crate::context::Context;
 use crate::groups::{self, Holder, ListGroups};
 use crate::monitor::{LetterCounts, NODE_TIMEOUT};
 use crate::queue::{
-    Cancel, CancelPage, Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open,
-    PartitionStats, Pull, QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
+    CancelPage, Delivery, Due, Error, Event, Job, JobPage, JobSelection, LetterPage, LetterRun,
+    LetterSelection, ListJobs, ListLetters, Open, PartitionStats, Pull, QueueGroup, QueuePage, Receiver,
+    ReplayTo, ReschedulePage, Room, Setting, Settlement, UpdateQueue,
 };
 use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
+use flotilla_types::{Offset, PartitionId};
 
 impl Broker {
     /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
@@ -101,9 +103,15 @@ impl Broker {
         queue_stats(group_id: &GroupId, of: Option<&TopicName>) -> Result<Vec<PartitionStats>, Error>,
             needs of.into_iter().map(|name| topic(Operation::Describe, name))
                 .chain([group(Operation::Describe, group_id)]);
-        /// Describes a queue group. Returns `None` if no partition has it.
+        /// Describes a queue group. Returns `None` if it does not exist.
         get_queue_group(group_id: &GroupId) -> Result<Option<QueueGroup>, Error>,
             needs [group(Operation::Describe, group_id)];
+        /// Describes the job at a position.
+        get_job(group_id: &GroupId, name: &TopicName, position: (PartitionId, Offset)) -> Result<Job, Error>,
+            needs [group(Operation::Describe, group_id), topic(Operation::Read, name)];
+        /// Lists one page of jobs.
+        list_jobs(group_id: &GroupId, name: &TopicName, list: &ListJobs) -> Result<JobPage, Error>,
+            needs [group(Operation::Describe, group_id), topic(Operation::Read, name)];
         /// Lists a group's dead letters of one topic.
         list_dead_letters(group_id: &GroupId, name: &TopicName, list: ListLetters) -> Result<LetterPage, Error>,
             needs [group(Operation::Read, group_id), topic(Operation::Read, name)];
@@ -124,10 +132,14 @@ impl Broker {
         /// workers can then no longer settle.
         delete_queue_group(group_id: &GroupId, force: bool) -> Result<(), Error>,
             needs [group(Operation::Delete, group_id)];
-        /// Cancels one page of the records that no worker holds.
-        cancel_records(cancel: &Cancel) -> Result<CancelPage, Error>,
+        /// Cancels one page of jobs.
+        cancel_records(cancel: &JobSelection) -> Result<CancelPage, Error>,
             needs [group(Operation::Alter, &cancel.group), topic(Operation::Read, &cancel.topic)],
             about &cancel.target, dry_run cancel.validate_only;
+        /// Changes the due time of one page of jobs.
+        reschedule_jobs(jobs: &JobSelection, due: Due) -> Result<ReschedulePage, Error>,
+            needs [group(Operation::Alter, &jobs.group), topic(Operation::Read, &jobs.topic)],
+            about &jobs.target, dry_run jobs.validate_only;
         /// Replays dead letters at up to `rate`. With `validate_only` it only counts them.
         replay_dead_letters(selection: LetterSelection, to: ReplayTo, rate: Option<Rate>, validate_only: bool)
             -> Result<LetterRun, Error>, needs selection.permissions(Some(to)), dry_run validate_only;

@@ -61,12 +61,10 @@ impl Broker {
         let (routes, now) = (self.core.routes(), self.core.clock.monotonic());
         let Some(route) = routes.topics.get(topic) else { return true };
         let is_wanted = |found: &GroupId| group.is_none_or(|group| group == found);
-        let is_local =
-            route.partitions.iter().find_map(|placed| self.core.shard(placed.shard)).is_some_and(|shard| {
-                shard.read(|state| {
-                    state.partition().is_some_and(|of| of.queues().iter().any(|(found, _)| is_wanted(found)))
-                })
-            });
+        let is_local = self.core.read_controller(|state| {
+            state.queue_groups().of_topic(route.id).any(|(found, _)| is_wanted(found))
+        });
+        let is_local = is_local.unwrap_or(false);
         let key = (topic.clone(), group.cloned());
         if let Some(exists) = is_local.then_some(true).or_else(|| self.known_groups.get_or_assume(&key, now))
         {

@@ -61,9 +61,9 @@ impl Broker {
             };
             let mut conflicts = Vec::new();
             for listed in groups {
-                conflicts.extend(
-                    listed.policy().map(|policy| warnings(facts, &listed.group, &policy, &listed.topics)),
-                );
+                conflicts.extend(listed.policy().map(|policy| {
+                    warnings(facts, &listed.group, &policy, &listed.settings(), &listed.topics)
+                }));
             }
             Ok(conflicts
                 .concat()

@@ -151,7 +151,7 @@ impl Core {
         let (suspect, non_members) = (self.suspect_shards(), self.non_members());
         let serving = led.iter().filter(|shard| shard.leadership().can_serve());
         let past_retention = serving.flat_map(|shard| {
-            self.past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
+            self.late_past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
         let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
         let mut archive_problems = self.notices.archive_problems.lock().clone();

@@ -79,13 +79,20 @@ impl QueueManager {
 
     /// Stores one batch of dead letters and returns their number.
     async fn store_batch(&self, queue: &Arc<QueuePartition>) -> Result<usize, Error> {
-        let (dead, policy) = queue.read_state(|state| {
+        let (dead, definition) = queue.read_state(|state| {
             let dead = state.dead().take(BATCH_RECORDS).map(|(offset, record)| (offset, record.clone()));
-            (dead.collect::<Vec<(Offset, Record)>>(), state.policy().clone())
+            (dead.collect::<Vec<(Offset, Record)>>(), state.definition())
         })?;
         if dead.is_empty() {
             return Ok(0);
         }
+        let finish = |(offset, _): &(Offset, Record)| Settlement::Finish { from: *offset, to: offset.next() };
+        if !definition.stores_dead_letters() {
+            queue.settle_all(dead.iter().map(finish).collect()).await?;
+            queue.count("discarded", dead.len() as u64);
+            return Ok(dead.len());
+        }
+        let policy = definition.policy;
         let shard = self.dead_letter_shard(queue, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
@@ -109,9 +116,9 @@ impl QueueManager {
         }
         self.call(AppendOnce { shard, records: letters.clone() }).await?;
         let stored = &dead[..letters.len()];
-        let finish = |(offset, _): &(Offset, Record)| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(stored.iter().map(finish).collect()).await?;
         self.record_dead_letters(queue, stored, &letters);
+        queue.count("dead_letter", stored.len() as u64);
         Ok(stored.len())
     }
 

@@ -1,15 +1,16 @@
-//! Kafka's group configs. The controller stores them until their group exists. From then on, the group's policy is the only
-//! copy of those that it has a field for.
+//! Kafka's group configs. The controller stores them as they were set, also before and after the life of their group.
+//! While it exists, its definition has the values that are in effect.
 
 use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
-use crate::forward::{Component, Handler, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
+use crate::queue::check_group;
 use crate::queue::error::Error;
-use crate::queue::groups::UpdateQueue;
-use flotilla_machine::controller::Command;
-use flotilla_machine::queue::{Backoff, Policy, Refusal};
+use crate::queue::registry::Edit;
+use flotilla_machine::controller::{Command, GroupRecord};
+use flotilla_machine::queue::{Backoff, Definition, Policy, Refusal, Setting, Settings};
 use flotilla_types::{FeatureLevel, GroupId, TimestampMs, TopicName};
 use std::collections::BTreeMap;
 
@@ -18,68 +19,98 @@ const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 type Values = BTreeMap<String, String>;
 
-/// A config that is a field of the policy.
+/// A config that is a field of the definition.
 struct Field {
     name: &'static str,
     expected: &'static str,
-    get: fn(&Policy) -> String,
-    set: fn(&mut Policy, &str) -> Option<()>,
+    get: fn(&Definition) -> String,
+    set: fn(&mut Definition, &str) -> Option<()>,
 }
 
 /// In the order in which they are applied.
-const FIELDS: [Field; 8] = [
+const FIELDS: [Field; 10] = [
     Field {
         name: "share.record.lock.duration.ms",
         expected: "a number of milliseconds",
-        get: |policy| policy.lease_ms.to_string(),
-        set: |policy, text| text.parse().ok().map(|value| policy.lease_ms = value),
+        get: |group| group.policy.lease_ms.to_string(),
+        set: |group, text| text.parse().ok().map(|value| group.policy.lease_ms = value),
     },
     Field {
         name: "share.delivery.count.limit",
         expected: "a number of attempts",
-        get: |policy| policy.max_deliveries.to_string(),
-        set: |policy, text| text.parse().ok().map(|value| policy.max_deliveries = value),
+        get: |group| group.policy.max_deliveries.to_string(),
+        set: |group, text| text.parse().ok().map(|value| group.policy.max_deliveries = value),
     },
     Field {
         name: "share.partition.max.record.locks",
         expected: "a number of records",
-        get: |policy| policy.max_in_flight.to_string(),
-        set: |policy, text| text.parse().ok().map(|value| policy.max_in_flight = value),
+        get: |group| group.policy.max_in_flight.to_string(),
+        set: |group, text| text.parse().ok().map(|value| group.policy.max_in_flight = value),
     },
     Field {
         name: DEAD_LETTER_TOPIC,
         expected: "a topic name",
-        get: |policy| policy.dead_letter_topic.as_ref().map(ToString::to_string).unwrap_or_default(),
-        set: |policy, text| {
-            policy.dead_letter_topic = if text.is_empty() { None } else { Some(TopicName::new(text).ok()?) };
+        get: |group| group.policy.dead_letter_topic.as_ref().map(ToString::to_string).unwrap_or_default(),
+        set: |group, text| {
+            group.policy.dead_letter_topic =
+                if text.is_empty() { None } else { Some(TopicName::new(text).ok()?) };
             Some(())
         },
     },
     Field {
         name: "errors.deadletterqueue.copy.record.enable",
         expected: "true or false",
-        get: |policy| policy.copy_value.to_string(),
-        set: |policy, text| text.to_ascii_lowercase().parse().ok().map(|value| policy.copy_value = value),
+        get: |group| group.policy.copy_value.to_string(),
+        set: |group, text| {
+            text.to_ascii_lowercase().parse().ok().map(|value| group.policy.copy_value = value)
+        },
     },
     Field {
         name: "share.release.backoff.ms",
         expected: "a number of milliseconds",
-        get: |policy| policy.backoff.initial_ms.to_string(),
-        set: |policy, text| text.parse().ok().map(|value| policy.backoff.initial_ms = value),
+        get: |group| group.policy.backoff.initial_ms.to_string(),
+        set: |group, text| text.parse().ok().map(|value| group.policy.backoff.initial_ms = value),
     },
     Field {
         name: "share.release.backoff.max.ms",
         expected: "a number of milliseconds",
-        get: |policy| policy.backoff.max_ms.to_string(),
-        set: |policy, text| text.parse().ok().map(|value| policy.backoff.max_ms = value),
+        get: |group| group.policy.backoff.max_ms.to_string(),
+        set: |group, text| text.parse().ok().map(|value| group.policy.backoff.max_ms = value),
     },
     Field {
         name: "share.release.backoff.mode",
         expected: "off, fixed or exponential",
-        get: backoff_mode,
-        set: set_backoff_mode,
+        get: |group| backoff_mode(&group.policy),
+        set: |group, text| set_backoff_mode(&mut group.policy, text),
+    },
+    Field {
+        name: "share.retention.hold.enable",
+        expected: "true or false",
+        get: |group| group.settings.holds_retention().to_string(),
+        set: |group, text| {
+            text.to_ascii_lowercase()
+                .parse()
+                .ok()
+                .map(|value| set_flag(&mut group.settings.hold_retention, value))
+        },
+    },
+    Field {
+        name: "errors.deadletterqueue.enable",
+        expected: "true or false",
+        get: |group| group.stores_dead_letters().to_string(),
+        set: |group, text| {
+            text.to_ascii_lowercase()
+                .parse()
+                .ok()
+                .map(|value| set_flag(&mut group.settings.dead_letters, value))
+        },
     },
 ];
+
+/// Sets a setting whose default is true.
+fn set_flag(setting: &mut Option<bool>, value: bool) {
+    *setting = (!value).then_some(false);
+}
 
 /// The configs that are only stored: name, default, the accepted values, and their check. Only the first has an effect.
 type Stored = (&'static str, &'static str, &'static str, fn(&str) -> bool);
@@ -138,23 +169,24 @@ declare_request! {
     }
 }
 
-/// The requests between nodes that go to the controller's leader.
-pub(crate) const HANDLERS: &[Handler<Core>] = &[Handler::of::<SetGroupConfigs>()];
-
 impl QueueManager {
     pub async fn describe_group_configs(
         &self,
-        context: &Context,
+        _context: &Context,
         group: &GroupId,
     ) -> Result<Vec<GroupConfig>, Error> {
-        let stored = stored(self, group).await?;
-        let policy = match self.get_queue_group(context, group).await? {
-            Some(found) => found.policy,
-            None => apply(Policy::default(), &stored)?,
-        };
+        check_group(group)?;
+        let (stored, record) = (stored(self, group).await?, self.current_record(group).await?);
+        let default = defaults_for(self, &record);
+        let definition =
+            if record.topics.is_empty() { apply(default.clone(), &stored)? } else { record.definition };
         let fields = FIELDS.iter().map(|field| {
-            let value = (field.get)(&policy);
-            GroupConfig { name: field.name, is_default: value == (field.get)(&Policy::default()), value }
+            let value = (field.get)(&definition);
+            GroupConfig {
+                name: field.name,
+                is_default: !stored.contains_key(field.name) && value == (field.get)(&default),
+                value,
+            }
         });
         let others = STORED.iter().map(|&(name, default, ..)| GroupConfig {
             name,
@@ -175,22 +207,35 @@ impl QueueManager {
             values.insert(name.clone(), value.map(str::to_owned));
         }
         let group = edit.group.clone();
-        if let Some(found) = self.get_queue_group(context, &group).await? {
+        check_group(&group)?;
+        let record = self.current_record(&group).await?;
+        let mut merged = stored(self, &group).await?;
+        merged.retain(|name, _| !values.contains_key(name));
+        merged.extend(values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
+        // The configs must also be valid for the next group of this name.
+        if !apply(defaults(self), &merged)?.settings.is_empty() {
+            self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        }
+        if !record.topics.is_empty() {
+            let (old, default) = (&record.definition, defaults_for(self, &record));
+            let configured = apply(default, &merged)?;
             let changed = FIELDS.iter().filter_map(|field| {
-                let value = values.insert(field.name.to_owned(), None)?;
-                Some((field.name.to_owned(), value.unwrap_or_else(|| (field.get)(&Policy::default()))))
+                Some((
+                    field.name.to_owned(),
+                    values.get(field.name)?.clone().unwrap_or_else(|| (field.get)(&configured)),
+                ))
             });
-            let policy = apply(found.policy.clone(), &changed.collect())?;
-            if policy != found.policy && !edit.validate_only {
-                let update =
-                    UpdateQueue { group: group.clone(), topics: Vec::new(), policy, changes: Vec::new() };
-                self.update_queue_group(context, update).await?;
+            let Definition { policy, settings, .. } = apply(old.clone(), &changed.collect())?;
+            let changes = [
+                Setting::HoldRetention(settings.hold_retention),
+                Setting::DeadLetters(settings.dead_letters),
+            ];
+            let changes = if settings == old.settings { Vec::new() } else { changes.to_vec() };
+            let change =
+                Edit { policy: (policy != old.policy).then_some(policy), changes, ..Edit::default() };
+            if !edit.validate_only && (change.policy.is_some() || !change.changes.is_empty()) {
+                self.change_group(context, &group, &change).await?;
             }
-        } else {
-            let mut merged = stored(self, &group).await?;
-            merged.retain(|name, _| !values.contains_key(name));
-            merged.extend(values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
-            apply(Policy::default(), &merged)?;
         }
         if !edit.validate_only {
             self.core.call(SetGroupConfigs { group, values }).await?;
@@ -205,34 +250,54 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
     Ok(core.read_controller(|state| state.group_configs().get(group).cloned().unwrap_or_default())?)
 }
 
-/// Removes the configs that a new group's policy has taken over.
-pub(super) async fn remove_policy(
-    queues: &QueueManager,
-    group: &GroupId,
-    stored: &Values,
-) -> Result<(), Error> {
-    let names = FIELDS.iter().map(|field| field.name).filter(|name| stored.contains_key(*name));
-    let values: BTreeMap<_, _> = names.map(|name| (name.to_owned(), None)).collect();
-    if !values.is_empty() {
-        queues.core.call(SetGroupConfigs { group: group.clone(), values }).await?;
+/// The definition of a group that a Kafka client creates. As in Kafka, it has no effect on its topics, and no backoff.
+pub(super) fn defaults(core: &Core) -> Definition {
+    let mut definition = Definition::default();
+    if core.has_level(FeatureLevel::V0_3) {
+        definition.policy.backoff.initial_ms = 0;
+        definition.settings = Settings {
+            hold_retention: Some(false),
+            dead_letters: Some(false),
+            close_uses_attempt: Some(true),
+            ..Settings::default()
+        };
     }
-    Ok(())
+    definition
 }
 
-pub(super) fn apply(mut policy: Policy, values: &Values) -> Result<Policy, Error> {
+/// Deleting a config must not take retention or dead letters from a group that has them by default.
+fn defaults_for(core: &Core, record: &GroupRecord) -> Definition {
+    if record.topics.is_empty() || record.definition.settings.close_uses_attempt.is_some() {
+        defaults(core)
+    } else {
+        Definition::default()
+    }
+}
+
+/// Whether a Kafka client has created the group, at any feature level.
+pub(super) const fn is_from_kafka(settings: &Settings) -> bool {
+    settings.close_uses_attempt.is_some() || settings.start_after.is_some()
+}
+
+pub(super) fn apply(mut definition: Definition, values: &Values) -> Result<Definition, Error> {
     for field in &FIELDS {
         if let Some(value) = values.get(field.name) {
-            (field.set)(&mut policy, value)
+            (field.set)(&mut definition, value)
                 .ok_or_else(|| Error::invalid(field.name, value, field.expected))?;
         }
     }
-    policy.check().map_err(Refusal::from)?;
-    Ok(policy)
+    definition.policy.check().map_err(Refusal::from)?;
+    Ok(definition)
 }
 
-/// The time until which a group that is created at `now` skips records.
-pub(super) fn start_after(stored: &Values, now: TimestampMs) -> Result<Option<TimestampMs>, Error> {
-    let age_ms = stored.get(OFFSET_RESET).map_or(Ok(Some(0)), |text| parse_reset(text))?;
+/// The time until which a group skips the records of a topic that it subscribes to at `now`. Without the config, a native
+/// group skips none.
+pub(super) fn start_after(
+    stored: &Values,
+    now: TimestampMs,
+    is_native: bool,
+) -> Result<Option<TimestampMs>, Error> {
+    let age_ms = stored.get(OFFSET_RESET).map_or(Ok((!is_native).then_some(0)), |text| parse_reset(text))?;
     Ok(age_ms.map(|age_ms| now.saturating_sub(age_ms)))
 }
 

@@ -74,6 +74,7 @@ pub struct ShareMember {
     /// Those of its topics that exist.
     pub assigned: Vec<AssignedTopic>,
     seen_at: Monotonic,
+    subscribed_at: TimestampMs,
 }
 
 /// Why a heartbeat failed.
@@ -99,7 +100,7 @@ pub enum HeartbeatError {
 pub(super) struct Renewed {
     pub topics: BTreeSet<TopicName>,
     pub assigned: Vec<AssignedTopic>,
-    /// When the group's first current member joined.
+    /// When the member last changed its subscription.
     pub since: TimestampMs,
     /// Whether this heartbeat checks that the queue group still exists.
     pub must_check: bool,
@@ -107,7 +108,6 @@ pub(super) struct Renewed {
 
 struct Group {
     epoch: i32,
-    since: TimestampMs,
     checked_at: Monotonic,
     members: BTreeMap<MemberId, ShareMember>,
 }
@@ -129,7 +129,7 @@ impl Members {
         }
         self.check_limits(request)?;
         if request.epoch == JOIN {
-            let new = || Group { epoch: 0, since: wall, checked_at: now, members: BTreeMap::new() };
+            let new = || Group { epoch: 0, checked_at: now, members: BTreeMap::new() };
             let member = ShareMember {
                 id: request.member.clone(),
                 epoch: JOIN,
@@ -138,6 +138,7 @@ impl Members {
                 topics: BTreeSet::new(),
                 assigned: Vec::new(),
                 seen_at: now,
+                subscribed_at: wall,
             };
             self.0.entry(request.group.clone()).or_insert_with(new).members.insert(member.id.clone(), member);
         }
@@ -147,8 +148,8 @@ impl Members {
             return Err(HeartbeatError::FencedEpoch);
         }
         member.seen_at = now;
-        if let Some(topics) = &request.topics {
-            member.topics.clone_from(topics);
+        if let Some(topics) = request.topics.as_ref().filter(|topics| **topics != member.topics) {
+            (member.topics, member.subscribed_at) = (topics.clone(), wall);
         }
         let must_check = now.since(group.checked_at) >= HEARTBEAT_INTERVAL;
         if must_check {
@@ -157,7 +158,7 @@ impl Members {
         Ok(Some(Renewed {
             topics: member.topics.clone(),
             assigned: member.assigned.clone(),
-            since: group.since,
+            since: member.subscribed_at,
             must_check,
         }))
     }

@@ -2,7 +2,8 @@
 //!
 //! | Event | Settlement of the records that the session holds |
 //! | --- | --- |
-//! | it is closed or replaced, or forgets a partition | release |
+//! | it is closed or replaced, or forgets a partition | release, or retry if the group has `close_uses_attempt` |
+//! | the partition's leader changes, or the node stops | none; the member's session with the next leader takes the leases over |
 //! | its connection is lost | retry without a delay, so that a record that crashes its worker reaches the dead letters |
 
 use crate::access::quotas::Used;
@@ -16,6 +17,7 @@ use crate::queue::pull::SETTLEMENTS_MAX;
 use crate::queue::receive::{Event, Receiver, Room};
 use crate::queue::request::{Delivery, Outcome, Settlement, StreamOptions};
 use bytes::Bytes;
+use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED};
 use flotilla_machine::queue::{Policy, Refusal};
 use flotilla_types::error::Describe;
 use flotilla_types::{
@@ -29,7 +31,6 @@ use std::time::Duration;
 const BLOCKED_WAIT: Duration = Duration::from_millis(20);
 /// The longest wait while a partition has an error, which the client must act on.
 const ERROR_WAIT: Duration = Duration::from_millis(100);
-const CONNECTION_LOST: &str = "the connection of the share consumer was lost";
 
 /// A partition of a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,7 +89,8 @@ impl ShareSession {
         group: GroupId,
         member: &MemberId,
     ) -> Self {
-        let receiver = Receiver::new(manager, context, group, Some(member), StreamOptions::default());
+        let mut receiver = Receiver::new(manager, context, group, Some(member), StreamOptions::default());
+        receiver.worker.is_share_consumer = true;
         Self {
             manager: Arc::clone(manager),
             receiver,
@@ -122,8 +124,15 @@ impl ShareSession {
     pub async fn forget(&mut self, is_selected: &(dyn Fn(&SharePartition) -> bool + Sync)) {
         let mut settlements = Vec::new();
         for (_, state) in self.partitions.extract_if(.., |partition, _| is_selected(partition)) {
+            let served =
+                state.shard.and_then(|shard| self.manager.local.current(shard, self.receiver.group()));
             state.shard.into_iter().for_each(|shard| self.receiver.remove(shard));
-            settlements.extend(state.delivered.into_values().map(|id| settlement(id, Outcome::Release)));
+            // The client also forgets a partition that has moved, while it still processes the records.
+            let Some(queue) = served else { continue };
+            let uses_attempt = queue.table.lock().settings().close_uses_attempt == Some(true);
+            let end =
+                |id| if uses_attempt { crash(id, CONSUMER_CLOSED) } else { settlement(id, Outcome::Release) };
+            settlements.extend(state.delivered.into_values().map(end));
         }
         settle(&self.manager, self.receiver.group(), settlements).await;
     }
@@ -139,6 +148,10 @@ impl ShareSession {
         let (mut results, mut settled, mut settlements) = (Results::new(), Vec::new(), Vec::new());
         for (partition, batches) in requests {
             let mut result = self.permit(context, &partition).map_err(|error| error.describe());
+            if self.partitions.get(&partition).is_some_and(|state| state.shard.is_none()) {
+                // Takes over the member's leases from an earlier leader. The next fetch reports any error.
+                _ = self.join_partition(context, &partition).await;
+            }
             let none = BTreeMap::new();
             let delivered = self.partitions.get(&partition).map_or(&none, |state| &state.delivered);
             let is_permitted = result.is_ok();
@@ -239,6 +252,7 @@ impl ShareSession {
         let queue = manager.queue_partition(shard, self.receiver.group(), false).await?;
         self.lease_ms = queue.table.lock().policy().lease_ms;
         state.shard = Some(shard);
+        state.delivered.extend(queue.inherited_by(self.receiver.worker.holder));
         self.receiver.remove(shard);
         self.receiver.add(&queue, &state.delivered.values().cloned().collect::<Vec<_>>()).await
     }
@@ -258,7 +272,11 @@ impl ShareSession {
                 }
             }
         };
-        tokio::time::timeout(wait, next).await.unwrap_or(Ok(Vec::new()))
+        match tokio::time::timeout(wait, next).await {
+            Ok(result) => result,
+            // Completes a delivery whose leases are being committed.
+            Err(_) => self.receiver.take(room, |_| false).await,
+        }
     }
 
     /// Records the deliveries of one partition, and reads their batches.
@@ -325,19 +343,10 @@ impl ShareSession {
 
 impl Drop for ShareSession {
     fn drop(&mut self) {
-        let lost = |id| {
-            if self.manager.is_draining() {
-                return Settlement { unprocessed: true, ..settlement(id, Outcome::Release) };
-            }
-            Settlement {
-                delay: Some(Duration::ZERO),
-                reason: CONNECTION_LOST.to_owned(),
-                ..settlement(id, Outcome::Retry)
-            }
-        };
+        let lost = |id| crash(id, CONNECTION_LOST);
         let settlements: Vec<_> =
             self.partitions.values().flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
-        if !settlements.is_empty() {
+        if !settlements.is_empty() && !self.manager.is_draining() {
             let (manager, group) = (Arc::clone(&self.manager), self.group().clone());
             self.manager.background.spawn(async move { settle(&manager, &group, settlements).await });
         }
@@ -382,6 +391,10 @@ fn may_be_held(failure: &Failure) -> bool {
 /// Kafka's acknowledgements have no reason.
 const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
     Settlement { id, outcome, delay: None, reason: String::new(), unprocessed: false }
+}
+
+fn crash(id: Bytes, reason: &str) -> Settlement {
+    Settlement { delay: Some(Duration::ZERO), reason: reason.to_owned(), ..settlement(id, Outcome::Retry) }
 }
 
 /// Returns the failure of each settlement.

@@ -1,7 +1,7 @@
 //! The life of a lease after it is granted, and the streams of the workers that hold leases.
 
 use super::{Entry, Holder, Lease, State, Stream, Table};
-use crate::queue::request::Side;
+use crate::queue::request::StreamOptions;
 use flotilla_machine::queue::Record;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
@@ -36,6 +36,16 @@ impl Table {
         };
         self.set(offset, State::Leased(lease));
         true
+    }
+
+    /// Whether a crash during this delivery would dead-letter a record that was not isolated from the worker's others.
+    pub fn may_be_bystander(&self, offset: Offset) -> bool {
+        self.entries.get(&offset).is_some_and(|entry| {
+            let is_last_retry = entry.failures > 0 && entry.failures + 1 >= self.policy.max_deliveries;
+            is_last_retry
+                && entry.crashes == 0
+                && matches!(entry.state, State::Leased(lease) if self.crowded.contains(&lease.holder))
+        })
     }
 
     /// Counts a release and returns the record's total; 0 if `since` does not name its latest delivery.
@@ -129,8 +139,9 @@ impl Table {
     }
 
     /// Registers a worker's stream, which replaces its previous one.
-    pub fn join(&mut self, holder: Holder, number: u64, side: Side) {
-        self.streams.insert(holder, Stream { number, side, lost: Vec::new() });
+    pub fn join(&mut self, holder: Holder, number: u64, options: StreamOptions, now: TimestampMs) {
+        let breakers = super::breakers::Breakers::default();
+        self.streams.insert(holder, Stream { number, options, polled_at: now, breakers, lost: Vec::new() });
     }
 
     /// Unregisters a worker's stream. Its leases remain valid.
@@ -146,6 +157,10 @@ impl Table {
     /// Whether this is the worker's most recent stream.
     pub fn is_latest(&self, holder: Holder, number: u64) -> bool {
         self.streams.get(&holder).is_some_and(|stream| stream.number == number)
+    }
+
+    pub fn has_stream(&self, holder: Holder) -> bool {
+        self.streams.contains_key(&holder)
     }
 
     /// The number of workers with a stream.

@@ -9,6 +9,7 @@ use crate::queue::request::Side;
 use flotilla_machine::queue::Queue;
 use flotilla_types::{LogIndex, Monotonic, Offset};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// The maximum number of records that are considered for one delivery, including expired ones.
 pub(super) const PICKED_MAX: usize = 2_000;
@@ -19,12 +20,6 @@ impl Table {
     /// Whether records are delivered by priority or by tenant.
     pub fn is_ranked(&self) -> bool {
         !self.policy.order_by_key && self.settings.has_classes()
-    }
-
-    /// The priority of the next record of a side.
-    pub fn top_priority(&self, side: Side) -> Option<u8> {
-        let next = self.next_alone(side).or_else(|| self.ready(side).next())?;
-        self.entries.get(&next).map(|entry| entry.fields.class.priority)
     }
 
     /// Enters or leaves the fallback to log order. Call it before each delivery.
@@ -51,7 +46,8 @@ impl Table {
     /// Why records that are available may not be delivered, given that the log ends at `end`.
     pub fn obstacle(&self, end: Offset) -> Option<Obstacle> {
         let is_full = self.entries.len() >= self.records_max && self.cursor < end;
-        let is_limited = |side: Side| !self.lane(side).is_empty() && self.top_priority(side).is_none();
+        let is_limited =
+            |side: Side| !self.lane(side).is_empty() && self.ready(side, BTreeSet::new()).next().is_none();
         if self.in_order.is_some() {
             Some(Obstacle::Ranges)
         } else if is_full && (self.is_ranked() || self.policy.order_by_key) {
@@ -61,6 +57,10 @@ impl Table {
             && !self.awaits_release()
         {
             Some(Obstacle::TenantLimit)
+        } else if let tenants @ 1.. = self.failing_tenants() as u64 {
+            Some(Obstacle::FailingTenants { tenants })
+        } else if !self.held_alone.is_empty() || self.lanes.iter().any(|lane| !lane.alone.is_empty()) {
+            Some(Obstacle::Isolation)
         } else {
             None
         }
@@ -78,10 +78,13 @@ impl Table {
             matches!(entry.state, State::Doubtful(_)).then_some((offset, entry.since))
         };
         for side in Side::BOTH.into_iter().filter(|_| now >= self.takeover.grace_until) {
-            let needed: Vec<_> =
-                self.waiting(side).take(wanted.clamp(1, max)).filter_map(with_since).collect();
+            let needed: Vec<_> = self
+                .waiting(side, BTreeSet::new())
+                .take(wanted.clamp(1, max))
+                .filter_map(with_since)
+                .collect();
             if !needed.is_empty() {
-                let ahead = self.lane(side).ranking.walk(u32::MAX).take(max);
+                let ahead = self.lane(side).ranking.walk(u32::MAX, BTreeSet::new()).take(max);
                 found.extend(needed.into_iter().chain(ahead.filter_map(|(_, offset)| with_since(offset))));
             }
         }
@@ -90,29 +93,21 @@ impl Table {
 
     /// Whether a delivery has to wait for the release of a doubtful record.
     pub(super) fn awaits_release(&self) -> bool {
-        let is_next =
-            |side: Side| self.waiting(side).next().is_some_and(|offset| self.doubtful.contains(&offset));
+        let is_next = |side: Side| {
+            self.waiting(side, BTreeSet::new()).next().is_some_and(|offset| self.doubtful.contains(&offset))
+        };
         !self.doubtful.is_empty() && (!self.is_ranked() || Side::BOTH.into_iter().any(is_next))
     }
 
-    /// The ready records of a side, in the order of their delivery, without those that are delivered alone.
-    pub(super) fn ready(&self, side: Side) -> Offsets<'_> {
+    /// The ready records of a side, in the order of their delivery, without those of the `paused` tenants.
+    pub(super) fn ready(&self, side: Side, paused: BTreeSet<u64>) -> Offsets<'_> {
         let ready = &self.lane(side).ready;
         if self.in_order.is_none() && !self.is_ranked() {
             return Box::new(ready.iter().copied());
         }
-        Box::new(self.waiting(side).take(PICKED_MAX).filter(move |offset| ready.contains(offset)))
-    }
-
-    /// The next record that is delivered alone. It precedes the other records of its priority.
-    pub(super) fn next_alone(&self, side: Side) -> Option<Offset> {
-        let alone = &self.lane(side).alone;
-        if alone.is_empty() || !self.is_ranked() {
-            return alone.first().copied();
-        }
-        let priority = |offset: Offset| self.entries.get(&offset).map(|entry| entry.fields.class.priority);
-        let top = self.ready(side).next().and_then(priority);
-        alone.iter().copied().find(|offset| priority(*offset) >= top && self.tenant_filter()(offset))
+        Box::new(
+            self.waiting(side, paused).take(super::PROBE_WINDOW).filter(move |offset| ready.contains(offset)),
+        )
     }
 
     /// Accepts the records of each tenant until they would exceed its limit.
@@ -149,18 +144,17 @@ impl Table {
     }
 
     /// The ready and the doubtful records of a side, unless the table delivers in plain log order.
-    fn waiting(&self, side: Side) -> Offsets<'_> {
+    fn waiting(&self, side: Side, paused: BTreeSet<u64>) -> Offsets<'_> {
         if let Some(lanes) = &self.in_order {
             return Box::new(lanes[side as usize].iter().copied());
         }
         let limit = self.tenant_max().unwrap_or(u32::MAX);
         // Lower priorities wait until a spilled class has been refilled.
-        let spilled = self
-            .spilled
-            .iter()
-            .filter(|(class, from)| **from < self.cursor && self.leases_of(class.tenant) < limit);
+        let spilled = self.spilled.iter().filter(|(class, from)| {
+            **from < self.cursor && self.leases_of(class.tenant) < limit && !paused.contains(&class.tenant)
+        });
         let lowest = spilled.map(|(class, _)| class.priority).max().unwrap_or(0);
-        let ranked = self.lane(side).ranking.walk(limit);
+        let ranked = self.lane(side).ranking.walk(limit, paused);
         Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))
     }
 }

@@ -1,6 +1,8 @@
-//! Chooses the records for a worker and leases them.
+//! Chooses the records for a worker and leases them. Deliveries, probes, isolation and the comparison of partitions all
+//! follow one order, that of [`Table::candidates`].
 
 use super::order::PICKED_MAX;
+use super::{Class, NO_STREAM};
 use super::{Entry, Holder, Lease, State, Table};
 use crate::queue::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
@@ -11,6 +13,12 @@ use std::collections::BTreeSet;
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
 /// The number of ready records among which a probe is chosen.
 pub(in crate::queue) const PROBE_WINDOW: usize = 10_000;
+/// A worker drains for an isolated record only while all its leases are younger than this, so a long job idles no slots.
+const QUICK_MS: i64 = 2_000;
+/// After an isolated record has waited this long for a free worker, one drains regardless.
+const ALONE_WAIT_MS: i64 = 300_000;
+/// Other partitions stop deferring to a stream that has requested no records for this long.
+const POLLED_MS: u64 = 10_000;
 
 /// A worker's request for records.
 #[derive(Clone, Copy, Debug)]
@@ -19,8 +27,8 @@ pub(in crate::queue) struct Acquire {
     pub records: usize,
     /// The worker holds no other record.
     pub is_idle: bool,
-    /// The request comes from a stream and is repeated, so delivery can wait until the worker has settled its records.
-    pub is_stream: bool,
+    /// Another partition has a record of this priority for the worker, so lower ones must wait.
+    pub min_priority: u8,
     pub lease_until: Monotonic,
     pub options: StreamOptions,
 }
@@ -34,6 +42,8 @@ pub(in crate::queue) struct Assignment {
     pub returns: u32,
     pub trace: Option<TraceContext>,
     pub confirm_start: bool,
+    pub priority: Option<u8>,
+    pub tenant: Option<u64>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -47,6 +57,7 @@ impl Table {
     /// Leases as many ready records as the request and the policy allow.
     pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
+        self.lanes[acquire.options.side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
         let has_one_attempt = self.policy.max_deliveries == 1;
         for offset in self.select(acquire, now) {
             let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
@@ -68,8 +79,15 @@ impl Table {
                 delivered_at: now,
                 is_unconfirmed: confirm_start,
                 side: Some(acquire.options.side),
+                is_inherited: false,
             };
             self.set(offset, State::Leased(lease));
+            let Class { tenant, priority } = fields.class;
+            if acquire.options.probe.is_some() || self.is_breaker_open(acquire.holder, tenant) {
+                self.probes = self.probes.wrapping_add(1);
+                self.record_probe(acquire.holder, tenant, now);
+            }
+
             picked.records.push(Assignment {
                 offset,
                 since,
@@ -77,82 +95,161 @@ impl Table {
                 returns,
                 trace: fields.trace,
                 confirm_start,
+                priority: self.settings.priority_by.as_ref().map(|_| priority),
+                tenant: acquire.options.tenant_breaker.filter(|_| self.has_tenants()).map(|_| tenant),
             });
         }
         picked
     }
 
     /// The number of records that `pick` would lease.
-    pub fn demand(&mut self, acquire: &Acquire, now: TimestampMs) -> usize {
-        let probes = self.probes;
-        let selected = self.select(acquire, now);
-        self.probes = probes;
-        selected.into_iter().filter(|offset| !self.is_expired(*offset, now)).count()
+    pub fn demand(&self, acquire: &Acquire, now: TimestampMs) -> usize {
+        self.select(acquire, now)
+            .into_iter()
+            .filter(|offset| self.entries.get(offset).is_some_and(|of| !of.is_expired(now)))
+            .count()
     }
 
-    fn select(&mut self, acquire: &Acquire, now: TimestampMs) -> Vec<Offset> {
+    /// The ready records that a worker may receive, best first.
+    pub(super) fn candidates(
+        &self,
+        holder: Holder,
+        side: Side,
+        now: TimestampMs,
+    ) -> impl Iterator<Item = (Offset, &Entry)> {
+        let offsets = self.ready(side, self.paused_tenants(holder, now)).chain(self.overdue_for(side, now));
+        offsets.filter_map(move |offset| Some((offset, self.entries.get(&offset)?)))
+    }
+
+    /// Expired records are selected too, but do not count toward the limits.
+    fn select(&self, acquire: &Acquire, now: TimestampMs) -> Vec<Offset> {
+        let Acquire { holder, is_idle, min_priority, .. } = *acquire;
         let StreamOptions { side, probe, confirms_start, .. } = acquire.options;
         let mut places =
             (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
-        let alone = self.next_alone(side);
-        if alone.is_none() {
-            self.lanes[side as usize].reserved = None;
-        }
-        let may_probe = probe.is_some() && acquire.is_idle && places > 0;
-        let fresh = if may_probe { self.next_probe(side) } else { None };
-        if fresh.is_some() || probe == Some(Probe::FreshOnly) {
-            return fresh.into_iter().collect();
-        }
-        if acquire.is_idle && alone.is_some() {
-            self.lanes[side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
-            return alone.into_iter().take(places).collect();
-        }
-        if acquire.is_stream && self.must_drain(acquire.holder, side) {
-            return Vec::new();
+        let candidates = || {
+            self.candidates(holder, side, now)
+                .take_while(move |(_, entry)| entry.fields.class.priority >= min_priority)
+        };
+        if let Some(probe) = probe {
+            let mut window = candidates().take(if is_idle && places > 0 { PROBE_WINDOW } else { 0 });
+            let fresh = window
+                .find(|(_, entry)| entry.is_fresh(now))
+                .and_then(|(_, entry)| self.probe(side, entry.fields.class, now));
+            if fresh.is_some() || probe == Probe::FreshOnly {
+                return fresh.into_iter().collect();
+            }
         }
         if self.policy.max_deliveries == 1 && !confirms_start {
             // A record that only waited at this worker would be dead-lettered if the worker died.
-            places = places.min(usize::from(acquire.is_idle));
+            places = places.min(usize::from(is_idle));
         }
-        // Expired records are picked too, but do not count toward the limit.
-        let is_picked = |offset: &Offset| {
-            let is_over = self.is_expired(*offset, now);
-            let fits = is_over || places > 0;
-            places -= usize::from(fits && !is_over);
-            fits
-        };
-        let candidates = self.ready(side).chain(self.overdue_for(side, now)).take(PICKED_MAX);
-        candidates.filter(self.tenant_filter()).take_while(is_picked).collect()
+        let (mut selected, mut leased) = (Vec::new(), 0);
+        let (mut probed, mut is_within_limit) = (BTreeSet::new(), self.tenant_filter());
+        for (mut offset, entry) in candidates() {
+            let (class, is_expired) = (entry.fields.class, entry.is_expired(now));
+            if selected.len() >= PICKED_MAX || (leased >= places && !is_expired) {
+                break;
+            }
+            if is_expired {
+                selected.push(offset);
+                continue;
+            }
+            let goes_alone = entry.goes_alone(self.policy.max_deliveries);
+            if (goes_alone && (!is_idle || leased > 0))
+                || probed.contains(&class.tenant)
+                || !is_within_limit(&offset)
+            {
+                continue;
+            }
+            if self.is_breaker_open(holder, class.tenant) {
+                probed.insert(class.tenant);
+                offset = self.probe(side, class, now).unwrap_or(offset);
+            }
+            selected.push(offset);
+            leased = if goes_alone { places } else { leased + 1 };
+        }
+        selected
     }
 
-    fn is_expired(&self, offset: Offset, now: TimestampMs) -> bool {
-        self.entries.get(&offset).and_then(|entry| entry.fields.expire_at).is_some_and(|at| at <= now)
-    }
-
-    /// A ready record without a failed attempt. Bad records often come in runs, and the oldest ones have just failed, so
-    /// successive probes take the newest record, then records at other positions.
-    fn next_probe(&mut self, side: Side) -> Option<Offset> {
+    /// A fresh record of a class. Bad records often come in runs, and the oldest ones have just failed, so successive
+    /// probes take the newest record, then records at other positions.
+    fn probe(&self, side: Side, class: Class, now: TimestampMs) -> Option<Offset> {
         /// Positions in quarters of the candidates, from the newest.
         const QUARTERS: [usize; 4] = [0, 2, 1, 3];
+        let lane = self.lane(side);
+        let unranked = lane.ready.iter().rev().copied().take_while(|_| !self.is_ranked());
         let is_fresh = |offset: &Offset| {
-            self.entries.get(offset).is_some_and(|entry| entry.failures == 0) && self.tenant_filter()(offset)
+            lane.ready.contains(offset) && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
         };
         let fresh: Vec<Offset> =
-            self.lane(side).ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
-        let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;
-        self.probes = self.probes.wrapping_add(1);
-        Some(offset)
+            lane.ranking.records(class).rev().chain(unranked).take(PROBE_WINDOW).filter(is_fresh).collect();
+        fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len()).copied()
+    }
+
+    /// The priority of the best record for a worker's stream, or for a pull if there is no `holder`. Isolated records do
+    /// not count, because they may have to wait.
+    pub fn top_priority(&self, holder: Option<Holder>, side: Side, now: TimestampMs) -> Option<u8> {
+        let is_probing = match holder {
+            Some(holder) => self
+                .streams
+                .get(&holder)
+                .filter(|of| now.abs_diff(of.polled_at) < POLLED_MS)?
+                .options
+                .probe
+                .is_some(),
+            None => false,
+        };
+        let mut entries = self.candidates(holder.unwrap_or(NO_STREAM), side, now).map(|(_, entry)| entry);
+        let best = entries.find(|entry| {
+            !entry.goes_alone(self.policy.max_deliveries) && (!is_probing || entry.is_fresh(now))
+        });
+        best.filter(|_| self.has_room()).map(|entry| entry.fields.class.priority)
+    }
+
+    /// Records that a worker's stream requests records.
+    pub fn record_demand(&mut self, holder: Holder, now: TimestampMs) {
+        self.streams.entry(holder).and_modify(|stream| stream.polled_at = now);
+    }
+
+    /// Whether a record of a side waits to be delivered alone.
+    pub fn has_isolated(&self, side: Side) -> bool {
+        !self.lane(side).alone.is_empty()
+    }
+
+    /// Whether all leases of a worker are recent.
+    pub fn is_quick(&self, holder: Holder, now: TimestampMs) -> bool {
+        let mut leases =
+            self.held.get(&holder).into_iter().flatten().filter_map(|offset| self.lease(*offset));
+        leases.all(|(lease, _)| now.saturating_sub(lease.delivered_at) < QUICK_MS)
     }
 
     /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
     /// Only one worker at a time is reserved for that.
-    pub fn must_drain(&mut self, holder: Holder, side: Side) -> bool {
-        self.next_alone(side).is_some() && *self.lanes[side as usize].reserved.get_or_insert(holder) == holder
+    pub fn must_drain(&mut self, holder: Holder, side: Side, is_quick: bool, now: TimestampMs) -> bool {
+        let is_needed = self.candidates(holder, side, now).next().is_some_and(|(_, entry)| {
+            entry.goes_alone(self.policy.max_deliveries)
+                && (is_quick || now.saturating_sub(entry.ready_at) >= ALONE_WAIT_MS)
+        });
+        let reserved = &mut self.lanes[side as usize].reserved;
+        reserved.take_if(|reserved| *reserved == holder && !is_needed);
+        is_needed && *reserved.get_or_insert(holder) == holder
     }
 
     /// The number of records that a worker holds, and whether one of them was delivered alone.
     pub fn holdings(&self, holder: Holder) -> (usize, bool) {
         let alone = self.held_alone.range((holder, Offset(0))..).next();
         (self.held.get(&holder).map_or(0, BTreeSet::len), alone.is_some_and(|(of, _)| *of == holder))
+    }
+}
+
+impl Entry {
+    fn is_expired(&self, now: TimestampMs) -> bool {
+        self.fields.expire_at.is_some_and(|at| at <= now)
+    }
+
+    /// Whether it can be delivered for its first attempt.
+    fn is_fresh(&self, now: TimestampMs) -> bool {
+        self.failures == 0 && !self.is_expired(now)
     }
 }

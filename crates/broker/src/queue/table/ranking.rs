@@ -81,12 +81,13 @@ impl Ranking {
     }
 
     /// The records of a class, in log order.
-    pub fn records(&self, class: Class) -> impl Iterator<Item = Offset> {
+    pub fn records(&self, class: Class) -> impl DoubleEndedIterator<Item = Offset> {
         self.records.range((class, Offset(0))..=(class, Offset(u64::MAX))).map(|(_, offset)| *offset)
     }
 
     /// The records in the order in which they would be leased one by one. A class ends when its tenant has `limit` leases.
-    pub fn walk(&self, limit: u32) -> impl Iterator<Item = (Class, Offset)> {
+    /// The `paused` tenants are left out.
+    pub fn walk(&self, limit: u32, paused: BTreeSet<u64>) -> impl Iterator<Item = (Class, Offset)> {
         let mut unvisited = self.ranks.first().copied();
         // The visited classes with the rank that they would have by now, and their next offset.
         let mut visited: BTreeMap<Rank, Offset> = BTreeMap::new();
@@ -111,6 +112,7 @@ impl Ranking {
                 if let Some(&(found, offset)) = self.records.range((class, from)..).next()
                     && found == class
                     && rank.leases < limit
+                    && !paused.contains(&rank.tenant)
                 {
                     turn += 1;
                     visited.insert(Rank { leases: rank.leases + 1, turn, ..rank }, offset.next());

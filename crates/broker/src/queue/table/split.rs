@@ -25,7 +25,7 @@ const CANARY_LEAD_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub ready: BTreeSet<Offset>,
-    /// Records that must be delivered alone.
+    /// Those of them that must be delivered alone.
     pub alone: BTreeSet<Offset>,
     /// The worker that receives the next record of `alone`, once it has settled its current records.
     pub reserved: Option<Holder>,
@@ -35,7 +35,7 @@ pub(super) struct Lane {
 
 impl Lane {
     pub fn is_empty(&self) -> bool {
-        self.ready.is_empty() && self.alone.is_empty()
+        self.ready.is_empty()
     }
 }
 
@@ -69,13 +69,8 @@ impl Table {
         if std::mem::replace(&mut self.split.is_absent, is_absent) == is_absent {
             return false;
         }
-        let ready: Vec<Offset> = self
-            .lanes
-            .iter()
-            .flat_map(|lane| lane.ready.iter().chain(&lane.alone))
-            .chain(&self.doubtful)
-            .copied()
-            .collect();
+        let ready: Vec<Offset> =
+            self.lanes.iter().flat_map(|lane| &lane.ready).chain(&self.doubtful).copied().collect();
         for offset in ready {
             self.place(offset, now);
         }
@@ -91,12 +86,12 @@ impl Table {
 
     /// The number of workers of a side that have a stream.
     pub fn workers_of(&self, side: Side) -> usize {
-        self.streams.values().filter(|stream| stream.side == side).count()
+        self.streams.values().filter(|stream| stream.options.side == side).count()
     }
 
     /// Whether a record can be delivered to a side now.
     pub fn has_ready(&self, side: Side, now: TimestampMs) -> bool {
-        self.has_room() && (self.top_priority(side).is_some() || self.overdue_for(side, now).next().is_some())
+        self.has_room() && self.candidates(super::NO_STREAM, side, now).next().is_some()
     }
 
     pub(super) fn lane(&self, side: Side) -> &Lane {
@@ -129,6 +124,6 @@ impl Table {
                     && self.lane(Side::Stable).ready.len() < CANARY_LEAD_MAX
             }
         };
-        may_lead && self.lane(side).ready.len() < wanted
+        may_lead && self.lane(side).ready.len() - self.lane(side).alone.len() < wanted
     }
 }

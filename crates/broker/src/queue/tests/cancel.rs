@@ -9,19 +9,19 @@ use flotilla_types::random::Seeded;
 use flotilla_types::{FeatureLevel, LevelRange, Random};
 use std::collections::BTreeSet;
 
-fn request(target: CancelTarget) -> Cancel {
-    Cancel { group: group(), topic: topic(), target, validate_only: false, page_token: String::new() }
+fn request(target: JobSelector) -> JobSelection {
+    JobSelection { group: group(), topic: topic(), target, validate_only: false, page_token: String::new() }
 }
 
-fn key(key: &str) -> Cancel {
-    request(CancelTarget::Key(key.into()))
+fn key(key: &str) -> JobSelection {
+    request(JobSelector::Key(key.into()))
 }
 
-fn at(offsets: &[u64]) -> Cancel {
-    request(CancelTarget::Offsets(offsets.iter().map(|offset| (PartitionId(0), Offset(*offset))).collect()))
+fn at(offsets: &[u64]) -> JobSelection {
+    request(JobSelector::Offsets(offsets.iter().map(|offset| (PartitionId(0), Offset(*offset))).collect()))
 }
 
-async fn cancel(broker: &Broker, mut request: Cancel) -> Result<Cancelled, Error> {
+async fn cancel(broker: &Broker, mut request: JobSelection) -> Result<Cancelled, Error> {
     let mut total = Cancelled::default();
     loop {
         let page = broker.cancel_records(&context(), &request).await?;
@@ -35,7 +35,7 @@ async fn cancel(broker: &Broker, mut request: Cancel) -> Result<Cancelled, Error
 
 #[tokio::test(start_paused = true)]
 async fn each_selection_cancels_waiting_and_delayed_records_but_not_leased_ones() {
-    let filter = request(CancelTarget::Filter(Filter::parse(r#"key == "a""#).unwrap()));
+    let filter = request(JobSelector::Filter(Filter::parse(r#"key == "a""#).unwrap()));
     for request in [key("a"), filter, at(&[0, 1, 2, 4, 99])] {
         let node = node_after(Policy::default(), &[]).await;
         append(&node, &["a", "a", "a", "b", "a"].map(keyed)).await;
@@ -44,7 +44,7 @@ async fn each_selection_cancels_waiting_and_delayed_records_but_not_leased_ones(
         assert_eq!(settle(&node.broker, says(&held[1], Outcome::Retry)).await, None);
         let expected = Cancelled { cancelled: 2, leased: 1, ..Cancelled::default() };
         assert_eq!(
-            cancel(&node.broker, Cancel { validate_only: true, ..request.clone() }).await,
+            cancel(&node.broker, JobSelection { validate_only: true, ..request.clone() }).await,
             Ok(expected)
         );
         assert_eq!(cancel(&node.broker, request.clone()).await, Ok(expected));
@@ -82,7 +82,8 @@ async fn a_backlog_takes_several_pages_and_later_records_are_kept() {
     let first = node.broker.cancel_records(&context(), &key("a")).await.unwrap();
     assert_ne!(first.next_page_token, "");
     append(&node, &[keyed("a")]).await;
-    let rest = cancel(&node.broker, Cancel { page_token: first.next_page_token, ..key("a") }).await.unwrap();
+    let rest =
+        cancel(&node.broker, JobSelection { page_token: first.next_page_token, ..key("a") }).await.unwrap();
     assert_eq!(first.counts.cancelled + rest.cancelled, 120);
     assert_eq!(offsets(&take(&node.broker, 10).await), [120]);
 }
@@ -93,10 +94,10 @@ async fn invalid_requests_are_refused() {
     let other = node.topic("other", 1, TopicSettings::default()).await;
     for (request, expected) in [
         (at(&[]), "1 to 10000"),
-        (request(CancelTarget::Offsets(vec![(PartitionId(1), Offset(0))])), "0 to 0"),
-        (Cancel { page_token: "x".to_owned(), ..key("a") }, "page_token"),
-        (Cancel { topic: other, ..key("a") }, "does not exist in topic other"),
-        (Cancel { group: GroupId::new("missing").unwrap(), ..key("a") }, "missing"),
+        (request(JobSelector::Offsets(vec![(PartitionId(1), Offset(0))])), "0 to 0"),
+        (JobSelection { page_token: "x".to_owned(), ..key("a") }, "page_token"),
+        (JobSelection { topic: other, ..key("a") }, "does not exist in topic other"),
+        (JobSelection { group: GroupId::new("missing").unwrap(), ..key("a") }, "missing"),
     ] {
         let message = cancel(&node.broker, request).await.unwrap_err().describe().message;
         assert!(message.contains(expected), "{message}");

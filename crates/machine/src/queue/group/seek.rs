@@ -2,6 +2,7 @@
 //! loses a dead letter.
 
 use super::{Queue, Touched};
+use crate::queue::Fate;
 use crate::queue::Step;
 use crate::queue::outcome::Outcome;
 use crate::queue::record::Record;
@@ -32,6 +33,7 @@ impl Queue {
     /// incarnation.
     fn reopen_from(&mut self, to: Offset, at: LogIndex, touched: &mut Touched) {
         self.discard_pending(to.., touched);
+        self.rewind_tracked(to, touched);
         self.settled.truncate(to, &mut touched.ranges);
         self.head.start = self.head.start.min(to);
         self.head.created = at;
@@ -55,12 +57,12 @@ impl Queue {
         let mut next = self.head.start;
         for offset in dead {
             if next < offset {
-                self.close((next, offset), touched);
+                self.close_as((next, offset), &Fate::Skipped, touched);
             }
             next = offset.next();
         }
         if next < to {
-            self.close((next, to), touched);
+            self.close_as((next, to), &Fate::Skipped, touched);
         }
     }
 }

@@ -1,9 +1,11 @@
-//! Settles records that a group's filter excludes or that a caller has cancelled. Pending dead letters and replayed
-//! records are never skipped, because that would lose a dead letter.
+//! Settles records that a group's filter excludes. Pending dead letters and replayed records are never skipped, because
+//! that would lose a dead letter.
 
 use super::{Queue, Touched};
+use crate::queue::Record;
 use crate::queue::Step;
 use crate::queue::outcome::Outcome;
+use crate::queue::runs::Run;
 use flotilla_types::Offset;
 use std::collections::BTreeSet;
 
@@ -15,17 +17,22 @@ impl Queue {
 
     /// Splits a range at the `leased` and pending records and at those that bypass the filter. Returns the parts that contain an
     /// unsettled record.
-    pub fn skippable(
+    pub fn skippable(&self, range: Run, leased: &BTreeSet<Offset>) -> Vec<Run> {
+        self.split(range, leased, |record| record.dead.is_some() || record.is_replayed)
+    }
+
+    pub(super) fn split(
         &self,
-        (from, to): (Offset, Offset),
+        (from, to): Run,
         leased: &BTreeSet<Offset>,
-    ) -> Vec<(Offset, Offset)> {
+        is_kept: impl Fn(&Record) -> bool,
+    ) -> Vec<Run> {
         let mut next = self.next_open(from);
         if next >= to {
             return Vec::new();
         }
-        let returned = self.returned.range(next..to).map(|(offset, _)| *offset);
-        let mut kept: BTreeSet<Offset> = returned.filter(|offset| self.bypasses_filter(*offset)).collect();
+        let returned = self.returned.range(next..to).filter(|(_, record)| is_kept(record));
+        let mut kept: BTreeSet<Offset> = returned.map(|(offset, _)| *offset).collect();
         kept.extend(leased.range(next..to));
         kept.extend(self.pending.range(next..to).map(|(offset, _)| *offset));
         let mut parts = Vec::new();

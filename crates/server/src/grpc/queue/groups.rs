@@ -21,6 +21,8 @@ const PRIORITY: &str = "priority_by";
 const FAIRNESS: &str = "fair_by";
 const TENANT_LIMIT: &str = "max_in_flight_per_tenant";
 const PAUSE: &str = "paused_until";
+/// Precedes the name of any setting in an update mask.
+const SETTING_PREFIX: &str = "queue_settings.";
 
 /// Whether an update sets a queue group's policy: its mask names the policy, or it is for a queue group and its mask does
 /// not name the pause.
@@ -44,8 +46,11 @@ pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueu
 
 /// Whether an update changes a setting that only queue groups have, but not the policy.
 pub(in crate::grpc) fn sets_only_settings(wire: &v1::UpdateGroupRequest) -> bool {
-    [MAX_RATE, CANARY, PRIORITY, FAIRNESS, TENANT_LIMIT].iter().any(|field| names(wire, field))
-        && !names(wire, POLICY)
+    let is_setting = |path: &str| {
+        path.starts_with(SETTING_PREFIX)
+            || [MAX_RATE, CANARY, PRIORITY, FAIRNESS, TENANT_LIMIT].contains(&path)
+    };
+    wire.update_mask.iter().flat_map(|mask| &mask.paths).any(|path| is_setting(path)) && !names(wire, POLICY)
 }
 
 pub(in crate::grpc) fn settings_update(
@@ -72,15 +77,27 @@ fn changes(group: &v1::Group, fields: &[String]) -> Result<Vec<Setting>, Invalid
         FAIRNESS => selector_from_wire("group.fair_by", &group.fair_by).map(Setting::FairBy),
         TENANT_LIMIT => count("group.max_in_flight_per_tenant", group.max_in_flight_per_tenant)
             .map(|limit: u32| Setting::MaxInFlightPerTenant((limit > 0).then_some(limit))),
+        path if path.starts_with(SETTING_PREFIX) => named_setting(group, &path[SETTING_PREFIX.len()..]),
         other => {
             let other: String = other.chars().take(64).collect();
             let why = format!(
-                "contains {other:?}, expected only {POLICY}, {FILTER}, {MAX_RATE}, {CANARY}, {PRIORITY}, {FAIRNESS} and {TENANT_LIMIT}"
+                "contains {other:?}, expected only {POLICY}, {FILTER}, {MAX_RATE}, {CANARY}, {PRIORITY}, {FAIRNESS}, {TENANT_LIMIT} and {SETTING_PREFIX}NAME"
             );
             Err(Invalid::new("update_mask", why))
         }
     };
     fields.into_iter().map(change).collect()
+}
+
+fn named_setting(group: &v1::Group, name: &str) -> Result<Setting, Invalid> {
+    const FIELD: &str = "group.queue_settings";
+    match Setting::parse(name, group.queue_settings.get(name).map(String::as_str)) {
+        Ok(Setting::Filter(text)) => {
+            let filter = filter_from_wire(FIELD, text.as_ref().map(filter_to_wire))?;
+            Ok(Setting::Filter(filter.map(|filter| filter.as_str().to_owned())))
+        }
+        result => result.map_err(|error| Invalid::new(FIELD, format!("is invalid: {error}"))),
+    }
 }
 
 pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
@@ -110,6 +127,7 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
         priority_by: selector_to_wire(group.settings.priority_by.as_ref()),
         fair_by: selector_to_wire(group.settings.fair_by.as_ref()),
         max_in_flight_per_tenant: group.settings.max_in_flight_per_tenant.unwrap_or(0) as i32,
+        queue_settings: group.settings.texts().collect(),
         ..listed_to_wire(ListedQueue::from(&group))
     }
 }

@@ -178,6 +178,7 @@ impl Worker {
                     priority_by: selector_to_wire(settings.priority_by.as_ref()),
                     fair_by: selector_to_wire(settings.fair_by.as_ref()),
                     max_in_flight_per_tenant: settings.max_in_flight_per_tenant.unwrap_or(0) as i32,
+                    queue_settings: settings.texts().collect(),
                     canary: self.is_canary,
                     report_idle: self.receiver.options().report_idle,
                 })

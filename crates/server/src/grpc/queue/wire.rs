@@ -8,8 +8,8 @@ pub(super) use policy::{policy_from_wire, policy_to_wire};
 use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
-    Cancel, CancelPage, CancelTarget, DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open,
-    Outcome, PartitionStats, Probe, Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions,
+    DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
+    Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions, TenantBreaker,
 };
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
@@ -65,10 +65,32 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
             report_group: wire.report_group,
             report_idle: wire.report_idle,
             require_group: wire.require_group,
+            tenant_breaker: wire
+                .tenant_breaker
+                .filter(|breaker| breaker.failures != 0)
+                .map(tenant_breaker)
+                .transpose()?,
             probe,
             side: side(wire.canary),
         },
     })
+}
+
+fn tenant_breaker(wire: v1::receive_request::TenantBreaker) -> Result<TenantBreaker, Invalid> {
+    let time = |field, value: Option<_>, default| match value
+        .map(|value| duration_from_wire(field, value))
+        .transpose()?
+    {
+        Some(time) if time > Duration::from_secs(3600) => Err(Invalid::new(
+            field,
+            format!("is {}, expected at most 1h", flotilla_types::duration::format(time)),
+        )),
+        time => Ok(time.unwrap_or(default)),
+    };
+    let pause = time("open.tenant_breaker.pause", wire.pause, Duration::from_secs(1))?;
+    let pause_max =
+        time("open.tenant_breaker.pause_max", wire.pause_max, pause.max(Duration::from_secs(60)))?;
+    Ok(TenantBreaker { failures: count("open.tenant_breaker.failures", wire.failures)?, pause, pause_max })
 }
 
 pub fn filter_from_wire(field: &'static str, wire: Option<v1::Filter>) -> Result<Option<Filter>, Invalid> {
@@ -109,37 +131,8 @@ pub fn delivery_to_wire(delivery: Delivery) -> v1::Delivery {
         record: v1::Record::decode(delivery.record).ok(),
         schema_id: delivery.schema_id,
         confirm_start: delivery.confirm_start,
-    }
-}
-
-pub fn cancel(wire: v1::CancelRequest) -> Result<Cancel, Invalid> {
-    let position = |position: v1::cancel_request::Position| {
-        Ok((convert::partition_id(position.partition)?, Offset(count("positions.offset", position.offset)?)))
-    };
-    let positions = wire.positions.into_iter().map(position).collect::<Result<Vec<_>, Invalid>>()?;
-    let target = match (wire.key, filter_from_wire("filter", wire.filter)?, positions.is_empty()) {
-        (Some(key), None, true) => CancelTarget::Key(key.into()),
-        (None, Some(filter), true) => CancelTarget::Filter(filter),
-        (None, None, false) => CancelTarget::Offsets(positions),
-        _ => return Err(Invalid::new("request", "requires exactly one of key, filter and positions")),
-    };
-    Ok(Cancel {
-        group: group_id(&wire.group_id)?,
-        topic: convert::topic_name(&wire.topic)?,
-        target,
-        validate_only: wire.validate_only,
-        page_token: wire.page_token,
-    })
-}
-
-pub fn cancelled_to_wire(CancelPage { counts, next_page_token }: CancelPage) -> v1::CancelResponse {
-    v1::CancelResponse {
-        cancelled: counts.cancelled as i64,
-        leased: counts.leased as i64,
-        pending_commit: counts.pending_commit as i64,
-        replayed: counts.replayed as i64,
-        archiving: counts.archiving as i64,
-        next_page_token,
+        priority: delivery.priority.map(i32::from),
+        tenant: delivery.tenant,
     }
 }
 

@@ -63,7 +63,7 @@ impl From<&QueueGroup> for ListedQueue {
         Self {
             group: queue.group.clone(),
             topics: queue.partitions.iter().map(|partition| partition.topic.clone()).collect(),
-            is_used: summaries().flatten().any(|summary| summary.depth.acquired > 0),
+            is_used: summaries().flatten().any(|summary| summary.depth.acquired > 0 || summary.workers > 0),
             lag: summaries().map(|summary| Some(summary?.depth.total())).sum(),
             paused_until: queue.paused_until(),
             policy: Some((&queue.policy).into()),

@@ -1,0 +1,32 @@
+//! Reads the records of queue groups from this node's replica of the controller.
+
+use super::Core;
+use flotilla_machine::controller::GroupRecord;
+use flotilla_types::{FeatureLevel, GroupId};
+use std::time::Duration;
+
+/// The controller's setting that exists until all groups from before feature level 16 have a record.
+pub(crate) const QUEUE_MIGRATION: &str = "queues.migration";
+/// How long a lookup waits for the controller before it uses the local replica.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Core {
+    /// Whether every queue group has a record.
+    pub(crate) fn has_queue_records(&self) -> bool {
+        self.has_level(FeatureLevel::V0_3)
+            && self.read_controller(|state| !state.settings().contains_key(QUEUE_MIGRATION)).unwrap_or(false)
+    }
+
+    /// The record has no topics if the group does not exist.
+    pub(crate) fn queue_record(&self, group: &GroupId) -> GroupRecord {
+        self.read_controller(|state| state.queue_groups().all().get(group).cloned())
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Returns whether the local records now include every acknowledged change.
+    pub(crate) async fn refresh_queue_records(&self) -> bool {
+        matches!(tokio::time::timeout(LOOKUP_TIMEOUT, self.freshen()).await, Ok(Ok(())))
+    }
+}

@@ -1,0 +1,131 @@
+//! Chooses the partition from which a stream receives its next records.
+
+use super::{Receiver, Room};
+use crate::queue::delivery::AcquireRequest;
+use crate::queue::offer::Offer;
+use crate::queue::partition::QueuePartition;
+use crate::queue::priorities::Priorities;
+use crate::queue::pull::{RECORDS_MAX, record_budget};
+use crate::queue::routing::Leaders;
+use crate::queue::{Delivery, Error};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The first interval at which an outranked stream compares the partitions again, and how often it doubles.
+const OUTRANKED_BACKOFF: Duration = Duration::from_millis(8);
+const DOUBLINGS_MAX: u32 = 5;
+
+impl Receiver {
+    /// The records that are ready now in one of the selected partitions, or those of a call that was dropped.
+    pub(in crate::queue) async fn take(
+        &self,
+        room: Room,
+        is_selected: impl Fn(&QueuePartition) -> bool,
+    ) -> Result<Vec<Delivery>, Error> {
+        let mut pending = self.offer.lock().await;
+        if pending.is_none() {
+            let queues = self.queues.iter().filter(|queue| is_selected(queue)).cloned().collect();
+            *pending = self.choose(room, queues).await?;
+        }
+        let Some(offer) = pending.as_mut() else { return Ok(Vec::new()) };
+        let result = offer.complete(&self.manager).await;
+        *pending = None;
+        result
+    }
+
+    /// How long to wait if the last request was outranked. No local event reports when that ends.
+    pub(super) fn outranked_backoff(&self) -> Option<Duration> {
+        let doublings = self.outranked.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(OUTRANKED_BACKOFF * (1 << doublings.min(DOUBLINGS_MAX)))
+    }
+
+    async fn choose(&self, room: Room, mut queues: Vec<Arc<QueuePartition>>) -> Result<Option<Offer>, Error> {
+        let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
+        let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
+        let outranked = self.outranked.swap(0, Ordering::Relaxed);
+        if queues.is_empty() || is_alone || (held > 0 && self.must_drain()) {
+            return Ok(None);
+        }
+        let first = self.next.fetch_add(1, Ordering::Relaxed) % queues.len();
+        queues.rotate_left(first);
+        let mut priorities = self.priorities().await?;
+        // A worker that has drained for an isolated record must receive it before the records of other partitions.
+        let has_isolated =
+            |queue: &QueuePartition| held == 0 && queue.table.lock().has_isolated(self.options.side);
+        queues.sort_by_cached_key(|queue| (priorities.rank(&[queue.id()]), !has_isolated(queue)));
+        for queue in queues {
+            let (best, min_priority) = (priorities.rank(&[queue.id()]).0, priorities.visit(&[queue.id()]));
+            if best.is_some_and(|best| best < min_priority) {
+                self.outranked.store(outranked.saturating_add(1), Ordering::Relaxed);
+            }
+            let request = AcquireRequest {
+                holder: self.worker.holder,
+                records: room.records.min(RECORDS_MAX),
+                bytes: room.bytes.min(record_budget(room.records)),
+                allow_oversized: true,
+                is_idle: held == 0,
+                stream: Some(self.number),
+                lease: None,
+                min_priority,
+                options: self.options,
+            };
+            let manager = Arc::clone(&self.manager);
+            let mut offer = self.in_task(async move { manager.offer(&queue, &request).await }).await??;
+            if !offer.deliveries.is_empty() {
+                offer.propose(&self.worker);
+                return Ok(Some(offer));
+            }
+        }
+        Ok(None)
+    }
+
+    fn must_drain(&self) -> bool {
+        let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
+        self.queues.iter().any(|queue| queue.table.lock().has_isolated(side)) && {
+            let is_quick = self.queues.iter().all(|queue| queue.table.lock().is_quick(holder, now));
+            self.queues.iter().any(|queue| queue.table.lock().must_drain(holder, side, is_quick, now))
+        }
+    }
+
+    /// Includes the worker's other streams, unless this one has no job that they could outrank.
+    async fn priorities(&self) -> Result<Priorities, Error> {
+        if self.queues.first().is_none_or(|queue| queue.table.lock().settings().priority_by.is_none()) {
+            return Ok(Priorities::default());
+        }
+        let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
+        let (holder, side, now) = (self.worker.holder, self.options.side, manager.clock.wall());
+        self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
+        let all = manager.leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).collect())?;
+        let count = all.values().map(Vec::len).sum::<usize>();
+        if count < 2 {
+            return Ok(Priorities::default());
+        }
+        let own = Leaders::from([(manager.info.id, self.queues.iter().map(|queue| queue.id()).collect())]);
+        let has_others = count > self.queues.len();
+        self.in_task(async move {
+            match manager.priorities(&group, own, side, Some(holder)).await {
+                own if has_others && own.best().is_some() => {
+                    manager.priorities(&group, all, side, Some(holder)).await
+                }
+                own => own,
+            }
+        })
+        .await
+    }
+
+    /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
+    /// others. The task ends with its caller.
+    async fn in_task<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.manager.runtime);
+        task.join_next()
+            .await
+            .and_then(Result::ok)
+            .ok_or_else(|| Error::Unavailable("the node is stopping".to_owned()))
+    }
+}

@@ -1,0 +1,97 @@
+//! The state that a group has in a partition from its first [`super::Command::Define`] on: leases, and the details of jobs.
+
+use super::Record;
+use crate::encoding::{Bad, Field, Reader, fields};
+use flotilla_types::{LogIndex, Offset, Term, TimestampMs};
+use std::sync::Arc;
+
+/// The reason of an attempt whose lease expired.
+pub const LEASE_EXPIRED: &str = "lease expired";
+/// The reason of an attempt whose share consumer was disconnected.
+pub const CONNECTION_LOST: &str = "the connection of the share consumer was lost";
+/// The reason of an attempt whose share consumer closed.
+pub const CONSUMER_CLOSED: &str = "the share consumer closed without an acknowledgement";
+
+/// Whether an attempt with this reason ended without a result from its worker.
+pub fn is_crash(reason: &str) -> bool {
+    [LEASE_EXPIRED, CONNECTION_LOST, CONSUMER_CLOSED].contains(&reason)
+}
+
+/// Where the tracking of a group's jobs started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tracking {
+    /// The entry that started it.
+    pub since: LogIndex,
+    /// The reach at that time. A record below it that has not returned since may have a lease that is not replicated.
+    pub reach: Offset,
+    /// The [`Fate`] of a settled record below this offset may be missing.
+    pub fates_from: Offset,
+}
+fields!(Tracking { since, reach, fates_from });
+
+/// A lease, which is committed before its worker learns of it. Only the leader interprets its times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// The term of the leader that granted or last extended it.
+    pub term: Term,
+    /// Identifies the worker's streams, or a pull request.
+    pub holder: u64,
+    /// The worker's member ID or address.
+    pub worker: String,
+    pub delivered_at: TimestampMs,
+    /// Its end, in cluster time.
+    pub until: TimestampMs,
+    /// The time from the grant or the extension to its end, which limits the effect of a wrong clock.
+    pub duration_ms: u64,
+    /// The worker has yet to confirm that it starts the job.
+    pub is_unconfirmed: bool,
+}
+fields!(Lease { term, holder, worker, delivered_at, until, duration_ms, is_unconfirmed });
+
+/// The part of a [`Record`] that only a tracked group stores.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Details {
+    /// The deliveries that ended without a result from their worker.
+    pub crashes: u32,
+    /// The start of the reason of the last failed attempt.
+    pub last_error: String,
+    /// The worker of that attempt.
+    pub worker: String,
+    /// The log time to which the job was last snoozed or rescheduled. It replaces the producer's delivery time.
+    pub due: Option<TimestampMs>,
+    /// The job was cancelled during its current delivery, which is its last.
+    pub is_cancelled: bool,
+}
+fields!(Details { crashes, last_error, worker, due, is_cancelled });
+
+/// How a record was settled, unless it was acknowledged, aborted or excluded by the filter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Cancelled,
+    /// It precedes the group's start, or a seek has passed it.
+    Skipped,
+    /// With its last state.
+    Dead(Arc<Record>),
+}
+
+impl Field for Fate {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Cancelled => out.push(1),
+            Self::Skipped => out.push(2),
+            Self::Dead(record) => {
+                out.push(3);
+                record.put(out);
+            }
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        match u8::take(reader)? {
+            1 => Ok(Self::Cancelled),
+            2 => Ok(Self::Skipped),
+            3 => Field::take(reader).map(Self::Dead),
+            _ => Err(Bad("a job outcome unknown to this build")),
+        }
+    }
+}
