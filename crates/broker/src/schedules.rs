@@ -2,6 +2,7 @@
 //!
 //! The controller stores them, and its leader runs them (`run`). Any node serves reads from its replica of the controller.
 
+mod declare;
 mod rule;
 mod run;
 
@@ -9,31 +10,31 @@ pub use flotilla_types::schedule::Recurrence;
 
 use crate::context::Context;
 use crate::core::Core;
-use crate::core::control::{ControlComponent, ControllerLeader, Error, Version, find_topic, read_state};
+use crate::core::control::{ControlComponent, ControllerLeader, Error, Version, read_state};
 use crate::forward::{Component, Handler, RequestError, Retry, Wire, declare_request};
 use crate::gateway::Gateway;
 use crate::produce::{NewRecord, Sent};
 use crate::routes::TopicRoute;
+use flotilla_filter::key_hash;
 use flotilla_machine::controller::{
-    Command, Controller, Refusal, Schedule, ScheduleDefinition, ScheduleProgress,
+    self, Command, Controller, Refusal, Schedule, ScheduleDefinition, ScheduleProgress,
 };
 use flotilla_types::Failure;
 use flotilla_types::error::Describe;
-use flotilla_types::schedule::{NAME_HEADER, TIME_HEADER};
+use flotilla_types::schedule::{NAME_HEADER, ScheduleOptions, TIME_HEADER};
 use flotilla_types::text::abbreviate;
-use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName, name};
+use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName};
 use rule::Rule;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The limit on the key, the value and the headers of a schedule's record together.
-const RECORD_MAX_BYTES: usize = 16 << 10;
 /// The number of times that a description lists.
 const UPCOMING: usize = 3;
 
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Scheduler>] =
-    &[Handler::of::<CreateSchedule>(), Handler::of::<ChangeSchedule>()];
+    &[Handler::of::<CreateSchedule>(), Handler::of::<PutSchedule>(), Handler::of::<ChangeSchedule>()];
 
 /// What a schedule produces, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +53,9 @@ pub struct ScheduleSpec {
     pub value: Option<Vec<u8>>,
     /// Their headers.
     pub headers: Vec<(String, Vec<u8>)>,
+    /// Each record expires this long after it was produced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expire_after: Option<Duration>,
 }
 
 /// The description of a schedule.
@@ -82,16 +86,34 @@ pub enum ScheduleChange {
 }
 
 declare_request! {
-    /// `spec` has a partition.
+    /// Used below feature level 16. `spec` has a partition.
     struct CreateSchedule { spec: ScheduleSpec, topic: TopicId, creator: String, request: u128 }
     wire: Wire::new("CreateSchedule", "Done"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |_| Retry::InDoubt,
     handle: |request, scheduler: &Scheduler| -> Version {
         let (core, CreateSchedule { spec, topic, creator, request }) = (&scheduler.core, request);
-        let next = Rule::parse(&spec.recurrence)?.first(core.clock.wall());
+        let next = Rule::parse(&spec.recurrence, ScheduleOptions::default())?.first(core.clock.wall());
         let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
         core.command(Command::CreateSchedule { name, definition, next, request }).await?;
+        Ok(core.done())
+    }
+}
+
+declare_request! {
+    /// `spec` has a partition.
+    struct PutSchedule {
+        spec: ScheduleSpec, topic: TopicId, creator: String, options: ScheduleOptions, request: u128, replaces: Option<u128>
+    }
+    wire: Wire::new("PutSchedule", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, scheduler: &Scheduler| -> Version {
+        let (core, PutSchedule { spec, topic, creator, options, request, replaces }) = (&scheduler.core, request);
+        let next = Rule::parse(&spec.recurrence, options)?.first(core.clock.wall());
+        let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
+        let put = controller::PutSchedule { name, definition, options, next, request, replaces };
+        core.command(Command::PutSchedule(Box::new(put))).await?;
         Ok(core.done())
     }
 }
@@ -127,44 +149,11 @@ impl ControlComponent for Scheduler {
 }
 
 impl Scheduler {
-    pub async fn create_schedule(
-        &self,
-        context: &Context,
-        spec: &ScheduleSpec,
-        validate_only: bool,
-    ) -> Result<ScheduleInfo, Error> {
-        self.core.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
-        check_spec(spec)?;
-        let rule = Rule::parse(&spec.recurrence)?;
-        let never = || Error::invalid("cron", spec.recurrence.to_string(), "but no date matches it");
-        let first = rule.first(self.core.clock.wall()).ok_or_else(never)?;
+    /// The schedule that a declaration replaces, including every acknowledged change.
+    pub async fn find_replaced(&self, name: &str) -> Result<Option<(ScheduleSpec, Schedule)>, Error> {
         self.core.freshen().await?;
-        let topic = Arc::clone(find_topic(&self.core.routes(), &spec.topic)?);
-        let sample =
-            NewRecord { key: spec.key.clone(), message_id: Some(spec.name.clone()), ..NewRecord::default() };
-        let partition = spec.partition.or_else(|| sample.hashed_partition(topic.partitions.len() as u32));
-        let (spec, creator) = (ScheduleSpec { partition, ..spec.clone() }, context.principal.to_string());
-        self.gateway
-            .validate_record(&topic, self.encode(context, &topic, record(&spec, first)).await?)
-            .await?;
-        if validate_only {
-            if self.core.read_controller(|state| state.schedules().contains_key(&spec.name))? {
-                return Err(Error::Rules(Box::new(Refusal::ScheduleExists { name: spec.name })));
-            }
-            let upcoming = upcoming(&rule, Some(first));
-            return Ok(ScheduleInfo {
-                spec,
-                creator,
-                upcoming,
-                last_run: None,
-                error: None,
-                created: LogIndex(0),
-            });
-        }
-        let (name, random) = (spec.name.clone(), &self.core.random);
-        let request = (u128::from(random.bits()) << 64) | u128::from(random.bits());
-        self.call_for(context, CreateSchedule { spec, topic: topic.id, creator, request }).await?;
-        self.find(&name).await
+        self.core.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        Ok(self.core.read_controller(|state| select(state, |other, _| other == name))?.pop())
     }
 
     /// All schedules by name, including every acknowledged change.
@@ -196,7 +185,8 @@ impl Scheduler {
 
     /// Produces the schedule's record as the caller, in addition to its regular runs.
     pub async fn run_now(&self, context: &Context, spec: &ScheduleSpec) -> Result<Sent, Error> {
-        self.store(context, spec, record(spec, self.core.clock.wall())).await
+        let now = self.core.clock.wall();
+        self.store(context, spec, record(spec, now, now)).await
     }
 
     #[crate::boxed]
@@ -232,15 +222,7 @@ impl Scheduler {
 
     fn read(&self, is_selected: impl Fn(&str, &Schedule) -> bool) -> Result<Vec<ScheduleInfo>, Error> {
         let selected = self.core.read_controller(|state| select(state, is_selected))?;
-        let describe = |(spec, schedule): (ScheduleSpec, Schedule)| {
-            let ScheduleProgress { next, last_run, error } = schedule.progress;
-            // This node may lack a time zone that the creating node had.
-            let upcoming = Rule::parse(&spec.recurrence)
-                .map_or_else(|_| next.into_iter().collect(), |rule| upcoming(&rule, next));
-            let creator = schedule.definition.creator.clone();
-            ScheduleInfo { spec, creator, upcoming, last_run, error, created: schedule.created }
-        };
-        Ok(selected.into_iter().map(describe).collect())
+        Ok(selected.into_iter().map(|(spec, schedule)| describe(spec, schedule)).collect())
     }
 
     async fn change_here(&self, request: &ChangeSchedule) -> Result<(), Error> {
@@ -254,9 +236,7 @@ impl Scheduler {
         let ScheduleProgress { next, last_run, .. } = schedule.progress;
         let changed = match (change, next) {
             (ScheduleChange::Pause, Some(_)) => None,
-            (ScheduleChange::Resume, None) => {
-                Rule::parse(&schedule.definition.recurrence)?.first(self.core.clock.wall())
-            }
+            (ScheduleChange::Resume, None) => Rule::of(&schedule)?.first(self.core.clock.wall()),
             _ => return Ok(()),
         };
         let progress = ScheduleProgress { next: changed, last_run, error: None };
@@ -268,30 +248,19 @@ pub(crate) fn not_found(name: &str) -> Error {
     Error::NotFound { what: "schedule", name: abbreviate(name, 80).escape_debug().to_string() }
 }
 
-fn check_spec(spec: &ScheduleSpec) -> Result<(), Error> {
-    name::check(&spec.name).map_err(|_| {
-        Error::invalid(
-            "name",
-            abbreviate(&spec.name, 80),
-            "expected 1 to 249 characters of A-Z a-z 0-9 . _ -",
-        )
-    })?;
-    if let Some((name, _)) = spec.headers.iter().find(|(name, _)| name == NAME_HEADER || name == TIME_HEADER)
-    {
-        return Err(Error::invalid(
-            "headers",
-            name,
-            "expected another name, because the schedule sets this header",
-        ));
-    }
-    let content = spec.key.iter().chain(&spec.value).map(Vec::len);
-    let bytes: usize = content.chain(spec.headers.iter().map(|(name, value)| name.len() + value.len())).sum();
-    if bytes > RECORD_MAX_BYTES {
-        let expected =
-            format!("expected at most {RECORD_MAX_BYTES}; store the content elsewhere and refer to it");
-        return Err(Error::invalid("record", format_args!("{bytes} bytes"), expected));
-    }
-    Ok(())
+fn describe(spec: ScheduleSpec, schedule: Schedule) -> ScheduleInfo {
+    let rule = Rule::of(&schedule);
+    let ScheduleProgress { next, last_run, error } = schedule.progress;
+    // This node may lack a time zone that the creating node had.
+    let upcoming = rule.map_or_else(|_| next.into_iter().collect(), |rule| upcoming(&rule, next));
+    let creator = schedule.definition.creator.clone();
+    ScheduleInfo { spec, creator, upcoming, last_run, error, created: schedule.created }
+}
+
+/// The partition of a schedule's key with the current partition count.
+fn key_partition(state: &Controller, definition: &ScheduleDefinition) -> Option<PartitionId> {
+    let key = definition.key.as_deref()?;
+    Some(key_hash::partition_for(key, state.topic_by_id(definition.topic)?.1.partitions.len() as u32))
 }
 
 fn select(
@@ -303,8 +272,11 @@ fn select(
         let ScheduleDefinition { topic, partition, key, value, headers, recurrence, .. } =
             (*schedule.definition).clone();
         let (name, topic) = (name.clone(), state.topic_by_id(topic)?.0.clone());
+        let ScheduleOptions { expire_after, follows_key, .. } = schedule.options.unwrap_or_default();
+        let partition =
+            key_partition(state, &schedule.definition).filter(|_| follows_key).or(Some(partition));
         Some((
-            ScheduleSpec { name, topic, partition: Some(partition), recurrence, key, value, headers },
+            ScheduleSpec { name, topic, partition, recurrence, key, value, headers, expire_after },
             schedule.clone(),
         ))
     };
@@ -329,7 +301,7 @@ fn upcoming(rule: &Rule, next: Option<TimestampMs>) -> Vec<TimestampMs> {
 }
 
 /// The record for a due time.
-fn record(spec: &ScheduleSpec, due: TimestampMs) -> NewRecord {
+fn record(spec: &ScheduleSpec, due: TimestampMs, now: TimestampMs) -> NewRecord {
     let own = [(NAME_HEADER, spec.name.clone()), (TIME_HEADER, flotilla_types::format::rfc3339(due))];
     let headers =
         spec.headers.iter().cloned().chain(own.map(|(name, value)| (name.to_owned(), value.into_bytes())));
@@ -338,6 +310,7 @@ fn record(spec: &ScheduleSpec, due: TimestampMs) -> NewRecord {
         key: spec.key.clone(),
         value: spec.value.clone(),
         headers: headers.collect(),
+        expire_at: spec.expire_after.map(|after| now + after.as_millis() as i64),
         ..NewRecord::default()
     }
 }

@@ -41,7 +41,7 @@ pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
-pub use schedules::{SCHEDULES_MAX, Schedule, ScheduleDefinition, ScheduleProgress};
+pub use schedules::{PutSchedule, SCHEDULES_MAX, Schedule, ScheduleDefinition, ScheduleProgress};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
@@ -412,6 +412,12 @@ impl Controller {
                 topics.by_id(definition.topic).ok_or(Refusal::TopicUnknown { topic: definition.topic })?;
                 schedules.create((at, *request), name, definition, *next, changes)
             }
+            Command::PutSchedule(put) => {
+                topics
+                    .by_id(put.definition.topic)
+                    .ok_or(Refusal::TopicUnknown { topic: put.definition.topic })?;
+                schedules.put(at, put, changes)
+            }
             Command::SetScheduleProgress { name, created, next, progress } => {
                 schedules.set_progress(name, (*created, *next), progress, changes)
             }
@@ -474,6 +480,7 @@ impl Controller {
         self.schedules.rows(out);
         self.group_configs.rows(out);
         self.queue_groups.rows(out);
+        self.schedules.option_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -487,7 +494,9 @@ impl Controller {
             RowKind::NodeState => self.node_states.load(row),
             RowKind::ShardMove => self.moves.load(row),
             RowKind::KafkaAddress => self.kafka_addresses.load(row),
-            RowKind::Schedule | RowKind::ScheduleProgress => self.schedules.load(row),
+            RowKind::Schedule | RowKind::ScheduleProgress | RowKind::ScheduleOptions => {
+                self.schedules.load(row)
+            }
             RowKind::GroupConfigs => self.group_configs.load(row),
             RowKind::QueueDefinition => self.queue_groups.load(row),
             RowKind::Feature => self.features.load(row),

@@ -47,6 +47,7 @@
 //! | 54 schedule progress | name | next time, last run, last error | with row 53, and by `SetScheduleProgress` |
 //! | 55 group configs | group | Kafka configs, as they were set | by `SetGroupConfigs`, until the last one is removed |
 //! | 56 queue definition | group | revision, policy, settings, pause, topics | by `SetQueueGroup`, until its last topic is detached or deleted |
+//! | 57 schedule options | name | expiry, whether it follows its key, cron dialect | by `PutSchedule`, with rows 53 and 54 |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -133,6 +134,7 @@ pub enum RowKind {
     ScheduleProgress = 54,
     GroupConfigs = 55,
     QueueDefinition = 56,
+    ScheduleOptions = 57,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -169,7 +171,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 76] = [
+    const ALL: [Self; 77] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -213,6 +215,7 @@ impl RowKind {
         Self::ScheduleProgress,
         Self::GroupConfigs,
         Self::QueueDefinition,
+        Self::ScheduleOptions,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

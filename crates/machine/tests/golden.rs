@@ -13,9 +13,9 @@ use flotilla_machine::transactions::{self, Init, Participant};
 use flotilla_machine::{Append, Command, Kind, Malformed, Shard};
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{
-    ClusterId, Compression, Generation, GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, NodeId, Offset,
-    PartitionId, ProducerEpoch, ProducerId, Quota, ReplicaId, ShardId, StoreId, Term, TokenHash, TokenId,
-    TopicId, TopicName, TransactionalId,
+    ClusterId, Compression, FeatureLevel, Generation, GroupEpoch, GroupId, InstanceId, LogIndex, MemberId,
+    NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Quota, ReplicaId, ShardId, StoreId, Term,
+    TokenHash, TokenId, TopicId, TopicName, TransactionalId,
 };
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -523,6 +523,105 @@ fn job_commands() -> Vec<(&'static str, Command)> {
     ];
     let control = control.map(|(name, command)| (name, Command::Controller(command)));
     control.into_iter().chain(queue.map(|(name, command)| (name, Command::Queue(command)))).collect()
+}
+
+fn level_16_controller_commands(topic: TopicId) -> Vec<Command> {
+    use controller::{Command as Control, GroupRecord, PutSchedule, ScheduleDefinition};
+    use flotilla_types::schedule::{Recurrence, ScheduleOptions};
+    let definition = ScheduleDefinition {
+        topic,
+        partition: PartitionId(1),
+        key: Some(vec![1]),
+        value: None,
+        headers: Vec::new(),
+        recurrence: Recurrence::Every(Duration::from_secs(5)),
+        creator: "billing".to_owned(),
+    };
+    let put = |request, replaces| {
+        let options = ScheduleOptions {
+            expire_after: Some(Duration::from_secs(60)),
+            follows_key: true,
+            is_debian_cron: false,
+        };
+        let (name, definition) = ("tick".to_owned(), definition.clone().into());
+        Control::PutSchedule(Box::new(PutSchedule {
+            name,
+            definition,
+            options,
+            next: Some(9),
+            request,
+            replaces,
+        }))
+    };
+    let record = GroupRecord { topics: BTreeMap::from([(topic, Some(8))]), ..GroupRecord::default() };
+    let set = Control::SetQueueGroup { group: GroupId::new("workers").unwrap(), record: record.into() };
+    [set, put(3, None), put(4, Some(3))].map(Command::Controller).into()
+}
+
+fn level_16_partition_commands() -> Vec<Command> {
+    use flotilla_machine::queue::{Cause, Command as Queue, Definition, End, Lease, Settings, Settlement};
+    let (group, now, since) = (GroupId::new("workers").unwrap(), 1_000, LogIndex(0));
+    let settings = Settings {
+        hold_retention: Some(false),
+        dead_letters: Some(false),
+        close_uses_attempt: Some(true),
+        ..Settings::default()
+    };
+    let definition = Box::new(Definition { settings, paused_until: Some(5), ..Definition::default() });
+    let lease = Lease {
+        term: Term(1),
+        holder: 7,
+        worker: "w".to_owned(),
+        delivered_at: 900,
+        until: 2_000,
+        duration_ms: 1_100,
+        is_unconfirmed: true,
+    };
+    let rejected =
+        End::Rejected { cause: Cause::Rejected, reason: "bad".to_owned(), delivered_at: Some(900) };
+    let settlements = vec![
+        Settlement::Lease {
+            records: (1..5).map(|offset| (Offset(offset), since)).collect(),
+            lease: lease.into(),
+        },
+        Settlement::End { offset: Offset(3), since, how: End::Suspected { reason: "lost".to_owned() } },
+        Settlement::End { offset: Offset(4), since, how: rejected },
+        Settlement::Finish { from: Offset(4), to: Offset(5) },
+    ];
+    let settle = |settlements| Queue::Settle { group: group.clone(), settlements, reach: Offset(10), now };
+    [
+        Queue::Define { group: group.clone(), definition, start: Offset(1), now },
+        settle(vec![Settlement::Reschedule { offset: Offset(5), delay_ms: 50 }]),
+        settle(settlements),
+    ]
+    .map(Command::Queue)
+    .into()
+}
+
+#[test]
+fn commands_and_rows_of_level_16_keep_their_bytes_and_their_level() {
+    use flotilla_machine::level::{of_changes, of_command};
+    let (cluster, mut partition) = (shards().remove(1), Checked::new(Kind::Partition));
+    partition.apply(&Command::Append(crate::harness::append(10, 0))).unwrap();
+    let mut text = String::new();
+    for (mut checked, commands, kinds) in [
+        (cluster, level_16_controller_commands(TopicId(4097)), &[56_u8, 57][..]),
+        (partition, level_16_partition_commands(), &[27, 119, 120, 121][..]),
+    ] {
+        let mut row_level = FeatureLevel::BASE;
+        for command in commands {
+            let bytes = command.encode();
+            row_level = row_level.max(of_changes(&checked.apply(&command).unwrap().changes));
+            assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_3));
+            writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
+        }
+        assert_eq!(row_level, FeatureLevel::V0_3);
+        for (key, value) in checked.shard.rows().iter().filter(|(key, _)| kinds.contains(&key[0])) {
+            writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
+        }
+        assert!(kinds.iter().all(|kind| text.contains(&format!("row {kind} "))), "{text}");
+    }
+    golden("level-16.golden", &text);
 }
 
 /// Compares with a file of `testdata`, or writes it.

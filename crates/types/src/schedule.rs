@@ -24,6 +24,17 @@ pub enum Recurrence {
     },
 }
 
+/// The settings that require feature level 16. The defaults describe a schedule that was created below it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleOptions {
+    /// Each record expires this long after it was produced.
+    pub expire_after: Option<Duration>,
+    /// Whether the schedule moves to the partition of its key when partitions are added.
+    pub follows_key: bool,
+    /// Whether steps in its expression have the same meaning as in Debian's cron.
+    pub is_debian_cron: bool,
+}
+
 impl fmt::Display for Recurrence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -3,7 +3,8 @@
 use crate::core::control::Error;
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule};
-use flotilla_types::schedule::Recurrence;
+use flotilla_machine::controller::Schedule;
+use flotilla_types::schedule::{Recurrence, ScheduleOptions};
 use flotilla_types::text::abbreviate;
 use flotilla_types::{TimestampMs, duration};
 use jiff::Timestamp;
@@ -31,19 +32,20 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    pub fn parse(recurrence: &Recurrence) -> Result<Self, Error> {
+    pub fn of(schedule: &Schedule) -> Result<Self, Error> {
+        Self::parse(&schedule.definition.recurrence, schedule.options.unwrap_or_default())
+    }
+
+    pub fn parse(recurrence: &Recurrence, options: ScheduleOptions) -> Result<Self, Error> {
         match recurrence {
-            Recurrence::Every(interval) if (INTERVAL_MIN..=INTERVAL_MAX).contains(interval) => {
+            Recurrence::Every(interval) => {
+                check_duration("every", *interval)?;
                 Ok(Self::Every { interval_ms: interval.as_millis() as i64 })
             }
-            Recurrence::Every(interval) => Err(Error::invalid(
-                "every",
-                format_args!("{}", duration::format(*interval)),
-                "expected 1s to 366d",
-            )),
             Recurrence::Cron { expression, zone } => {
                 let invalid = |field, text: &str, why| Error::invalid(field, abbreviate(text, 80), why);
-                let cron = parse_cron(expression).map_err(|why| invalid("cron", expression, why))?;
+                let cron = parse_cron(expression, options.is_debian_cron)
+                    .map_err(|why| invalid("cron", expression, why))?;
                 let zone = parse_zone(zone).map_err(|why| invalid("zone", zone, why))?;
                 Ok(Self::Cron(Box::new(cron), zone))
             }
@@ -68,19 +70,27 @@ impl Rule {
     }
 }
 
-fn parse_cron(expression: &str) -> Result<Cron, String> {
+pub(super) fn check_duration(field: &'static str, value: Duration) -> Result<(), Error> {
+    if (INTERVAL_MIN..=INTERVAL_MAX).contains(&value) {
+        Ok(())
+    } else {
+        Err(Error::invalid(field, format_args!("{}", duration::format(value)), "expected 1s to 366d"))
+    }
+}
+
+fn parse_cron(expression: &str, is_debian: bool) -> Result<Cron, String> {
     if expression.len() > EXPRESSION_MAX_BYTES {
         return Err(format!("expected at most {EXPRESSION_MAX_BYTES} bytes"));
     }
     // As in Vixie cron, a rule without a wildcard in its time runs once a day, also when the clocks change.
-    let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
+    let strict = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
     let fields: Vec<&str> = expression.split_whitespace().collect();
     let position =
         |field: &str| expression[..field.as_ptr().addr() - expression.as_ptr().addr()].chars().count() + 1;
     if let [name] = fields[..]
         && name.starts_with('@')
     {
-        return parser
+        return strict
             .parse(name)
             .map_err(|_| "expected @hourly, @daily, @weekly, @monthly or @yearly at position 1".to_owned());
     }
@@ -92,10 +102,14 @@ fn parse_cron(expression: &str) -> Result<Cron, String> {
             "but {problem} at position {at}; expected minute, hour, day of month, month and day of week"
         ));
     }
+    let parser = if is_debian { debian_parser(&fields) } else { strict };
     for (index, (field, (name, values))) in fields.iter().zip(FIELDS).enumerate() {
         let mut alone = ["*"; FIELDS.len()];
         alone[index] = field;
-        if parser.parse(&alone.join(" ")).is_err() {
+        // Implementations disagree on `/2`, and on whether the days of the week `1/2` include Sunday.
+        let is_disputed = index == FIELDS.len() - 1 || field.split(',').any(|term| term.starts_with('/'));
+        let field_parser = if is_disputed { strict } else { parser };
+        if field_parser.parse(&alone.join(" ")).is_err() {
             return Err(format!(
                 "but the {name} {:?} at position {} is invalid; expected {values}, *, a list, a range, or a step such as */2",
                 abbreviate(field, 40),
@@ -104,6 +118,16 @@ fn parse_cron(expression: &str) -> Result<Cron, String> {
         }
     }
     parser.parse(expression).map_err(|error| format!("but it is invalid: {error}"))
+}
+
+/// In Debian's cron, a field is a wildcard if it starts with `*`, with or without a step.
+fn debian_parser(fields: &[&str]) -> CronParser {
+    let has_wildcard = |indexes: [usize; 2]| indexes.iter().any(|index| fields[*index].starts_with('*'));
+    CronParser::builder()
+        .fixed_time_rule(if has_wildcard([0, 1]) { FixedTimeRule::SingleValue } else { FixedTimeRule::All })
+        .dom_and_dow(has_wildcard([2, 4]))
+        .sloppy_ranges(true)
+        .build()
 }
 
 /// The error names the first character at which the name differs from all known ones.
@@ -128,7 +152,23 @@ mod tests {
     use flotilla_types::format::rfc3339;
 
     fn cron(expression: &str, zone: &str) -> Result<Rule, Error> {
-        Rule::parse(&Recurrence::Cron { expression: expression.to_owned(), zone: zone.to_owned() })
+        let options = ScheduleOptions { is_debian_cron: true, ..ScheduleOptions::default() };
+        Rule::parse(&Recurrence::Cron { expression: expression.to_owned(), zone: zone.to_owned() }, options)
+    }
+
+    #[test]
+    fn times_are_those_of_debian_cron() {
+        let cases = std::fs::read_to_string("testdata/cron_times.txt").unwrap();
+        let differs = |line: &&str| {
+            let columns: Vec<&str> = line.split('\t').collect();
+            let Ok(rule) = cron(columns[0], columns[1]) else { return true };
+            let first = rule.first(columns[2].parse::<Timestamp>().unwrap().as_millisecond());
+            crate::schedules::upcoming(&rule, first).into_iter().map(rfc3339).collect::<Vec<_>>()
+                != columns[3..]
+        };
+        let different: Vec<&str> =
+            cases.lines().filter(|line| !line.starts_with('#')).filter(differs).collect();
+        assert!(different.is_empty(), "{}", different.join("\n"));
     }
 
     #[test]
@@ -182,7 +222,8 @@ mod tests {
 
     #[test]
     fn an_interval_keeps_its_phase_and_skips_missed_times() {
-        let rule = Rule::parse(&Recurrence::Every(Duration::from_secs(5))).unwrap();
+        let rule =
+            Rule::parse(&Recurrence::Every(Duration::from_secs(5)), ScheduleOptions::default()).unwrap();
         assert_eq!((rule.first(10_400), rule.after(15_000, 15_020)), (Some(15_000), Some(20_000)));
         assert_eq!(rule.after(15_000, 60_000), Some(65_000));
     }
@@ -196,6 +237,8 @@ mod tests {
             ("0 0 * MON *", "UTC", "the month \"MON\" at position 7"),
             ("0 0 * * 8", "UTC", "the day of week \"8\" at position 9"),
             ("*/0 * * * *", "UTC", "the minute \"*/0\" at position 1"),
+            ("/5 * * * *", "UTC", "the minute \"/5\" at position 1"),
+            ("0 0 * * 1/2", "UTC", "the day of week \"1/2\" at position 9"),
             ("0 é * * *", "UTC", "the hour \"é\" at position 3"),
             ("0 3 * *", "UTC", "a field is missing at position 8"),
             ("", "UTC", "a field is missing at position 1"),
@@ -207,7 +250,9 @@ mod tests {
             let message = cron(expression, zone).err().unwrap().to_string();
             assert!(message.contains(expected), "{message}");
         }
-        let short = Rule::parse(&Recurrence::Every(Duration::from_millis(500))).err().unwrap();
+        let short = Rule::parse(&Recurrence::Every(Duration::from_millis(500)), ScheduleOptions::default())
+            .err()
+            .unwrap();
         assert_eq!(short.to_string(), "every is 500ms, expected 1s to 366d");
     }
 }

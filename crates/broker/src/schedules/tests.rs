@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Broker;
-use crate::admin::{CreateTopic, Rule as Acl};
+use crate::admin::{CreateTopic, Rule as Acl, UpdateTopic};
 use crate::groups::cause;
 use crate::queue::{Pull, Side};
 use crate::testing::{Cluster, Node, administrator, config, context, create};
@@ -23,7 +23,46 @@ fn spec(seconds: u32) -> ScheduleSpec {
         key: None,
         value: Some(b"run".to_vec()),
         headers: Vec::new(),
+        expire_after: None,
     }
+}
+
+fn cron(expression: &str) -> ScheduleSpec {
+    ScheduleSpec {
+        recurrence: Recurrence::Cron { expression: expression.to_owned(), zone: "UTC".to_owned() },
+        ..spec(1)
+    }
+}
+
+/// Its key is not in partition 0 after `add_partitions`.
+fn keyed(name: &str) -> ScheduleSpec {
+    ScheduleSpec { name: name.to_owned(), key: Some(b"acct-2".to_vec()), ..spec(120) }
+}
+
+async fn add_partitions(broker: &Broker) {
+    let update = UpdateTopic {
+        name: spec(1).topic,
+        id: None,
+        fields: vec!["partition_count".to_owned()],
+        config: Default::default(),
+        labels: Default::default(),
+        partition_count: 7,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    broker.update_topic(&administrator(), update).await.unwrap();
+}
+
+/// The partitions of the records that are available to a new group.
+async fn partitions(broker: &Broker) -> Vec<u32> {
+    let (group, topic) = (GroupId::new("partitions").unwrap(), spec(1).topic);
+    let pull = Pull { group, topic, max_records: 1, max_wait: SECOND, side: Side::Stable, lease: None };
+    let mut found = Vec::new();
+    while let Some(delivery) = broker.pull(&administrator(), pull.clone()).await.unwrap().pop() {
+        found.push(delivery.partition.get());
+    }
+    found.sort_unstable();
+    found
 }
 
 async fn start() -> Node {
@@ -84,6 +123,89 @@ async fn records_are_produced_on_time_until_a_pause_or_a_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_declaration_keeps_the_pause_and_the_next_time_of_an_unchanged_rule() {
+    let node = start().await;
+    let broker = &node.broker;
+    let declare =
+        async |spec, validate_only| broker.replace_schedule(&context(), &spec, validate_only).await.unwrap();
+    let (created, concurrent) = tokio::join!(declare(spec(100), false), declare(spec(100), false));
+    assert_eq!(created, concurrent);
+    sleep(30 * SECOND).await;
+    let version = broker.core.version();
+    assert_eq!(declare(spec(100), false).await, created);
+    assert_ne!(declare(spec(200), true).await.upcoming, created.upcoming);
+    assert_eq!(broker.core.version(), version);
+    let changed = declare(ScheduleSpec { value: Some(vec![1]), ..spec(100) }, false).await;
+    assert_eq!((changed.spec.value, &changed.upcoming), (Some(vec![1]), &created.upcoming));
+    assert!(declare(spec(10), false).await.upcoming[0] < created.upcoming[0]);
+    broker.change_schedule(&context(), "tick", ScheduleChange::Pause).await.unwrap();
+    assert!(declare(cron("0/15 * * * *"), false).await.upcoming.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn runs_expire_without_workers() {
+    let node = start().await;
+    let expiring = ScheduleSpec { expire_after: Some(10 * SECOND), ..spec(10) };
+    node.broker.create_schedule(&context(), &expiring, false).await.unwrap();
+    sleep(35 * SECOND).await;
+    assert_eq!(partitions(&node.broker).await, [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_follows_its_key_but_finishes_a_due_run_in_the_former_partition() {
+    let node = start().await;
+    let broker = &node.broker;
+    let (creator, acl) = grant(&node, "creator", "write").await;
+    broker
+        .create_schedule(&creator, &ScheduleSpec { key: keyed("tick").key, ..spec(20) }, false)
+        .await
+        .unwrap();
+    broker.revoke(&administrator(), acl).await.unwrap();
+    sleep(25 * SECOND).await;
+    add_partitions(broker).await;
+    sleep(3 * SECOND).await;
+    grant(&node, "creator", "write").await;
+    sleep(15 * SECOND).await;
+    assert_eq!(partitions(broker).await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn schedules_from_level_15_keep_their_times_and_follow_their_keys() {
+    let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_2)); 3], |config| {
+        config.finalize_delay = SECOND
+    })
+    .await;
+    cluster
+        .until("level 15", |cluster| {
+            cluster.brokers().all(|broker| broker.core.has_level(FeatureLevel::V0_2))
+        })
+        .await;
+    let (broker, sundays) = (cluster.broker(NodeId(1)), cron("0 3 1-7 * */7"));
+    broker.create_topic(&context(), create("jobs")).await.unwrap();
+    let refused = broker.replace_schedule(&context(), &sundays, false).await.unwrap_err();
+    assert_eq!(refused.describe().reason, Reason::UnsupportedVersion);
+    let before = broker.create_schedule(&context(), &sundays, false).await.unwrap().upcoming;
+    broker.create_schedule(&context(), &keyed("old"), false).await.unwrap();
+    for id in cluster.ids() {
+        cluster.restart(id, LevelRange::SUPPORTED).await;
+    }
+    let broker = cluster.broker(NodeId(1));
+    until("the migration", async || broker.scheduler.find_replaced("old").await.ok()??.1.options).await;
+    let edited = ScheduleSpec { value: None, ..sundays.clone() };
+    assert_eq!(broker.replace_schedule(&context(), &edited, false).await.unwrap().upcoming, before);
+    let monthly = ScheduleSpec { name: "monthly".to_owned(), ..sundays };
+    assert!(broker.create_schedule(&context(), &monthly, true).await.unwrap().upcoming[2] > before[2]);
+    broker.change_schedule(&context(), "tick", ScheduleChange::Delete).await.unwrap();
+
+    for spec in [keyed("new"), ScheduleSpec { partition: Some(PartitionId(0)), ..keyed("explicit") }] {
+        broker.create_schedule(&context(), &spec, false).await.unwrap();
+    }
+    add_partitions(broker).await;
+    sleep(125 * SECOND).await;
+    assert_eq!(partitions(broker).await, [0, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times() {
     let node = start().await;
     let broker = &node.broker;
@@ -127,7 +249,10 @@ async fn permissions_depend_on_the_topic_and_the_creator() {
             broker.run_schedule(&caller, "tick").await.is_ok(),
         ];
         assert_eq!(actual, expected, "{principal}");
+        assert_eq!(broker.replace_schedule(&caller, &spec(60), false).await.is_ok(), principal == "creator");
     }
+    let (owner, _) = grant(&node, "owner", "write").await;
+    assert_eq!(broker.replace_schedule(&owner, &spec(60), false).await.unwrap().creator, "owner");
     let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
     assert_eq!(broker.list_schedules(&stranger).await.unwrap(), []);
     assert_eq!(broker.run_schedule(&stranger, "tick").await.unwrap_err().describe().reason, Reason::NotFound);
@@ -143,6 +268,7 @@ async fn invalid_schedules_are_refused_and_a_deleted_topic_has_none() {
         (ScheduleSpec { name: "a b".to_owned(), ..other() }, "1 to 249 characters"),
         (ScheduleSpec { topic: TopicName::new("missing").unwrap(), ..other() }, "missing"),
         (ScheduleSpec { partition: Some(PartitionId(1)), ..other() }, "partition"),
+        (ScheduleSpec { expire_after: Some(Duration::ZERO), ..other() }, "expected 1s to 366d"),
         (ScheduleSpec { value: Some(vec![0; 16_385]), ..other() }, "at most 16384"),
         (ScheduleSpec { headers: vec![(TIME_HEADER.to_owned(), Vec::new())], ..other() }, "sets this header"),
     ] {

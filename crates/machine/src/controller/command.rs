@@ -5,7 +5,7 @@ use super::GroupRecord;
 use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
-use super::schedules::{ScheduleDefinition, ScheduleProgress};
+use super::schedules::{PutSchedule, ScheduleDefinition, ScheduleProgress};
 use super::schemas::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::access::KafkaOperations;
@@ -198,6 +198,8 @@ pub enum Command {
     SetGroupConfigs { group: GroupId, values: BTreeMap<String, Option<String>> },
     /// Replaces a queue group's record, unless its revision has changed. A record without topics is deleted.
     SetQueueGroup { group: GroupId, record: Arc<GroupRecord> },
+    /// Creates or replaces a schedule with options.
+    PutSchedule(Box<PutSchedule>),
 }
 
 /// A node as an operator describes it.
@@ -257,6 +259,7 @@ mod kind {
     pub const DELETE_SCHEDULE: u8 = 134;
     pub const SET_GROUP_CONFIGS: u8 = 135;
     pub const SET_QUEUE_GROUP: u8 = 136;
+    pub const PUT_SCHEDULE: u8 = 137;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -341,13 +344,12 @@ impl Command {
             Self::SetScheduleProgress { name, created, next, progress } => {
                 put!(out, kind::SET_SCHEDULE_PROGRESS, name, created, next, progress);
             }
-            Self::DeleteSchedule { created } => {
-                put!(out, kind::DELETE_SCHEDULE, created);
-            }
+            Self::DeleteSchedule { created } => put!(out, kind::DELETE_SCHEDULE, created),
             Self::SetGroupConfigs { group, values } => {
                 put!(out, kind::SET_GROUP_CONFIGS, group, values);
             }
             Self::SetQueueGroup { group, record } => put!(out, kind::SET_QUEUE_GROUP, group, record),
+            Self::PutSchedule(schedule) => put!(out, kind::PUT_SCHEDULE, schedule),
             Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
             Self::ConfigureSubject { subject, settings } => {
                 put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
@@ -408,6 +410,7 @@ impl Command {
             kind::DELETE_SCHEDULE => take!(r, DeleteSchedule { created }),
             kind::SET_GROUP_CONFIGS => take!(r, SetGroupConfigs { group, values }),
             kind::SET_QUEUE_GROUP => take!(r, SetQueueGroup { group, record }),
+            kind::PUT_SCHEDULE => Self::PutSchedule(Box::new(Field::take(r)?)),
             _ => return Ok(None),
         }))
     }

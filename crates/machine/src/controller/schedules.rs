@@ -6,7 +6,7 @@ use crate::encoding::{Bad, Field, Reader, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::schedule::Recurrence;
+use flotilla_types::schedule::{Recurrence, ScheduleOptions};
 use flotilla_types::{ChangeSet, LogIndex, PartitionId, TimestampMs, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use std::sync::Arc;
 /// The maximum number of schedules in a cluster.
 pub const SCHEDULES_MAX: usize = 1_000;
 
-/// What a schedule produces, and when. It never changes.
+/// What a schedule produces, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduleDefinition {
     pub topic: TopicId,
-    /// All runs use one partition, which can then discard a repeated one.
+    /// All attempts of a run use one partition, which can then discard a repeated one.
     pub partition: PartitionId,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
@@ -29,6 +29,23 @@ pub struct ScheduleDefinition {
 }
 
 fields!(ScheduleDefinition { topic, partition, key, value, headers, recurrence, creator });
+
+fields!(ScheduleOptions { expire_after, follows_key, is_debian_cron });
+
+/// The creation or replacement of a schedule. A repeat with the same `request` succeeds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PutSchedule {
+    pub name: String,
+    pub definition: Arc<ScheduleDefinition>,
+    pub options: ScheduleOptions,
+    /// The first time of a new schedule or a changed rule.
+    pub next: Option<TimestampMs>,
+    pub request: u128,
+    /// The `request` of the existing schedule, or `None` if there must be none.
+    pub replaces: Option<u128>,
+}
+
+fields!(PutSchedule { name, definition, options, next, request, replaces });
 
 /// The part of a schedule that each run changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,12 +65,32 @@ pub struct Schedule {
     pub definition: Arc<ScheduleDefinition>,
     /// The entry that created it, which distinguishes it from other schedules of the same name.
     pub created: LogIndex,
-    /// The id of the request that created it.
-    request: u128,
+    /// The id of the request that created or last replaced it.
+    pub request: u128,
+    /// `None` until the first [`PutSchedule`].
+    pub options: Option<ScheduleOptions>,
     pub progress: ScheduleProgress,
 }
 
 impl Schedule {
+    /// Keeps the pause, and the next time unless the rule changes. A changed rule starts at `first`.
+    pub fn replace(
+        &mut self,
+        definition: Arc<ScheduleDefinition>,
+        options: ScheduleOptions,
+        first: Option<TimestampMs>,
+    ) {
+        if definition.recurrence != self.definition.recurrence {
+            self.progress.next = self.progress.next.and(first);
+        }
+        // The error may quote the former record, which the new creator may not be allowed to read.
+        if definition != self.definition {
+            self.progress.error = None;
+        }
+        self.definition = definition;
+        self.options = Some(options);
+    }
+
     fn fixed_part(&self) -> (Arc<ScheduleDefinition>, (LogIndex, u128)) {
         (Arc::clone(&self.definition), (self.created, self.request))
     }
@@ -86,10 +123,40 @@ impl Schedules {
             None => {}
         }
         let progress = ScheduleProgress { next, ..ScheduleProgress::default() };
-        let schedule = Schedule { definition: Arc::clone(definition), created, request, progress };
+        let schedule =
+            Schedule { definition: Arc::clone(definition), created, request, options: None, progress };
         row::put(changes, RowKind::Schedule, name.as_bytes(), &schedule.fixed_part());
         row::put(changes, RowKind::ScheduleProgress, name.as_bytes(), &schedule.progress);
         self.0.insert(name.to_owned(), schedule);
+        Ok(Outcome::ScheduleSet)
+    }
+
+    /// The caller has checked that the topic exists.
+    pub fn put(
+        &mut self,
+        at: LogIndex,
+        put: &PutSchedule,
+        changes: &mut ChangeSet,
+    ) -> Result<Outcome, Refusal> {
+        let PutSchedule { name, definition, options, next, request, replaces } = put;
+        let changed = || Refusal::ScheduleChanged { name: name.clone() };
+        let stored = self.0.get(name).map(|existing| existing.request);
+        if stored != *replaces {
+            return match replaces {
+                _ if stored == Some(*request) => Ok(Outcome::ScheduleSet),
+                Some(_) => Err(changed()),
+                None => Err(Refusal::ScheduleExists { name: name.clone() }),
+            };
+        }
+        if stored.is_none() {
+            self.create((at, *request), name, definition, *next, &mut ChangeSet::default())?;
+        }
+        let schedule = self.0.get_mut(name).ok_or_else(changed)?;
+        schedule.replace(Arc::clone(definition), *options, *next);
+        schedule.request = *request;
+        row::put(changes, RowKind::Schedule, name.as_bytes(), &schedule.fixed_part());
+        row::put(changes, RowKind::ScheduleProgress, name.as_bytes(), &schedule.progress);
+        row::put(changes, RowKind::ScheduleOptions, name.as_bytes(), options);
         Ok(Outcome::ScheduleSet)
     }
 
@@ -108,9 +175,12 @@ impl Schedules {
     }
 
     pub fn delete(&mut self, is_deleted: impl Fn(&Schedule) -> bool, changes: &mut ChangeSet) {
-        for (name, _) in self.0.extract_if(.., |_, schedule| is_deleted(schedule)) {
+        for (name, deleted) in self.0.extract_if(.., |_, schedule| is_deleted(schedule)) {
             row::delete(changes, RowKind::Schedule, name.as_bytes());
             row::delete(changes, RowKind::ScheduleProgress, name.as_bytes());
+            if deleted.options.is_some() {
+                row::delete(changes, RowKind::ScheduleOptions, name.as_bytes());
+            }
         }
     }
 
@@ -123,17 +193,37 @@ impl Schedules {
         }
     }
 
+    /// Separate from `rows`, because all rows are listed in the order of their keys.
+    pub fn option_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        for (name, schedule) in &self.0 {
+            out.extend(
+                schedule.options.map(|options| row::row(RowKind::ScheduleOptions, name.as_bytes(), &options)),
+            );
+        }
+    }
+
     pub fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         let name = row.id_text()?;
         if row.kind == RowKind::Schedule {
             let (definition, (created, request)) = row.value()?;
             self.0.insert(
                 name,
-                Schedule { definition, created, request, progress: ScheduleProgress::default() },
+                Schedule {
+                    definition,
+                    created,
+                    request,
+                    options: None,
+                    progress: ScheduleProgress::default(),
+                },
             );
         } else {
             let unknown = || Broken::new(format!("state row refers to unknown schedule {name}"));
-            self.0.get_mut(&name).ok_or_else(unknown)?.progress = row.value()?;
+            let schedule = self.0.get_mut(&name).ok_or_else(unknown)?;
+            if row.kind == RowKind::ScheduleOptions {
+                schedule.options = Some(row.value()?);
+            } else {
+                schedule.progress = row.value()?;
+            }
         }
         Ok(())
     }

@@ -179,10 +179,15 @@ impl Queue for Api {
         &self,
         request: Request<v1::CreateScheduleRequest>,
     ) -> Result<Response<v1::Schedule>, Status> {
-        let (context, (spec, validate_only)) =
+        let (context, schedules::Creation { spec, validate_only, replace }) =
             self.calls.accept("CreateSchedule", request, schedules::creation)?;
         let work = async {
-            self.broker.create_schedule(&context, &spec, validate_only).await.map(schedules::to_wire)
+            let declared = if replace {
+                self.broker.replace_schedule(&context, &spec, validate_only).await
+            } else {
+                self.broker.create_schedule(&context, &spec, validate_only).await
+            };
+            declared.map(schedules::to_wire)
         };
         self.calls.unary("CreateSchedule", &context, Changes::State, work).await
     }

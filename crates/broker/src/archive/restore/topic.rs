@@ -15,7 +15,7 @@ use crate::forward::{
 };
 use crate::membership::placement::place;
 use crate::recovery::amend::Amendment;
-use flotilla_machine::controller::{Command, Outcome, Schedule, ScheduleDefinition, Topic};
+use flotilla_machine::controller::{Command, Outcome, PutSchedule, Schedule, ScheduleDefinition, Topic};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_types::format::rfc3339;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
@@ -309,10 +309,23 @@ impl Archiver {
         topic: TopicId,
         request: u128,
     ) -> Result<(), Error> {
-        for (name, Schedule { definition, progress, .. }) in schedules {
+        for (name, Schedule { definition, options, progress, .. }) in schedules {
             let definition = Arc::new(ScheduleDefinition { topic, ..(*definition).clone() });
-            let create =
-                Command::CreateSchedule { name: name.clone(), definition, next: progress.next, request };
+            let next = progress.next;
+            let create = match options {
+                Some(options) => {
+                    let put = PutSchedule {
+                        name: name.clone(),
+                        definition,
+                        options,
+                        next,
+                        request,
+                        replaces: None,
+                    };
+                    Command::PutSchedule(Box::new(put))
+                }
+                None => Command::CreateSchedule { name: name.clone(), definition, next, request },
+            };
             match self.core.command(create).await {
                 Err(control::Error::Rules(refusal)) => {
                     tracing::warn!(schedule = name, %refusal, "a schedule was not restored");

@@ -46,6 +46,7 @@ async fn fill(site: &Site) -> Vec<u64> {
         key: Some(vec![1]),
         value: None,
         headers: Vec::new(),
+        expire_after: None,
     };
     broker.create_schedule(&context(), &schedule, false).await.unwrap();
     let offsets = vec![offset_commit("orders", 0, 7)];

@@ -7,13 +7,36 @@ use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::produce::Sent;
 use crate::schedules::{ScheduleChange, ScheduleInfo, ScheduleSpec, not_found};
+use flotilla_machine::controller::Refusal;
 use flotilla_types::{Operation, Resource};
+
+/// How often a replacement is repeated after a concurrent change of the same schedule.
+const CONFLICTS_MAX: usize = 8;
 
 impl Broker {
     administered_by! { scheduler:
         /// Creates a schedule that produces as the caller. With `validate_only`, it is only described.
         create_schedule(spec: &ScheduleSpec, validate_only: bool) -> Result<ScheduleInfo, Error>,
             needs [topic(Operation::Write, &spec.topic)], about spec.name.escape_debug(), dry_run validate_only;
+    }
+
+    /// Like [`Self::create_schedule`], but replaces a schedule of the same name if the caller may change that one.
+    #[crate::boxed]
+    pub async fn replace_schedule(
+        &self,
+        context: &Context,
+        spec: &ScheduleSpec,
+        validate_only: bool,
+    ) -> Result<ScheduleInfo, Error> {
+        let needs = [topic(Operation::Write, &spec.topic)];
+        let result = match self.core.permit(context, needs) {
+            Ok(()) => self.replace_current_schedule(context, spec, validate_only).await,
+            Err(denied) => Err(denied.into()),
+        };
+        if let Some(entry) = Entry::new(context, "replace_schedule", needs) {
+            entry.about(spec.name.escape_debug()).dry_run(validate_only).log(context, result.as_ref().err());
+        }
+        result
     }
 
     /// The schedules of the topics that the caller may describe, by name.
@@ -39,12 +62,8 @@ impl Broker {
         change: ScheduleChange,
     ) -> Result<ScheduleInfo, Error> {
         let found = self.find_schedule(context, name).await?;
-        let may_write = self.core.may(context, Operation::Write, &Resource::topic(found.spec.topic.as_str()));
-        let is_creator = found.creator == context.principal.to_string();
-        let needs = [topic(
-            if is_creator && may_write { Operation::Write } else { Operation::Alter },
-            &found.spec.topic,
-        )];
+        let needs =
+            [topic(self.operation_to_change(context, &found.spec, &found.creator), &found.spec.topic)];
         let result = match self.core.permit(context, needs) {
             Ok(()) => self.scheduler.change(context, &found, change).await,
             Err(denied) => Err(denied.into()),
@@ -76,6 +95,45 @@ impl Broker {
             entry.about(name).log(context, result.as_ref().err());
         }
         result
+    }
+
+    async fn replace_current_schedule(
+        &self,
+        context: &Context,
+        spec: &ScheduleSpec,
+        validate_only: bool,
+    ) -> Result<ScheduleInfo, Error> {
+        let mut current = self.scheduler.find_replaced(&spec.name).await?;
+        for _ in 0..CONFLICTS_MAX {
+            if let Some((old, schedule)) = &current {
+                // A denial would reveal the topic.
+                if !self.core.may(context, Operation::Describe, &Resource::topic(old.topic.as_str())) {
+                    return Err(Error::Rules(Box::new(Refusal::ScheduleExists { name: spec.name.clone() })));
+                }
+                let operation = self.operation_to_change(context, old, &schedule.definition.creator);
+                self.core.permit(context, [topic(operation, &old.topic)])?;
+            }
+            let old = current.map(|(_, schedule)| schedule);
+            let authorized = old.as_ref().map(|schedule| schedule.request);
+            let error = match self.scheduler.declare(context, spec, old, validate_only).await {
+                Ok(declared) => return Ok(declared),
+                Err(error) => error,
+            };
+            current = match self.scheduler.find_replaced(&spec.name).await {
+                Ok(found) if found.as_ref().map(|(_, schedule)| schedule.request) != authorized => found,
+                _ => return Err(error),
+            };
+        }
+        Err(Error::Rules(Box::new(Refusal::ScheduleChanged { name: spec.name.clone() })))
+    }
+
+    fn operation_to_change(&self, context: &Context, spec: &ScheduleSpec, creator: &str) -> Operation {
+        let may_write = self.core.may(context, Operation::Write, &Resource::topic(spec.topic.as_str()));
+        if may_write && creator == context.principal.to_string() {
+            Operation::Write
+        } else {
+            Operation::Alter
+        }
     }
 
     /// A schedule of a topic that the caller may not describe does not exist.

@@ -8,7 +8,13 @@ use flotilla_types::TopicName;
 /// With records of 16 KiB, a page stays below gRPC's default message limit.
 const PAGE_SIZE: usize = 100;
 
-pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<(ScheduleSpec, bool), Invalid> {
+pub(super) struct Creation {
+    pub spec: ScheduleSpec,
+    pub validate_only: bool,
+    pub replace: bool,
+}
+
+pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<Creation, Invalid> {
     let wire = request.schedule.ok_or_else(|| Invalid::missing("schedule"))?;
     let recurrence = match wire.every {
         Some(_) if !wire.cron.is_empty() => {
@@ -30,8 +36,12 @@ pub(super) fn creation(request: v1::CreateScheduleRequest) -> Result<(ScheduleSp
         key: wire.key.map(Vec::from),
         value: wire.value.map(Vec::from),
         headers: wire.headers.into_iter().map(|header| (header.key, header.value.into())).collect(),
+        expire_after: wire
+            .expire_after
+            .map(|after| duration_from_wire("schedule.expire_after", after))
+            .transpose()?,
     };
-    Ok((spec, request.validate_only))
+    Ok(Creation { spec, validate_only: request.validate_only, replace: request.replace })
 }
 
 /// The topic, and the name after which the page starts.
@@ -55,7 +65,8 @@ pub(super) fn page(
 }
 
 pub(super) fn to_wire(schedule: ScheduleInfo) -> v1::Schedule {
-    let ScheduleSpec { name, topic, partition, recurrence, key, value, headers } = schedule.spec;
+    let ScheduleSpec { name, topic, partition, recurrence, key, value, headers, expire_after } =
+        schedule.spec;
     let (cron, zone, every) = match recurrence {
         Recurrence::Every(interval) => (String::new(), String::new(), Some(duration_to_wire(interval))),
         Recurrence::Cron { expression, zone } => (expression, zone, None),
@@ -70,6 +81,7 @@ pub(super) fn to_wire(schedule: ScheduleInfo) -> v1::Schedule {
         key: key.map(Into::into),
         value: value.map(Into::into),
         headers: headers.into_iter().map(|(key, value)| v1::Header { key, value: value.into() }).collect(),
+        expire_after: expire_after.map(duration_to_wire),
         creator: schedule.creator,
         paused: schedule.upcoming.is_empty(),
         next_times: schedule.upcoming.into_iter().map(timestamp_to_wire).collect(),
