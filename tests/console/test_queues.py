@@ -54,6 +54,15 @@ def test_a_scheduled_job_is_cancelled(console: Page, cluster: Deployment) -> Non
     audit(console)
 
     console.goto(f"{cluster.url()}groups/group?group=reporter")
+    console.get_by_role("link", name="Jobs", exact=True).click()
+    console.get_by_role("row", name="acme").get_by_role("link", name="Reschedule").click()
+    console.get_by_label("Delay", exact=True).fill("2h")
+    console.get_by_role("button", name="Show dry run").click()
+    console.get_by_label("Confirmation").fill("reporter")
+    console.get_by_role("button", name="Reschedule jobs").click()
+    expect(console.get_by_role("row", name="acme")).to_contain_text("Delayed")
+    audit(console)
+
     console.get_by_role("link", name="Cancel records").click()
     console.get_by_label("Key", exact=True).fill("acme")
     console.get_by_role("button", name="Show dry run").click()

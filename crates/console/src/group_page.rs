@@ -23,12 +23,14 @@ pub(crate) const LIST: &str = "/console/groups";
 /// The first tab of either group type.
 pub(crate) const DETAIL: &str = "/console/groups/group";
 pub(crate) const LAG: &str = "/console/groups/lag";
+pub(crate) const JOBS: &str = "/console/groups/jobs";
 pub(crate) const DEAD_LETTERS: &str = "/console/groups/dead-letters";
 pub(crate) const EXPLAIN: &str = "/console/groups/explain";
 pub(crate) const SEEK: &str = "/console/groups/seek";
 pub(crate) const PAUSE: &str = "/console/groups/pause";
 pub(crate) const RESUME: &str = "/console/groups/resume";
 pub(crate) const CANCEL: &str = "/console/groups/cancel";
+pub(crate) const RESCHEDULE: &str = "/console/groups/reschedule";
 pub(crate) const DELETE: &str = "/console/groups/delete";
 
 /// Long enough for a leader election, and shorter than the script's timeout for an update.
@@ -143,7 +145,7 @@ pub(crate) fn queue_page(request: &Request, group: &QueueGroup, tab: &str, body:
     };
     header.page(
         request,
-        &[("Queue", DETAIL), ("Dead letters", DEAD_LETTERS), ("Explain", EXPLAIN)],
+        &[("Queue", DETAIL), ("Jobs", JOBS), ("Dead letters", DEAD_LETTERS), ("Explain", EXPLAIN)],
         tab,
         body,
     )
@@ -164,6 +166,10 @@ impl Header<'_> {
         let tabs: Vec<_> = tabs
             .iter()
             .filter(|&&(_, path)| path != DEAD_LETTERS || may(request, Operation::Read, group))
+            .filter(|&&(_, path)| {
+                path != JOBS
+                    || self.topics.iter().any(|topic| topic_page::may(request, Operation::Read, topic))
+            })
             .map(|&(label, path)| (label, url(path, group), path == current))
             .collect();
         let (tone, label) = state(self.activity, self.is_queue);

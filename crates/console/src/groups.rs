@@ -6,10 +6,13 @@ mod consumer;
 mod delete;
 mod detail;
 mod explain;
+mod jobs;
 mod lag;
 mod list;
 mod pause;
+mod reschedule;
 mod seek;
+mod selector;
 
 use crate::route::{Route, Section};
 use crate::{group_page, ui};
@@ -25,6 +28,7 @@ pub(crate) const SECTION: Section = Section {
         Route::get(group_page::LIST, |request| Box::pin(list::show(request))),
         Route::get(group_page::DETAIL, |request| Box::pin(detail::show(request))),
         Route::get(group_page::LAG, |request| Box::pin(lag::show(request))),
+        Route::get(group_page::JOBS, |request| Box::pin(jobs::show(request))),
         Route::get(group_page::EXPLAIN, |request| Box::pin(explain::show(request))),
         Route::form::<seek::Seek>(),
         Route::action::<seek::Seek>(),
@@ -34,6 +38,8 @@ pub(crate) const SECTION: Section = Section {
         Route::action::<pause::Resume>(),
         Route::form::<cancel::CancelRecords>(),
         Route::action::<cancel::CancelRecords>(),
+        Route::form::<reschedule::Reschedule>(),
+        Route::action::<reschedule::Reschedule>(),
         Route::form::<delete::Delete>(),
         Route::action::<delete::Delete>(),
     ],

@@ -47,7 +47,7 @@ fn figures(group: &QueueGroup, known: &[&QueueSummary], is_partial: bool) -> Mar
     let detail = if is_pulled { "connected; recently polled" } else { "connected" };
     html! {
         (ui::stat("Unsettled", partial::count(total, is_partial)).detail(format!("in {}", counted(known.len(), "partition"))))
-        (ui::stat("Oldest record", partial::age(oldest, is_partial)).detail("since it was appended"))
+        (ui::stat("Oldest record", partial::age(oldest, is_partial)).detail("since it became due"))
         (ui::stat("Workers", ui::number(workers)).detail(detail))
     }
 }

@@ -101,6 +101,14 @@ fn advice(name: &str) -> (Tone, &'static str) {
         cause::TENANT_LIMIT => {
             (Info, "Raise max_in_flight_per_tenant if tenants should use the idle workers.")
         }
+        cause::TENANT_FAILING => (
+            Warning,
+            "Check the last errors of the retrying jobs. Fix their cause, or cancel the tenant's jobs.",
+        ),
+        cause::ISOLATED => (
+            Warning,
+            "Check why the job's workers crashed. Use a longer lease, add a worker, or cancel the job.",
+        ),
         cause::LOG_ORDER => (Warning, "Add workers, or cancel part of the backlog."),
         cause::SCHEDULE_FAILING => (Warning, "Fix the cause, or pause the schedule."),
         cause::RESTORING => (Warning, "Check the restored records, and finish the restore."),

@@ -2,8 +2,10 @@
 
 use crate::ui::{self, Tone};
 use flotilla_broker::queue::{Backoff, Policy, QueueGroup, QueueSummary};
-use flotilla_types::{Selector, duration, shell};
+use flotilla_types::queue_settings::Setting;
+use flotilla_types::{duration, shell};
 use maud::{Markup, html};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) fn panels(group: &QueueGroup, known: &[&QueueSummary]) -> Markup {
@@ -17,33 +19,27 @@ pub(super) fn panels(group: &QueueGroup, known: &[&QueueSummary]) -> Markup {
 
 fn delivery(group: &QueueGroup, is_throttled: bool) -> Markup {
     let QueueGroup { policy, settings, .. } = group;
-    let filter = settings.filter.as_deref().map(|filter| html! { code { (ui::text(filter)) } });
-    let rate = settings.max_rate.map(
-        |rate| html! { (rate.to_string()) @if is_throttled { " " (ui::badge(Tone::Info, "Throttling")) } },
-    );
-    let canary = settings.canary.map(|share| html! { (share.to_string()) });
-    let selector = |selector: &Selector| html! { code { (ui::text(&selector.to_string())) } };
-    let tenants = settings.fair_by.as_ref().map(|tenant| {
-        html! {
-            (selector(tenant))
-            @if let Some(limit) = settings.max_in_flight_per_tenant { ", each with at most " (limit) " in flight per partition" }
-        }
-    });
-    let priority = settings.priority_by.as_ref().map(selector);
-    let optional = [
-        ("Filter", filter),
-        ("Rate limit", rate),
-        ("Canary share", canary),
-        ("Priority", priority),
-        ("Tenants", tenants),
-    ];
+    let values: BTreeMap<String, String> = settings.texts().collect();
     ui::properties(html! {
-        @for (name, value) in optional {
-            (ui::property(name, value.unwrap_or_else(|| html! { span.muted { "None" } })))
+        @for setting in Setting::all() {
+            (ui::property(&label(setting.name), html! {
+                span title=(setting.description) {
+                    @if let Some(value) = values.get(setting.name) { code { (ui::text(value)) } }
+                    @else { span.muted { (setting.default) } }
+                }
+                @if is_throttled && setting.name == Setting::MaxRate(None).name() { " " (ui::badge(Tone::Info, "Throttling")) }
+            }))
         }
         (ui::property("Order", if policy.order_by_key { "By key" } else { "Unordered" }))
         (ui::property("Max in flight", format!("{} per partition", ui::number(policy.max_in_flight.into()))))
     })
+}
+
+/// `max_rate` becomes `Max rate`.
+fn label(name: &str) -> String {
+    let mut label = name.replace('_', " ");
+    label[..1].make_ascii_uppercase();
+    label
 }
 
 fn retries(policy: &Policy) -> Markup {

@@ -14,7 +14,7 @@ use crate::topic_page::{self, SCHEDULES};
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::schedules::ScheduleInfo;
 use flotilla_types::format::rfc3339;
-use flotilla_types::{Operation, TopicName, shell};
+use flotilla_types::{Operation, TopicName, duration, shell};
 use maud::{Markup, html};
 
 /// The parameter with the schedule's name.
@@ -62,7 +62,10 @@ fn row(request: &Request, schedule: &ScheduleInfo, may_change: bool) -> Markup {
     html! {
         tr data-key=(spec.name) {
             th scope="row" { (spec.name) div.detail { "created by " (ui::text(&schedule.creator)) } }
-            td { code { (ui::text(&spec.recurrence.to_string())) } }
+            td {
+                code { (ui::text(&spec.recurrence.to_string())) }
+                @if let Some(after) = spec.expire_after { div.detail { "records expire after " (duration::format(after)) } }
+            }
             td {
                 @if let Some(error) = &schedule.error { (ui::badge(Tone::Danger, "Failing")) div.detail { (ui::text(error)) } }
                 @else if is_paused { (ui::badge(Tone::Warning, "Paused")) }

@@ -43,7 +43,7 @@ fn service(call: &str) -> &'static str {
         | "AbortTransaction" => "flotilla.v1.Transactions",
         "Receive" | "Pull" | "Settle" | "ListDeadLetters" | "ReplayDeadLetters" | "PurgeDeadLetters"
         | "Stats" | "Cancel" | "CreateSchedule" | "ListSchedules" | "PauseSchedule" | "RunSchedule"
-        | "DeleteSchedule" => "flotilla.v1.Queue",
+        | "DeleteSchedule" | "GetJob" | "ListJobs" | "Reschedule" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
         | "CheckTopicUsage" | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess"
         | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas"

@@ -1,6 +1,9 @@
 //! The HTTP API for records and queues, below `/v1`. Records have the JSON form of the CLI.
 
+mod decoded;
+mod depth;
 mod error;
+mod jobs;
 mod json;
 mod parameters;
 mod queues;
@@ -14,6 +17,7 @@ use super::error::{Code, Error};
 use super::route::Route;
 use bytes::Bytes;
 use flotilla_broker::{Broker, Context};
+use flotilla_types::{Offset, PartitionId};
 use http::request::Parts;
 use json::parse;
 use parameters::Parameters;
@@ -32,6 +36,11 @@ pub(crate) enum Call {
     Read,
     Pull,
     Settle,
+    ListJobs,
+    GetJob,
+    Cancel,
+    Reschedule,
+    Depth,
 }
 
 pub(crate) const ROUTES: &[(&str, Call)] = &[
@@ -40,6 +49,11 @@ pub(crate) const ROUTES: &[(&str, Call)] = &[
     ("GET /v1/topics/{topic}/records", Call::Read),
     ("POST /v1/queues/{group}/pull", Call::Pull),
     ("POST /v1/queues/{group}/settle", Call::Settle),
+    ("GET /v1/queues/{group}/jobs", Call::ListJobs),
+    ("GET /v1/queues/{group}/jobs/{topic}/{partition}/{offset}", Call::GetJob),
+    ("POST /v1/queues/{group}/cancel", Call::Cancel),
+    ("POST /v1/queues/{group}/reschedule", Call::Reschedule),
+    ("GET /v1/queues/{group}/depth", Call::Depth),
 ];
 
 impl Call {
@@ -50,7 +64,11 @@ impl Call {
             Self::Read => {
                 &["from", "cursor", "limit", "wait", "partition", "filter", "max_bytes", "skip_deleted"]
             }
-            Self::OpenApi | Self::Pull | Self::Settle => &[],
+            Self::ListJobs => {
+                &["topic", "key", "key_encoding", "message_id", "filter", "state", "limit", "page_token"]
+            }
+            Self::Depth => &["topic"],
+            Self::OpenApi | Self::Pull | Self::Settle | Self::GetJob | Self::Cancel | Self::Reschedule => &[],
         }
     }
 
@@ -93,11 +111,25 @@ pub(super) async fn handle(
         parameters::name("group", route.parameter("group").unwrap_or_default(), flotilla_types::GroupId::new)
     };
     let parameters = Parameters::parse(query, route.call.query_parameters())?;
+    let line = |document: serde_json::Value| Bytes::from(format!("{document}\n"));
     match route.call {
         Call::OpenApi => Ok(Bytes::from_static(OPENAPI.as_bytes())),
         Call::Send => records::send(broker, context, topic()?, &parameters, body).await.map(Bytes::from),
         Call::Read => records::read(broker, context, topic()?, &parameters).await,
         Call::Pull => queues::pull(broker, context, group()?, parse(&body)?).await,
         Call::Settle => queues::settle(broker, context, &group()?, parse(&body)?).await.map(Bytes::from),
+        Call::ListJobs => jobs::list(broker, context, &group()?, &parameters).await.map(line),
+        Call::GetJob => {
+            let partition = PartitionId(parameters::integer(
+                "partition",
+                route.parameter("partition").unwrap_or_default(),
+            )?);
+            let offset =
+                Offset(parameters::integer("offset", route.parameter("offset").unwrap_or_default())?);
+            jobs::get(broker, context, &group()?, &topic()?, (partition, offset)).await.map(line)
+        }
+        Call::Cancel => jobs::cancel(broker, context, group()?, parse(&body)?).await.map(line),
+        Call::Reschedule => jobs::reschedule(broker, context, group()?, parse(&body)?).await.map(line),
+        Call::Depth => depth::get(broker, context, &group()?, &parameters).await.map(line),
     }
 }

@@ -16,6 +16,7 @@ use maud::{Markup, html};
 const CRON: &str = "cron";
 const ZONE: &str = "zone";
 const EVERY: &str = "every";
+const EXPIRE_AFTER: &str = "expire_after";
 const KEY: &str = "key";
 const VALUE: &str = "value";
 
@@ -57,6 +58,7 @@ impl Action for Create {
             key: params.text(KEY).map(Vec::from),
             value: params.text(VALUE).map(Vec::from),
             headers: Vec::new(),
+            expire_after: params.optional_with(EXPIRE_AFTER, duration::parse)?,
         }))
     }
 
@@ -65,7 +67,7 @@ impl Action for Create {
     }
 
     fn command(&self) -> String {
-        let ScheduleSpec { name, topic, recurrence, key, value, .. } = &self.0;
+        let ScheduleSpec { name, topic, recurrence, key, value, expire_after, .. } = &self.0;
         let mut options = vec![("--topic", topic.to_string())];
         match recurrence {
             Recurrence::Every(interval) => options.push(("--every", duration::format(*interval))),
@@ -76,6 +78,7 @@ impl Action for Create {
         for (flag, bytes) in [("--key", key), ("--value", value)] {
             options.extend(bytes.as_ref().map(|bytes| (flag, String::from_utf8_lossy(bytes).into_owned())));
         }
+        options.extend(expire_after.map(|after| ("--expire-after", duration::format(after))));
         let options: Vec<_> = options.iter().map(|(flag, value)| (*flag, Some(value.as_str()))).collect();
         shell::command("schedule create", &[name], &options)
     }
@@ -98,6 +101,7 @@ fn form(params: &Params) -> Markup {
             (field(ZONE, "Time zone").placeholder("UTC").hint(html! { "Such as " code { "Europe/Berlin" } }))
             (field(KEY, "Key"))
             (field(VALUE, "Value"))
+            (field(EXPIRE_AFTER, "Expire after").placeholder("Never").hint(html! { "Workers do not receive older records" }))
         }
     }
 }

@@ -5,6 +5,7 @@ mod actions;
 mod archive;
 mod browser;
 mod groups;
+mod jobs;
 pub(super) mod log;
 mod nodes;
 mod overview;

@@ -91,6 +91,70 @@ async fn records_are_sent_read_and_settled_as_the_openapi_document_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn jobs_are_found_rescheduled_cancelled_and_counted() {
+    const GET: &str = "GET jobs/{topic}/{partition}/{offset}";
+    let dev = dev().await;
+    create(&dev.channel, "t", 1).await;
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
+    let records =
+        r#"{"value":"a"},{"value":"b","message_id":"m"},{"value":"c","key":"/w==","key_encoding":"base64"}"#;
+    ok(&dev.node, &format!("POST {RECORDS} {{\"records\":[{records}]}}")).await;
+    ok(&dev.node, r#"POST /v1/queues/g/pull {"topic":"t","wait":"20s","lease":"10m"}"#).await;
+    for (route, tail, pointer, expected) in [
+        (GET, "t/0/0", "/state", json!("running")),
+        (GET, "t/0/18446744073709551615", "/state", json!("unknown")),
+        ("GET depth", "", "/available", json!(2)),
+        ("GET jobs", "?topic=t&limit=2", "/next_page_token", json!("0:2-3")),
+        ("GET jobs", "?topic=t&page_token=0:2-3", "/jobs/0/key", json!("/w==")),
+        ("GET jobs", "?topic=t&key=/w==&key_encoding=base64", "/jobs/0/offset", json!(2)),
+        ("GET jobs", "?topic=t&key=", "/jobs", json!([])),
+        ("POST reschedule", r#" {"topic":"t","message_id":"m","delay":"2h"}"#, "/rescheduled", json!(1)),
+        ("GET jobs", "?topic=t&state=dead,delayed", "/jobs/0/message_id", json!("m")),
+        ("POST cancel", r#" {"topic":"t","filter":"true","validate_only":true}"#, "/cancelled", json!(2)),
+        ("POST cancel", r#" {"topic":"t","message_id":"m"}"#, "/cancelled", json!(1)),
+        ("GET jobs", "?topic=t&message_id=m", "/jobs/0/state", json!("cancelled")),
+        ("POST cancel", r#" {"topic":"t","positions":[{"partition":0,"offset":0}]}"#, "/leased", json!(1)),
+        (GET, "t/0/0", "/cancel_requested", json!(true)),
+        ("GET depth", "?topic=t", "/total", json!(2)),
+    ] {
+        let (method, name) = route.split_once(' ').unwrap();
+        let body =
+            ok(&dev.node, &format!("{method} /v1/queues/g/{}{tail}", name.split('{').next().unwrap())).await;
+        assert_eq!(body.pointer(pointer), Some(&expected), "{route} {tail}: {body}");
+        let operation = &document["paths"][format!("/v1/queues/{{group}}/{name}")][method.to_lowercase()];
+        assert_documented(
+            &body,
+            &operation["responses"]["200"]["content"]["application/json"]["schema"],
+            &document,
+        );
+    }
+    for (request, status, text) in [
+        ("GET typo/jobs/t/0/0", 404, "typo"),
+        ("GET typo/depth", 404, "typo"),
+        ("GET g/depth?topic=typo", 404, "typo"),
+        ("GET g/jobs/t/1/0", 400, "0 to 0"),
+        ("GET g/jobs/t/0/-1", 400, "offset is \"-1\""),
+        ("GET g/jobs", 400, "topic is required"),
+        ("GET g/jobs?topic=t&state=late", 400, "waiting, delayed"),
+        ("GET g/jobs?topic=t&key=a&message_id=b", 400, "only one of"),
+        (r#"POST g/cancel {"topic":"t"}"#, 400, "specify one of"),
+        (r#"POST g/cancel {"topic":"t","filter":""}"#, 400, "filter"),
+        (r#"POST g/cancel {"topic":"t","key":"k","delay":"1h"}"#, 400, "use reschedule"),
+        (r#"POST g/reschedule {"topic":"t","key":"k"}"#, 400, "due_ms and delay"),
+        (r#"POST g/reschedule {"topic":"t","key":"k","due_ms":1800000000}"#, 400, "check its unit"),
+    ] {
+        let (actual, body) = rest(&dev.node, &request.replacen(' ', " /v1/queues/", 1), &[]).await;
+        assert!(
+            actual == status && body["error"]["message"].as_str().unwrap().contains(text),
+            "{request}: {body}"
+        );
+    }
+    let states = flotilla_broker::queue::JobState::NAMES.map(|(_, name)| name);
+    assert_eq!(document["components"]["schemas"]["Job"]["properties"]["state"]["enum"], json!(states));
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_schema_encodes_and_decodes_json() {
     let dev = dev().await;
     let schema = json!({"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}).to_string();
@@ -111,6 +175,16 @@ async fn a_schema_encodes_and_decodes_json() {
     let schedule = super::entrances::schedule("t", r#"{"n":3}"#, Vec::new());
     super::entrances::run_schedule(&dev.node, schedule).await.unwrap();
     assert_eq!(ok(&dev.node, &format!("GET {RECORDS}")).await["records"][1]["decoded"], json!({"n": 3}));
+    for (number, expected) in [(json!(2), 200), (json!(2.0), 200), (json!(7), 400)] {
+        let mut copy = records[0].clone();
+        copy["decoded"]["n"] = number;
+        let (status, body) = rest(&dev.node, &send(&copy.to_string()), &[]).await;
+        assert_eq!(
+            (status, body.to_string().contains("decoded differs")),
+            (expected, expected == 400),
+            "{body}"
+        );
+    }
     dev.node.stop().await;
 }
 

@@ -6,6 +6,7 @@ use flotilla_types::duration;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::str::FromStr;
 use std::time::Duration;
 
 /// The time that a long poll may add to `limits.deadline`.
@@ -34,17 +35,17 @@ impl Parameters {
         Ok(Self(values))
     }
 
+    pub fn optional(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
     /// Empty if it is absent.
     pub fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
     pub fn number(&self, name: &str) -> Result<Option<u32>, Error> {
-        let parse = |text: &String| {
-            text.parse()
-                .map_err(|_| invalid(format!("{name} is \"{text:.80}\", expected an integer of at least 0")))
-        };
-        self.0.get(name).map(parse).transpose()
+        self.optional(name).map(|text| integer(name, text)).transpose()
     }
 
     pub fn flag(&self, name: &str) -> Result<bool, Error> {
@@ -62,6 +63,10 @@ pub(super) fn name<T, E: Display>(
     new: fn(&str) -> Result<T, E>,
 ) -> Result<T, Error> {
     new(text).map_err(|error| invalid(format!("{field}: {error}")))
+}
+
+pub(super) fn integer<T: FromStr>(field: &str, text: &str) -> Result<T, Error> {
+    text.parse().map_err(|_| invalid(format!("{field} is \"{text:.80}\", expected an integer of at least 0")))
 }
 
 pub(super) fn time(field: &str, text: &str) -> Result<Duration, Error> {

@@ -27,8 +27,15 @@ struct SendBody {
     records: Vec<IgnoredAny>,
 }
 
-/// A record, and the JSON that the topic's schema has to encode as its value.
-type Parsed = (NewRecord, Option<Vec<u8>>);
+type Parsed = (NewRecord, Option<Document>);
+
+/// The JSON form of a record's value.
+enum Document {
+    /// The topic's schema has to encode it.
+    ToEncode(Vec<u8>),
+    /// The field `decoded` of a record that keeps its bytes.
+    ToCompare(Vec<u8>),
+}
 
 pub(super) async fn send(
     broker: &Broker,
@@ -38,21 +45,23 @@ pub(super) async fn send(
     body: Vec<u8>,
 ) -> Result<String, Error> {
     let has_schema = broker.routes().topics.get(&topic).is_some_and(|topic| topic.resolved.schema_subject);
-    let encodes = !parameters.flag("raw")? && has_schema;
-    let parsed = parse_records(&body, encodes)?;
+    let is_raw = parameters.flag("raw")?;
+    let parsed = parse_records(&body, has_schema && !is_raw)?;
     drop(body);
-    let records = if parsed.iter().any(|(_, document)| document.is_some()) {
+    let (records, ignored) = if !is_raw && parsed.iter().any(|(_, document)| document.is_some()) {
         broker
             .with_converter(context, &topic, move |converter| encode(converter, parsed))
             .await
             .map_err(failed)??
     } else {
-        parsed.into_iter().map(|(record, _)| record).collect()
+        (parsed.into_iter().map(|(record, _)| record).collect(), None)
     };
     let sent = broker.send_records(context, &topic, &records).await.map_err(failed)?;
     let results: Vec<_> =
         sent.iter().map(|sent| json!({"partition": sent.partition, "offset": sent.offset, "duplicate": sent.is_duplicate})).collect();
-    let warnings = warnings_field(&broker.send_warnings(&topic, &records).await);
+    let mut warnings = broker.send_warnings(&topic, &records).await;
+    warnings.extend(ignored);
+    let warnings = warnings_field(&warnings);
     Ok(format!("{{\"results\":{}{warnings}}}\n", Value::from(results)))
 }
 
@@ -93,8 +102,11 @@ fn parse_record(item: &[u8], encodes: bool) -> Result<Parsed, String> {
     let is_encoded = info.schema_id.is_some()
         || info.is_copy
         || value.as_ref().is_some_and(|value| value.first() == Some(&0));
-    let document =
-        value.clone().filter(|_| encodes && !is_encoded).map(|value| info.decoded.unwrap_or(value));
+    let document = if encodes && !is_encoded {
+        value.clone().map(|value| Document::ToEncode(info.decoded.unwrap_or(value)))
+    } else {
+        info.decoded.filter(|json| json != b"null").map(Document::ToCompare)
+    };
     let (message_id, schema_id) = (message_id.filter(|id| !id.is_empty()), info.schema_id);
     Ok((
         NewRecord { partition, key, value, headers, message_id, timestamp, deliver_at, expire_at, schema_id },
@@ -102,14 +114,30 @@ fn parse_record(item: &[u8], encodes: bool) -> Result<Parsed, String> {
     ))
 }
 
-fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<Vec<NewRecord>, Error> {
-    let encode = |(index, (mut record, document)): (usize, Parsed)| {
-        if let Some(encoded) = document.and_then(|document| converter.encode(&document, None)) {
-            encoded.map_err(|why| invalid(format!("record {index}: {why}")))?.apply_to(&mut record);
+/// Returns the records, and a warning about the first one whose `decoded` is ignored.
+fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<(Vec<NewRecord>, Option<String>), Error> {
+    let (mut records, mut warning) = (Vec::with_capacity(parsed.len()), None);
+    for (index, (mut record, document)) in parsed.into_iter().enumerate() {
+        match document {
+            Some(Document::ToEncode(json)) => {
+                if let Some(encoded) = converter.encode(&json, None) {
+                    encoded.map_err(|why| invalid(format!("record {index}: {why}")))?.apply_to(&mut record);
+                }
+            }
+            Some(Document::ToCompare(json)) if super::decoded::differs(converter, &record, &json) => {
+                let problem = format!("record {index}: decoded differs from value");
+                let remedy = "to store it, send it as the value of a record without offset, schema_id and value_encoding";
+                // If the value is a JSON object too, it may be the one that was edited.
+                if record.value.as_deref().is_none_or(|value| parse::<IgnoredAny>(value).is_err()) {
+                    return Err(invalid(format!("{problem}; {remedy}, or else remove it")));
+                }
+                warning.get_or_insert_with(|| format!("{problem} and was ignored; {remedy}"));
+            }
+            _ => {}
         }
-        Ok(record)
-    };
-    parsed.into_iter().enumerate().map(encode).collect()
+        records.push(record);
+    }
+    Ok((records, warning))
 }
 
 pub(super) async fn read(

@@ -34,6 +34,7 @@ async fn the_audit_log_marks_every_dry_run() {
         ("Queue/CreateSchedule", SUFFIX),
         ("Queue/PurgeDeadLetters", ONLY),
         ("Queue/ReplayDeadLetters", ONLY),
+        ("Queue/Reschedule", SUFFIX),
         ("Schemas/RegisterSchema", ONLY),
     ]
     .into_iter();

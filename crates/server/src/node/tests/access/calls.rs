@@ -382,6 +382,7 @@ fn messaging() -> Vec<Row> {
 }
 
 fn queue() -> Vec<Row> {
+    const JOBS: &[Need] = &[("describe", "group:no"), ("read", "topic:no")];
     const LETTERS: &[Need] = &[("read", "group:no"), ("read", "topic:no")];
     let open = v1::receive_request::Open {
         group_id: no(),
@@ -395,7 +396,32 @@ fn queue() -> Vec<Row> {
         ..Default::default()
     };
     let schedule = v1::Schedule { name: no(), topic: no(), cron: "@daily".to_owned(), ..Default::default() };
+    let selector = Some(v1::JobSelector { message_id: no(), ..Default::default() });
     vec![
+        row(
+            "Queue/GetJob",
+            v1::GetJobRequest { group_id: no(), topic: no(), ..Default::default() },
+            JOBS,
+            Code::NotFound,
+        ),
+        row(
+            "Queue/ListJobs",
+            v1::ListJobsRequest { group_id: no(), topic: no(), ..Default::default() },
+            JOBS,
+            Code::NotFound,
+        ),
+        row(
+            "Queue/Reschedule",
+            v1::RescheduleRequest {
+                group_id: no(),
+                topic: no(),
+                selector,
+                delay: Some(Default::default()),
+                ..Default::default()
+            },
+            &[("alter", "group:no"), ("read", "topic:no")],
+            Code::NotFound,
+        ),
         row(
             "Queue/Cancel",
             v1::CancelRequest { group_id: no(), topic: no(), key: Some(Bytes::new()), ..Default::default() },
@@ -404,7 +430,7 @@ fn queue() -> Vec<Row> {
         ),
         row(
             "Queue/CreateSchedule",
-            v1::CreateScheduleRequest { schedule: Some(schedule), validate_only: false },
+            v1::CreateScheduleRequest { schedule: Some(schedule), ..Default::default() },
             &[("write", "topic:no")],
             Code::NotFound,
         ),

@@ -89,7 +89,8 @@ async fn every_route_authenticates_and_authorizes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_of_the_http_api_authenticates_and_authorizes() {
     let (topic_acl, group_acl) = (("read", "topic:t"), ("read", "group:g"));
-    let cases: [(_, _, &[_]); 5] = [
+    let (describe_acl, alter_acl) = (("describe", "group:g"), ("alter", "group:g"));
+    let cases: [(_, _, &[_]); 10] = [
         ("GET /v1/openapi.json", "", &[]),
         ("POST /v1/topics/{topic}/records", r#"{"records":[{"value":"a"}]}"#, &[("write", "topic:t")]),
         ("GET /v1/topics/{topic}/records", "", &[topic_acl]),
@@ -99,13 +100,24 @@ async fn every_route_of_the_http_api_authenticates_and_authorizes() {
             r#"{"settlements":[{"delivery_id":"AQID","outcome":"ack"}]}"#,
             &[group_acl],
         ),
+        ("GET /v1/queues/{group}/jobs", "?topic=t", &[describe_acl, topic_acl]),
+        ("GET /v1/queues/{group}/jobs/{topic}/{partition}/{offset}", "", &[topic_acl, describe_acl]),
+        ("POST /v1/queues/{group}/cancel", r#"{"topic":"t","key":"k"}"#, &[topic_acl, group_acl, alter_acl]),
+        (
+            "POST /v1/queues/{group}/reschedule",
+            r#"{"topic":"t","key":"k","delay":"1h"}"#,
+            &[topic_acl, group_acl, alter_acl],
+        ),
+        ("GET /v1/queues/{group}/depth", "", &[describe_acl]),
     ];
     assert!(crate::web::api::ROUTES.iter().map(|route| route.0).eq(cases.map(|case| case.0)));
     let (dev, _) = strict(AuthMode::Required).await;
     let (node, broker) = (&dev.node, &dev.node.broker);
     topic(broker, "t").await;
     for (index, (route, body, acls)) in cases.into_iter().enumerate() {
-        let line = format!("{} {body}", route.replace("{topic}", "t").replace("{group}", "g"));
+        let path =
+            route.replace("{topic}", "t").replace("{group}", "g").replace("{partition}/{offset}", "0/0");
+        let line = if body.starts_with('?') { path + body } else { format!("{path} {body}") };
         assert_eq!(rest(node, &line, &[]).await.0, 401, "{route}");
         let principal = format!("user{index}");
         let header = bearer(&token(broker, &principal, None).await);

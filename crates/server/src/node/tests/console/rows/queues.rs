@@ -44,8 +44,42 @@ pub(super) const SECTION: Section = Section {
             kind: Kind::View { acls: READ, secrets: &[MARKUP] },
         },
         Row {
+            path: "/console/groups/jobs",
+            query: &[
+                GROUP,
+                ("topic", ""),
+                ("state", ""),
+                ("key", ""),
+                ("message_id", ""),
+                ("where", ""),
+                ("offset", ""),
+                ("from", ""),
+            ],
+            kind: Kind::View {
+                acls: &[("describe", "group:workers"), ("read", "topic:jobs")],
+                secrets: &[MARKUP],
+            },
+        },
+        Row {
+            path: "/console/groups/reschedule",
+            query: &[
+                GROUP,
+                TOPIC,
+                ("key", ""),
+                ("message_id", "m"),
+                ("where", ""),
+                ("offset", ""),
+                ("delay", "2h"),
+            ],
+            kind: Kind::Action {
+                acls: &[("alter", "group:workers"), ("read", "topic:jobs")],
+                fields: &[TOPIC, ("message_id", "m"), ("delay", "2h"), ("confirm", "workers")],
+                command: "flotilla queue reschedule jobs --group workers --message-id m --delay 2h",
+            },
+        },
+        Row {
             path: "/console/groups/cancel",
-            query: &[GROUP, TOPIC, ("key", "order-7"), ("where", ""), ("offset", "")],
+            query: &[GROUP, TOPIC, ("key", "order-7"), ("message_id", ""), ("where", ""), ("offset", "")],
             kind: Kind::Action {
                 acls: &[("alter", "group:workers"), ("read", "topic:jobs")],
                 fields: &[("topic", "jobs"), ("key", "order-7"), ("confirm", "workers")],

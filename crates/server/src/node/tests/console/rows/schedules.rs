@@ -16,7 +16,10 @@ pub(super) const SECTION: Section = Section {
         Row {
             path: "/console/topics/schedules",
             query: &[TOPIC],
-            kind: Kind::View { acls: &[("describe", "topic:jobs")], secrets: &["nightly"] },
+            kind: Kind::View {
+                acls: &[("describe", "topic:jobs")],
+                secrets: &["nightly", "records expire after 1h"],
+            },
         },
         Row {
             path: "/console/topics/schedules/create",
@@ -28,10 +31,11 @@ pub(super) const SECTION: Section = Section {
                     ("every", "5m"),
                     ("cron", ""),
                     ("zone", ""),
+                    ("expire_after", "10m"),
                     ("key", "a"),
                     ("value", ""),
                 ],
-                command: "flotilla schedule create refresh --topic jobs --every 5m --key a",
+                command: "flotilla schedule create refresh --topic jobs --every 5m --key a --expire-after 10m",
             },
         },
         Row {
@@ -71,6 +75,7 @@ async fn prepare(site: &Site) {
         key: None,
         value: Some(MARKUP.into()),
         headers: Vec::new(),
+        expire_after: Some(std::time::Duration::from_secs(3600)),
     };
     site.broker().create_schedule(&site.context(), &spec, false).await.unwrap();
 }

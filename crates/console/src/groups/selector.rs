@@ -1,0 +1,107 @@
+//! The fields that select jobs of a queue group, for their list and their actions.
+
+use crate::error::Error;
+use crate::group_page::{self, JOBS};
+use crate::params::Params;
+use crate::request::Request;
+use crate::topic_page::TOPIC;
+use crate::ui;
+use crate::url::Url;
+use flotilla_broker::AnyGroup;
+use flotilla_broker::queue::{JobSelection, JobSelector, QueueGroup};
+use flotilla_filter::Filter;
+use flotilla_input::position::partition_offset;
+use flotilla_types::{TopicName, shell};
+use maud::{Markup, html};
+
+const KEY: &str = "key";
+const MESSAGE_ID: &str = "message_id";
+const FILTER: &str = "where";
+pub(super) const OFFSET: &str = "offset";
+/// The name, the label and an example of each field.
+const FIELDS: [(&str, &str, &str); 4] = [
+    (KEY, "Key", ""),
+    (MESSAGE_ID, "Message ID", ""),
+    (FILTER, "Filter", "headers.tenant == \"acme\""),
+    (OFFSET, "Position", "partition:offset"),
+];
+
+pub(super) async fn load_group(request: &Request) -> Result<QueueGroup, Error> {
+    match group_page::load(request).await? {
+        AnyGroup::Queue(group) => Ok(group),
+        AnyGroup::Consumer(group) => Err(Error::invalid(format!(
+            "group {} is a consumer group, and only queue groups have jobs",
+            group.id
+        ))),
+    }
+}
+
+pub(super) fn fields(params: &Params) -> Markup {
+    html! {
+        @for (name, label, example) in FIELDS {
+            (ui::field(name, label).value(params.text(name).unwrap_or_default()).placeholder(example))
+        }
+    }
+}
+
+/// The fields of an action, which include the topic.
+pub(super) async fn action_fields(request: &Request) -> Result<Markup, Error> {
+    let group = load_group(request).await?;
+    let topic = request.params.text(TOPIC).or_else(|| Some(group.partitions.first()?.topic.as_str()));
+    Ok(
+        html! { (ui::field(TOPIC, "Topic").value(topic.unwrap_or_default()).required()) (fields(&request.params)) },
+    )
+}
+
+pub(super) fn parse(params: &Params) -> Result<Option<JobSelector>, Error> {
+    let given = [
+        params.text(KEY).map(|key| JobSelector::Key(key.into())),
+        params.text(MESSAGE_ID).map(|id| JobSelector::MessageId(id.to_owned())),
+        params.optional_with(FILTER, Filter::parse)?.map(JobSelector::Filter),
+        params.optional_with(OFFSET, partition_offset)?.map(|at| JobSelector::Offsets(vec![at])),
+    ];
+    let mut given = given.into_iter().flatten();
+    let first = given.next();
+    given.next().map_or(Ok(first), |_| Err(ambiguous()))
+}
+
+pub(super) fn parse_selection(params: &Params) -> Result<JobSelection, Error> {
+    Ok(JobSelection {
+        target: parse(params)?.ok_or_else(ambiguous)?,
+        group: group_page::id(params)?,
+        topic: params.required_with(TOPIC, TopicName::new)?,
+        validate_only: false,
+        page_token: String::new(),
+    })
+}
+
+/// The name of the parameter, the flag of the CLI, and the value of both.
+pub(super) fn to_text(selector: &JobSelector) -> (&'static str, &'static str, String) {
+    match selector {
+        JobSelector::Key(key) => (KEY, "--key", String::from_utf8_lossy(key).into_owned()),
+        JobSelector::MessageId(id) => (MESSAGE_ID, "--message-id", id.clone()),
+        JobSelector::Filter(filter) => (FILTER, "--where", filter.to_string()),
+        JobSelector::Offsets(all) => {
+            let positions: Vec<_> =
+                all.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
+            (OFFSET, "--offset", positions.join(","))
+        }
+    }
+}
+
+pub(super) fn command(name: &str, jobs: &JobSelection, more: &[(&str, Option<&str>)]) -> String {
+    let (_, flag, value) = to_text(&jobs.target);
+    let mut options = vec![("--group", Some(jobs.group.as_str())), (flag, Some(value.as_str()))];
+    options.extend_from_slice(more);
+    shell::command(name, &[jobs.topic.as_str()], &options)
+}
+
+/// The list of the selected jobs.
+pub(super) fn list_url(jobs: &JobSelection) -> Url {
+    let (name, _, value) = to_text(&jobs.target);
+    group_page::url(JOBS, &jobs.group).with(TOPIC, &jobs.topic).with(name, value)
+}
+
+fn ambiguous() -> Error {
+    Error::invalid("specify exactly one of key, message ID, filter and position")
+}
