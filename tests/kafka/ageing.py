@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import statistics
 import subprocess
 import time
@@ -16,6 +15,7 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
+from faults import is_running, stop_node
 from nodes import Nodes
 
 MIB = 1 << 20
@@ -163,13 +163,11 @@ def restart_nodes(run: Run) -> None:
 
 def _restart(run: Run, node: int) -> None:
     pids = {member: run.pid(member) for member in NODES}
-    assert all(map(_is_running, pids.values())), f"a node has exited: {pids}"
+    assert all(map(is_running, pids.values())), f"a node has exited: {pids}"
     # The speed of a shared machine varies by more than the tolerance. With all nodes running, the command does the same
     # work at any age, so its time is the reference.
     reference = _seconds_until_ready(run)
-    os.kill(pids[node], signal.SIGTERM)
-    while _is_running(pids[node]):
-        time.sleep(0.05)
+    stop_node(run.nodes, str(node))
     seconds = _seconds_until_ready(run)
     print(f"at {run.elapsed():.0f} s: node {node} restarted in {seconds:.2f} s, reference {reference:.2f} s", flush=True)
     run.sample("relative restart time", seconds / reference)
@@ -179,12 +177,6 @@ def _seconds_until_ready(run: Run) -> float:
     started = time.monotonic()
     run.nodes.control("up")
     return time.monotonic() - started
-
-
-def _is_running(pid: int) -> bool:
-    with suppress(FileNotFoundError, ProcessLookupError):
-        return "VmRSS" in Path(f"/proc/{pid}/status").read_text()
-    return False
 
 
 def measure(run: Run) -> None:

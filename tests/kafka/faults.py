@@ -4,7 +4,8 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 
 from group import Group
 from nodes import Nodes
@@ -46,6 +47,20 @@ def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
         time.sleep(PAUSE_SECONDS)
     yield
     nodes.start()
+
+
+def stop_node(nodes: Nodes, node: str) -> None:
+    """Stops the node gracefully, and waits until it has exited."""
+    pid = _pid(nodes, node)
+    os.kill(pid, signal.SIGTERM)
+    while is_running(pid):
+        time.sleep(0.05)
+
+
+def is_running(pid: int) -> bool:
+    with suppress(FileNotFoundError, ProcessLookupError):
+        return "VmRSS" in Path(f"/proc/{pid}/status").read_text()
+    return False
 
 
 def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
