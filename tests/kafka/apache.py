@@ -15,6 +15,7 @@ SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
 SMALL = {
     "log.cleaner.dedupe.buffer.size": 4 << 20,
     "offsets.topic.num.partitions": 1,
+    "share.coordinator.state.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
 }
 
@@ -47,6 +48,8 @@ def start_kafka(directory: Path, scripts: Scripts, count: int, settings: Mapping
         **{f"listener.name.scram.{name.lower()}.sasl.jaas.config": f"{SCRAM_MODULE} required;" for name in SCRAM_MECHANISMS},
         "default.replication.factor": count,
         "offsets.topic.replication.factor": count,
+        "share.coordinator.state.topic.replication.factor": count,
+        "share.coordinator.state.topic.min.isr": min(count, 2),
         **SMALL,
         **settings,
     }

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from apache import start_kafka
-from differential import command_list, commands, configs, defaults, effects, limits, outage, output, retention, reviewed
+from differential import command_list, commands, configs, defaults, effects, limits, outage, output, retention, reviewed, shares
 from differential.server import Server
 from nodes import Nodes
 from scripts import Scripts, admin_properties
@@ -26,7 +26,8 @@ from wire import Wire
 
 # The outage is last, because its node stays stopped.
 SECTIONS = {
-    module.__name__.split(".")[1]: module for module in (commands, configs, effects, retention, defaults, limits, outage)
+    module.__name__.split(".")[1]: module
+    for module in (commands, configs, effects, retention, defaults, limits, shares, outage)
 }
 HELPERS = {commands: (command_list, output)}
 # Only the timers differ from the defaults.
@@ -35,6 +36,8 @@ KAFKA_SETTINGS = {
     "log.cleaner.backoff.ms": 500,
     "log.initial.task.delay.ms": 0,
     "group.initial.rebalance.delay.ms": 0,
+    "group.share.heartbeat.interval.ms": 500,
+    "group.share.min.heartbeat.interval.ms": 500,
 }
 FLOTILLA_SETTINGS = "[broker]\nretention_interval = '500ms'\nbalance_moves = 0"
 

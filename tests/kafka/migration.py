@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
 from apache import ApacheKafka, start_kafka
 from clients import CLIENTS
@@ -39,6 +39,8 @@ INSTALLATION = [
     "acls --add --allow-principal User:shop --transactional-id * --operation Write",
     "acls --add --allow-principal User:billing --topic orders --operation Read --operation DescribeConfigs",
     "acls --add --allow-principal User:billing --group bill --resource-pattern-type prefixed --operation Read",
+    "acls --add --allow-principal User:billing --group shipping --operation Read",
+    "configs --alter --group shipping --add-config share.auto.offset.reset=earliest,share.record.lock.duration.ms=45000",
 ]
 COMPARED_CONFIGS = (
     *("cleanup.policy", "compression.type", "max.message.bytes", "message.timestamp.type"),
@@ -51,12 +53,13 @@ class Target(Nodes):
 
 
 class Shop:
-    """An application that sends numbered orders, and bills them in a group."""
+    """An application that sends numbered orders, bills them in a group, and ships them in a share group."""
 
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
         self.sent = 0
         self.billed: list[int] = []
+        self.shipped: list[int] = []
 
     def order(self, count: int, size: int = 100, topic: str = "orders") -> None:
         errors: list[object] = []
@@ -82,6 +85,13 @@ class Shop:
                     raise KafkaException(message.error())
                 self.billed.append(int(message.key() or b""))
             consumer.commit(asynchronous=False)
+
+    def ship(self) -> None:
+        with ShareConsumer(Confluent(self.bootstrap, "orders", BILLING).config({"group.id": "shipping"})) as consumer:
+            consumer.subscribe(["orders"])
+            while len(set(self.shipped)) < self.sent:
+                self.shipped += [int(message.key() or b"") for message in consumer.poll(1)]
+            assert not any(consumer.commit_sync().values())
 
 
 @pytest.fixture
@@ -134,6 +144,7 @@ def test_an_application_continues_after_the_migration(
     shop.order(10, topic="prices")
     shop.order(40)
     shop.bill()
+    shop.ship()
     # After this, the offsets differ between the clusters.
     (tmp_path / "trim.json").write_text('{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "offset": 7}]}')
     scripts.run(f"kafka-delete-records --bootstrap-server {kafka.bootstrap} --offset-json-file {tmp_path}/trim.json")
@@ -149,11 +160,14 @@ def test_an_application_continues_after_the_migration(
     shop.order(1, LARGE)
     shop.order(39)
     shop.bill()
+    shop.ship()
 
     operator.repeat("on_kafka kafka-consumer-groups.sh", has_no_lag)
     operator.repeat("diff", lambda output: output == "")
     operator.repeat("on_flotilla kafka-consumer-groups.sh", has_no_lag)
     operator.run("kill")
+    assert "LAG" in operator.run("on_kafka kafka-share-groups.sh")
+    operator.run("--reset-offsets")
     assert operator.remaining == []
 
     def installation(bootstrap: str, cluster: str) -> list[str]:
@@ -163,6 +177,7 @@ def test_an_application_continues_after_the_migration(
             )
 
         found = re.findall(r"\w+_byte_rate=[\d.E]+|SCRAM-SHA-\S+", run("configs --describe --entity-type users"))
+        found += re.findall(r"(?m)^ +(share\.\S+)", run("configs --describe --group shipping"))
         for section in run("acls --list").strip().split("\n\n"):
             resource, *entries = section.splitlines()
             found += [resource + entry for entry in entries]
@@ -182,7 +197,8 @@ def test_an_application_continues_after_the_migration(
     shop.order(1, LARGE)
     shop.order(39)
     shop.bill()
-    assert sorted(shop.billed) == list(range(shop.sent))
+    shop.ship()
+    assert sorted(shop.billed) == sorted(shop.shipped) == list(range(shop.sent))
     assert {row.key for row in target.read("prices", 10)} == {b"%d" % number for number in range(10)}
     client = CLIENTS["franz-go"]
     for credentials in (REPLACED, REMOVED):

@@ -10,7 +10,7 @@ from kafka.errors import for_code
 from kafka.protocol import admin, consumer, metadata, producer
 from kafka.record import MemoryRecords, default_records
 
-TOPIC, BROKER = 2, 4
+TOPIC, BROKER, GROUP = 2, 4, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 OK = "NONE"

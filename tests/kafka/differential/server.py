@@ -24,6 +24,10 @@ class Server:
     config_types: dict[str, int] = field(default_factory=dict)
     _counter: Iterator[int] = field(default_factory=lambda: itertools.count(1_000_000))
 
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(self.wire.addresses.values())
+
     def topic(self, configs: Mapping[str, object] | None = None, replicas: tuple[int, ...] = (1, 2, 3)) -> str:
         """Creates a topic with one partition. Raises Rejected if the server does not accept it."""
         name = f"topic-{next(self._counter)}"

@@ -22,7 +22,17 @@ async fn enable_compaction(node: &Node) {
     node.broker.update_topic(&testing::context(), update).await.unwrap();
 }
 
-fn keyed(keys: &[Option<&str>]) -> Vec<u8> {
+pub(super) async fn compact(node: &Node) {
+    let (topic, mut token) = (testing::create(TOPIC).name, String::new());
+    loop {
+        token = node.broker.compact_topic(&testing::context(), &topic, &token).await.unwrap().next_page_token;
+        if token.is_empty() {
+            break;
+        }
+    }
+}
+
+pub(super) fn keyed(keys: &[Option<&str>]) -> Vec<u8> {
     let mut builder = Builder::new(1);
     for (index, key) in (0..).zip(keys) {
         builder.push(index, 0, key.map(str::as_bytes), Some(b"value"), &[]);
@@ -70,18 +80,12 @@ async fn both_apis_reject_new_records_without_a_key() {
 async fn a_fetch_returns_the_last_record_of_each_key_at_its_offset() {
     let (node, mut client) = start().await;
     enable_compaction(&node).await;
-    let (topic, context) = (testing::create(TOPIC).name, testing::context());
+    let topic = testing::create(TOPIC).name;
     let records = kafka::to_records(&keyed(&["a", "b", "c"].map(Some))).unwrap();
     node.produce(testing::batch_of(&topic, &records, 3, Compression::Lz4, None)).await.unwrap();
     let body = keyed(&["a", "c", "a", "a"].map(Some));
     assert_eq!(client.produce(&produce_request(0, framed(&body).to_vec())).await, (0, 3));
-    let mut token = String::new();
-    loop {
-        token = node.broker.compact_topic(&context, &topic, &token).await.unwrap().next_page_token;
-        if token.is_empty() {
-            break;
-        }
-    }
+    compact(&node).await;
     for isolation in [0, 1] {
         let partitions = client.fetch(&fetch_request(&[(0, 0)]).with_isolation_level(isolation)).await;
         let read: Vec<_> = decode_records(&partitions[0])

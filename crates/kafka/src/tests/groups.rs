@@ -35,7 +35,11 @@ type Committed = (i16, i64, i32, String);
 
 /// Starts a node, and waits for the coordinators.
 pub(super) async fn start() -> (testing::Node, Client) {
-    let (node, mut client) = super::start().await;
+    start_with(testing::config()).await
+}
+
+pub(super) async fn start_with(config: flotilla_broker::Config) -> (testing::Node, Client) {
+    let (node, mut client) = super::start_with(config).await;
     for _ in 0..1000 {
         if client.call(5, &describe(GROUP)).await.groups[0].error_code == 0
             && client.call(5, &ListGroupsRequest::default()).await.error_code == 0

@@ -1,9 +1,12 @@
 //! Share groups: membership, sessions, acknowledgements, configs and offsets.
 
+mod effects;
+mod lifecycle;
+
 use super::access::Row;
 use super::*;
 use flotilla_broker::admin::NewToken;
-use flotilla_broker::queue::{ListLetters, Pull, Side};
+use flotilla_broker::queue::{ListLetters, Policy, Pull, Setting, Side, UpdateQueue};
 use flotilla_testkit::until;
 use flotilla_types::{GroupId, TokenHash, TokenId};
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -28,9 +31,26 @@ const RENEW: i8 = 4;
 const INVALID_REQUEST: i16 = 42;
 const INVALID_RECORD_STATE: i16 = 121;
 const SECOND: Duration = Duration::from_secs(1);
+const EARLIEST: GroupConfig = ("share.auto.offset.reset", "earliest");
 
+type GroupConfig = (&'static str, &'static str);
 /// The first offset, the last offset and the types.
 type Ack<'a> = (i64, i64, &'a [i8]);
+
+/// How a group differs from one that a share consumer creates without configs.
+#[derive(Clone, Copy, Debug)]
+enum OptIn {
+    Nothing,
+    QueueCreate,
+    ConfigBefore(GroupConfig),
+    ConfigAfter(GroupConfig),
+    /// Sets this setting to true.
+    Setting(&'static str),
+}
+
+fn group_id() -> GroupId {
+    GroupId::new(GROUP).unwrap()
+}
 
 fn heartbeat(epoch: i32) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest::default()
@@ -93,6 +113,24 @@ async fn configure(client: &mut Client, key: &'static str, value: &'static str) 
     client.call(1, &request).await.responses[0].error_code
 }
 
+async fn config_value(client: &mut Client, key: &str) -> String {
+    let configs = client.call(4, &admin::describe(32, GROUP)).await.results.remove(0).configs;
+    configs.into_iter().find(|config| config.name.as_str() == key).unwrap().value.unwrap().to_string()
+}
+
+/// Joins the group, and returns the ID of the first topic.
+async fn subscribe(client: &mut Client, topics: &[&'static str]) -> Uuid {
+    let request = heartbeat(0).with_subscribed_topic_names(Some(topics.iter().copied().map(name).collect()));
+    let joined = client.call(1, &request).await;
+    assert_eq!(joined.error_code, 0, "{joined:?}");
+    let assigned = joined.assignment.unwrap().topic_partitions;
+    assert_eq!(assigned.len(), topics.len());
+    let first = client.call(12, &metadata_request(&topics[..1])).await.topics.remove(0);
+    let partitions = &assigned.iter().find(|topic| topic.topic_id == first.topic_id).unwrap().partitions;
+    assert!(partitions.iter().copied().eq(0..first.partitions.len() as i32), "{partitions:?}");
+    first.topic_id
+}
+
 pub(super) fn rows() -> Vec<Row> {
     let [read, describe, alter, delete] =
         ["read", "describe", "alter", "delete"].map(|operation| (operation, "group:*", 30));
@@ -120,25 +158,68 @@ struct Consumer {
 }
 
 impl Consumer {
-    /// The partition has five records before the member joins.
-    async fn join(configs: &[(&'static str, &'static str)]) -> Self {
-        let (node, mut client) = groups::start().await;
+    /// Starts a node, without joining.
+    async fn start() -> Self {
+        let (node, client) =
+            groups::start_with(Config { retention_interval: SECOND, ..testing::config() }).await;
         node.await_level(flotilla_types::FeatureLevel::LATEST).await;
+        Self { node, client, topic: Uuid::nil(), epoch: 0 }
+    }
+
+    /// Like `start`, with five records in the partition.
+    async fn with_backlog(configs: &[GroupConfig]) -> Self {
+        let mut consumer = Self::start().await;
         let records = ["a", "b", "c", "d", "e"].map(|value| (0, value));
-        assert_eq!(client.produce(&produce_request(0, batch_of(&records, None))).await, (0, 0));
+        assert_eq!(consumer.client.produce(&produce_request(0, batch_of(&records, None))).await, (0, 0));
         sleep(SECOND).await;
-        for (key, value) in configs {
-            assert_eq!(configure(&mut client, key, value).await, 0, "{key}");
+        for config in configs {
+            consumer.configure(*config).await;
         }
-        let joined = client.call(1, &heartbeat(0)).await;
-        assert_eq!(joined.error_code, 0, "{joined:?}");
-        let assigned = joined.assignment.unwrap().topic_partitions.remove(0);
-        assert_eq!(assigned.partitions, [0, 1, 2]);
-        Self { node, client, topic: assigned.topic_id, epoch: 0 }
+        consumer
+    }
+
+    async fn join(configs: &[GroupConfig]) -> Self {
+        let mut consumer = Self::with_backlog(configs).await;
+        consumer.subscribe(&[TOPIC]).await;
+        consumer
     }
 
     async fn from_start() -> Self {
-        Self::join(&[("share.auto.offset.reset", "earliest")]).await
+        Self::join(&[EARLIEST]).await
+    }
+
+    async fn from_start_with(opt_in: OptIn) -> Self {
+        let mut consumer = Self::with_backlog(&[EARLIEST]).await;
+        let (broker, context) = (Arc::clone(&consumer.node.broker), testing::context());
+        match opt_in {
+            OptIn::QueueCreate => {
+                let topics = vec![testing::create(TOPIC).name];
+                let update =
+                    UpdateQueue { group: group_id(), topics, policy: Policy::default(), changes: Vec::new() };
+                broker.update_queue_group(&context, update).await.unwrap();
+            }
+            OptIn::ConfigBefore(config) => consumer.configure(config).await,
+            _ => {}
+        }
+        consumer.subscribe(&[TOPIC]).await;
+        match opt_in {
+            OptIn::ConfigAfter(config) => consumer.configure(config).await,
+            OptIn::Setting(setting) => {
+                let changes = vec![Setting::parse(setting, Some("true")).unwrap()];
+                broker.change_queue_settings(&context, &group_id(), changes).await.unwrap();
+            }
+            _ => {}
+        }
+        consumer
+    }
+
+    /// The next fetch opens a session on the first topic.
+    async fn subscribe(&mut self, topics: &[&'static str]) {
+        (self.topic, self.epoch) = (subscribe(&mut self.client, topics).await, 0);
+    }
+
+    async fn configure(&mut self, (key, value): GroupConfig) {
+        assert_eq!(configure(&mut self.client, key, value).await, 0, "{key}");
     }
 
     fn next(&mut self, acks: &[Ack<'_>]) -> ShareFetchRequest {
@@ -175,25 +256,24 @@ fn read(response: &ShareFetchResponse) -> (i16, Vec<(i64, i16)>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_waits_for_the_backoff_and_a_reject_stores_a_dead_letter() {
-    let mut consumer = Consumer::from_start().await;
-    assert_eq!(consumer.fetch(&[]).await, (0, (0..5).map(|offset| (offset, 1)).collect()));
-    assert_eq!(consumer.fetch(&[(0, 1, &[ACCEPT]), (2, 4, &[RELEASE, REJECT, RELEASE])]).await, (0, vec![]));
-    assert_eq!(consumer.client.produce(&produce_request(0, batch("f"))).await, (0, 5));
-    sleep(2 * SECOND).await;
-    assert_eq!(consumer.fetch(&[]).await, (0, vec![(2, 2), (4, 2), (5, 1)]));
-    assert_eq!(consumer.fetch(&[(2, 5, &[ACCEPT, 0, ACCEPT, ACCEPT])]).await, (0, vec![]));
-    let (broker, group, topic) =
-        (&consumer.node.broker, GroupId::new(GROUP).unwrap(), flotilla_types::TopicName::new(TOPIC).unwrap());
-    let letters = async || {
-        broker
-            .list_dead_letters(&testing::context(), &group, &topic, ListLetters::default())
-            .await
-            .ok()?
-            .letters
-            .pop()
-    };
-    assert_eq!(until("a dead letter", letters).await.offset.get(), 3);
+async fn a_release_waits_only_if_the_group_has_a_backoff() {
+    for (opt_in, waits) in [
+        (OptIn::Nothing, false),
+        (OptIn::QueueCreate, true),
+        (OptIn::ConfigBefore(("share.release.backoff.ms", "1000")), true),
+        (OptIn::ConfigAfter(("share.release.backoff.mode", "exponential")), true),
+    ] {
+        let mut consumer = Consumer::from_start_with(opt_in).await;
+        assert_eq!(consumer.fetch(&[]).await, (0, (0..5).map(|offset| (offset, 1)).collect()));
+        let (code, mut acquired) =
+            consumer.fetch(&[(0, 1, &[ACCEPT]), (2, 4, &[RELEASE, REJECT, RELEASE])]).await;
+        assert_eq!((code, acquired.len()), (0, if waits { 0 } else { 2 }), "{opt_in:?}");
+        assert_eq!(consumer.client.produce(&produce_request(0, batch("f"))).await, (0, 5));
+        sleep(2 * SECOND).await;
+        acquired.extend(consumer.fetch(&[]).await.1);
+        assert_eq!(acquired, [(2, 2), (4, 2), (5, 1)], "{opt_in:?}");
+        assert_eq!(consumer.fetch(&[(2, 5, &[ACCEPT, 0, ACCEPT, ACCEPT])]).await, (0, vec![]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,7 +281,7 @@ async fn a_new_group_starts_at_the_end_and_shares_its_records_with_grpc_workers(
     let mut consumer = Consumer::join(&[]).await;
     assert_eq!(consumer.fetch(&[]).await, (0, vec![]));
     consumer.client.produce(&produce_request(0, batch_of(&[(0, "f"), (0, "g")], None))).await;
-    let (group, topic) = (GroupId::new(GROUP).unwrap(), flotilla_types::TopicName::new(TOPIC).unwrap());
+    let (group, topic) = (group_id(), flotilla_types::TopicName::new(TOPIC).unwrap());
     let pull = Pull { group, topic, max_records: 1, max_wait: SECOND, side: Side::Stable, lease: None };
     assert_eq!(consumer.node.broker.pull(&testing::context(), pull).await.unwrap()[0].offset.get(), 5);
     assert_eq!(consumer.fetch(&[]).await, (0, vec![(6, 1)]));
@@ -241,15 +321,22 @@ async fn malformed_acknowledgements_are_refused_without_being_expanded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_lost_connection_counts_an_attempt_when_a_session_ends() {
-    for (ending, count) in [("close", 1), ("replace", 1), ("forget", 1), ("disconnect", 2)] {
-        let mut consumer = Consumer::from_start().await;
+async fn a_session_that_ends_counts_an_attempt_as_its_group_selects() {
+    let cases = ["close", "replace", "forget", "disconnect", "release"].into_iter().flat_map(|ending| {
+        [
+            (ending, OptIn::Nothing, 2),
+            (ending, OptIn::QueueCreate, if ending == "disconnect" { 2 } else { 1 }),
+        ]
+    });
+    for (ending, opt_in, count) in cases {
+        let mut consumer = Consumer::from_start_with(opt_in).await;
         consumer.fetch(&[]).await;
         let request = consumer.next(&[(0, 0, &[ACCEPT])]);
         let forgotten =
             wire::ForgottenTopic::default().with_topic_id(consumer.topic).with_partitions(vec![0]);
         let request = match ending {
-            "close" => share_fetch(consumer.topic, -1, &[(0, 1, &[ACCEPT, RELEASE])]),
+            "close" => share_fetch(consumer.topic, -1, &[(0, 0, &[ACCEPT])]),
+            "release" => share_fetch(consumer.topic, -1, &[(0, 1, &[ACCEPT, RELEASE])]),
             "forget" => request.with_forgotten_topics_data(vec![forgotten]),
             _ => request,
         };
@@ -260,8 +347,32 @@ async fn only_a_lost_connection_counts_an_attempt_when_a_session_ends() {
         }
         consumer.epoch = 0;
         let (_, acquired) = consumer.fetch(&[]).await;
-        assert_eq!(acquired.first(), Some(&(1, count)), "{ending}");
+        assert_eq!(acquired.first(), Some(&(1, count)), "{ending} {opt_in:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_makes_its_consumer_close_reaches_the_limit_without_its_neighbors() {
+    let mut consumer = Consumer::from_start().await;
+    let (mut counts, mut accepted) = (Vec::new(), Vec::new());
+    for _ in 0..15 {
+        consumer.epoch = 0;
+        let mut acks: Vec<Ack<'_>> = Vec::new();
+        for (offset, count) in consumer.fetch(&[]).await.1 {
+            if offset == 0 {
+                counts.push(count);
+                break;
+            }
+            accepted.push(offset);
+            acks.push((offset, offset, &[ACCEPT]));
+        }
+        assert_eq!(
+            read(&consumer.client.call(1, &share_fetch(consumer.topic, -1, &acks)).await),
+            (0, vec![])
+        );
+    }
+    accepted.sort_unstable();
+    assert_eq!((counts, accepted), (vec![1, 2, 3, 4, 5], vec![1, 2, 3, 4]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -287,9 +398,7 @@ async fn a_session_keeps_its_leases_when_the_client_authenticates_again() {
 
 #[tokio::test(start_paused = true)]
 async fn version_2_renews_a_lease_without_waiting() {
-    let mut consumer =
-        Consumer::join(&[("share.auto.offset.reset", "earliest"), ("share.record.lock.duration.ms", "4000")])
-            .await;
+    let mut consumer = Consumer::join(&[EARLIEST, ("share.record.lock.duration.ms", "4000")]).await;
     consumer.fetch(&[]).await;
     sleep(3 * SECOND).await;
     let request = consumer.next(&[(0, 0, &[RENEW])]).with_max_wait_ms(30_000).with_batch_size(0x7777_7777);
@@ -340,15 +449,21 @@ async fn configs_are_validated_and_read_back() {
     for (key, value) in [
         ("share.delivery.count.limit", "0"),
         ("share.isolation.level", "read_uncommitted"),
+        ("share.retention.hold.enable", "yes"),
+        ("errors.deadletterqueue.enable", ""),
         ("share.unknown", "1"),
     ] {
         assert_eq!(configure(&mut consumer.client, key, value).await, 40, "{key}");
     }
-    let configs = consumer.client.call(4, &admin::describe(32, GROUP)).await.results.remove(0).configs;
-    let limit = configs.iter().find(|config| config.name.as_str() == "share.delivery.count.limit").unwrap();
-    assert_eq!(limit.value.as_deref(), Some("7"));
-    let group =
-        consumer.node.broker.get_queue_group(&testing::context(), &GroupId::new(GROUP).unwrap()).await;
+    for (key, value) in [
+        ("share.delivery.count.limit", "7"),
+        ("share.release.backoff.mode", "off"),
+        ("share.retention.hold.enable", "false"),
+        ("errors.deadletterqueue.enable", "false"),
+    ] {
+        assert_eq!(config_value(&mut consumer.client, key).await, value, "{key}");
+    }
+    let group = consumer.node.broker.get_queue_group(&testing::context(), &group_id()).await;
     assert_eq!(group.unwrap().unwrap().policy.max_deliveries, 7);
 }
 
