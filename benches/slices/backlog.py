@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -47,7 +47,7 @@ WORKLOADS = (
 
 
 @functools.cache
-def _grpc() -> Any:
+def load_grpc() -> Any:
     try:
         import grpc
     except ImportError as error:
@@ -62,10 +62,10 @@ class Client:
     def __init__(self, cluster: Cluster, partitions: int, forwarded: bool = False) -> None:
         self.cluster, self.topic, self.partitions = cluster, cluster.create_topic(partitions), partitions
         node = (cluster.leader_ids(self.topic)[0] - 1 + forwarded) % len(cluster.addresses)
-        channel = _grpc().insecure_channel(cluster.addresses[node], [("grpc.enable_http_proxy", 0)])
+        channel = load_grpc().insecure_channel(cluster.addresses[node], [("grpc.enable_http_proxy", 0)])
         cluster.run.callback(channel.close)
-        self.messaging_types, messaging = _grpc().protos_and_services("flotilla/v1/messaging.proto")
-        self.queue_types, queue = _grpc().protos_and_services("flotilla/v1/queue.proto")
+        self.messaging_types, messaging = load_grpc().protos_and_services("flotilla/v1/messaging.proto")
+        self.queue_types, queue = load_grpc().protos_and_services("flotilla/v1/queue.proto")
         self.messaging, self.queue = messaging.MessagingStub(channel), queue.QueueStub(channel)
 
     def fill(self, keys: Iterable[int]) -> "Client":
@@ -78,6 +78,21 @@ class Client:
             )
             self.messaging.Send(request, timeout=TIMEOUT_SECONDS)
         return self
+
+    def pull(self, group: str, handle: Callable[[bytes], object] | None = None) -> int:
+        """Pulls jobs, passes their values to `handle`, and acknowledges them. Returns their number."""
+        queue, types = self.queue, self.queue_types
+        request = types.PullRequest(group_id=group, topic=self.topic, max_records=PULL_RECORDS, max_wait_ms=1000)
+        jobs = queue.Pull(request, timeout=TIMEOUT_SECONDS).deliveries
+        if handle:
+            for job in jobs:
+                handle(job.record.value)
+        if jobs:
+            acks = [{"delivery_id": job.delivery_id, "outcome": types.SettleRequest.OUTCOME_ACK} for job in jobs]
+            response = queue.Settle(types.SettleRequest(group_id=group, settlements=acks), timeout=TIMEOUT_SECONDS)
+            if any(result.HasField("error") for result in response.results):
+                raise BenchmarkError(f"an acknowledgement failed: {response}")
+        return len(jobs)
 
 
 class Consumer:
@@ -141,7 +156,7 @@ class Group(Consumer):
         with self.counting_bytes():
             client.cluster.flotilla("queue", "create", client.topic, "-g", self.name, *workload.flags)
             # The first pull starts the leader's scan of the backlog.
-            wait_until(lambda: self._pull() > 0, "the first job")
+            wait_until(lambda: client.pull(self.name) > 0, "the first job")
             wait_until(self._is_idle, "the scan of the backlog")
 
     def work(self, records: int) -> None:
@@ -149,7 +164,7 @@ class Group(Consumer):
 
         def run_worker(deadline: float) -> None:
             while sum(counts) < records and time.monotonic() < deadline:
-                counts.append(self._pull())
+                counts.append(self.client.pull(self.name))
 
         with self.measuring(), ThreadPoolExecutor(WORKERS) as pool:
             list(pool.map(run_worker, [time.monotonic() + SLICE_SECONDS_MAX] * WORKERS))
@@ -160,19 +175,8 @@ class Group(Consumer):
         time.sleep(0.3)
         return bytes_read(self.client.cluster.pids) - before < BATCH_RECORDS * VALUE_BYTES
 
-    def _pull(self) -> int:
-        queue, types = self.client.queue, self.client.queue_types
-        request = types.PullRequest(group_id=self.name, topic=self.client.topic, max_records=PULL_RECORDS, max_wait_ms=1000)
-        jobs = queue.Pull(request, timeout=TIMEOUT_SECONDS).deliveries
-        if jobs:
-            acks = [{"delivery_id": job.delivery_id, "outcome": types.SettleRequest.OUTCOME_ACK} for job in jobs]
-            response = queue.Settle(types.SettleRequest(group_id=self.name, settlements=acks), timeout=TIMEOUT_SECONDS)
-            if any(result.HasField("error") for result in response.results):
-                raise BenchmarkError(f"an acknowledgement failed: {response}")
-        return len(jobs)
 
-
-def _clusters(run: Run, options: Options, settings: Sequence[str]) -> list[Cluster]:
+def start_clusters(run: Run, options: Options, settings: Sequence[str]) -> list[Cluster]:
     builds = [replace(build, settings=[*settings, *build.settings]) for build in options.builds]
     return [Cluster(run, build, options.conditions, "anywhere") for build in builds]
 
@@ -182,7 +186,7 @@ def backlog(options: Options) -> Figures:
     slices, batches = options.size(3, quick=1), 12
     layouts = [(options.partitions, False)] if options.partitions else [(1, False), (1, True), (12, False)]
     with options.run("disk") as run:
-        clusters = _clusters(run, options, SETTINGS)
+        clusters = start_clusters(run, options, SETTINGS)
         for partitions, forwarded in layouts:
             readers = [Reader(Client(cluster, partitions, forwarded).fill(range(slices * batches))) for cluster in clusters]
             alternate(readers, slices, lambda reader: reader.read(batches * BATCH_RECORDS))
@@ -199,7 +203,7 @@ def pulls(options: Options) -> Figures:
         return Client(cluster, options.partitions or 1).fill(sorted(keys))
 
     with options.run("disk") as run:
-        clusters = _clusters(run, options, [*SETTINGS, "limits.memory_bytes=1GiB"])
+        clusters = start_clusters(run, options, [*SETTINGS, "limits.memory_bytes=1GiB"])
         references = [filled(cluster, PLAIN) for cluster in clusters]
         for workload in WORKLOADS:
             plain = [Group(client, PLAIN) for client in references]
@@ -217,7 +221,7 @@ def joining(options: Options) -> Figures:
     """time until a second Subscribe member has a record, with a backlog and 100 ms per record"""
     limit = options.size(30, quick=5)
     with options.run("disk") as run:
-        for cluster in _clusters(run, options, []):
+        for cluster in start_clusters(run, options, []):
             client = Client(cluster, options.partitions or 2)
             client.fill(range(4 * client.partitions))
             with _member(client) as first:
