@@ -62,6 +62,7 @@ mod profiles;
 mod queue_commands;
 mod queue_deposed;
 mod queue_groups;
+mod queue_job_commands;
 mod queue_jobs;
 mod queue_killed;
 mod queue_poison;

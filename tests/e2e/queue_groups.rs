@@ -132,16 +132,36 @@ async fn settings_belong_to_the_group_and_a_worker_restores_them() {
     assert_eq!(run("queue receive t -g preview --route eu -n 1").succeeded().out, "eu\n");
 
     let client = flotilla_tests::workload::client(&cluster).await;
-    for (group, setting) in [("default", "--unset order"), ("custom", "--order key")] {
+    for (group, setting) in [
+        ("default", "--unset order"),
+        ("custom", "--order key"),
+        ("kafka", "--set hold_retention=false --set dead_letters=false"),
+    ] {
         run(&format!("queue create t -g {group} --route eu")).succeeded();
-        run(&format!("queue update -g {group} {setting}")).succeeded();
+        let before = run(&format!("queue update -g {group} {setting} -o jsonl")).succeeded().out;
+        assert!(before.contains("route("), "{before}");
         let mut worker = client.queue(group).topics(["t"]).start().unwrap();
         worker.receive().await.unwrap().ack().await.unwrap();
         run(&format!("group delete {group} --force --yes")).succeeded();
-        until_output(&format!("queue describe -g {group} -o jsonl"), "route(").await;
+        until_output(&format!("queue describe -g {group} -o jsonl"), &before).await;
         worker.close().await.unwrap();
     }
     assert!(run("queue update -g g --unset filter -o jsonl").succeeded().out.contains(r#""filter":null"#));
+
+    let remedy = "queue update -g kafka --set hold_retention=true --set dead_letters=true";
+    for (command, code) in [("create t", 5), ("create t --if-not-exists", 0), ("describe", 0)] {
+        let ended = run(&format!("queue {command} -g kafka"));
+        assert!(ended.code == Some(code) && ended.errors.contains(remedy), "{ended:?}");
+    }
+    for (command, expected) in
+        [("queue update -g kafka --unset hold-retention", ["true", "false"]), (remedy, ["true", "true"])]
+    {
+        let updated = run(&format!("{command} -o json")).json();
+        assert_eq!(
+            ["hold_retention", "dead_letters"].map(|name| updated["settings"][name].as_str().unwrap()),
+            expected
+        );
+    }
 
     run("queue create t -g new --canary 100% --max-rate 50/s").succeeded();
     assert_eq!(run("queue receive t -g new --canary --ack -n 2").succeeded().out, "us\neu\n");

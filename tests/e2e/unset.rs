@@ -39,10 +39,11 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// Opposite flags that are a usage error.
-const CONFLICTS: [&str; 4] = [
+const CONFLICTS: [&str; 5] = [
     "topic update t --label a=b --unset labels",
     "group update g --pause 1m --resume",
     "queue update -g g --route a --unset filter",
+    "queue update -g g --set dead_letters=true --unset dead-letters",
     "bench produce t --transactional-id x --no-idempotence",
 ];
 

@@ -45,7 +45,9 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Queue statistics", &crate::queue::stats::STATS, &["queue stats"]),
     ("Canary statistics", &crate::queue::canary::SIDE, &["queue canary"]),
     ("Queue policy", &crate::queue::policy::POLICY, &["queue describe", "queue create", "queue update"]),
+    ("Job", &crate::queue::jobs::JOB, &["queue jobs", "queue job"]),
     ("Cancellation result", &crate::queue::cancel::CANCELLED, &["queue cancel"]),
+    ("Reschedule result", &crate::queue::reschedule::RESCHEDULED, &["queue reschedule"]),
     ("Dead letter", &crate::dead_letters::DEAD_LETTER, &["dead-letter list", "dead-letter show"]),
     (
         "Replay or purge result",

@@ -47,7 +47,9 @@ pub enum Command {
 #[command(group(ArgGroup::new("rule").required(true).args(["cron", "every"])))]
 #[command(after_help = "Examples:
   flotilla schedule create nightly --topic jobs --cron '0 3 * * *' --zone Europe/Berlin --value run
-  flotilla schedule create refresh --topic jobs --every 5m --key cache -H priority=9")]
+  flotilla schedule create refresh --topic jobs --every 5m --key cache -H priority=9
+  # Declare a schedule at every deployment, and let its records expire while no worker runs
+  flotilla schedule create refresh --topic jobs --every 5m --expire-after 5m --replace")]
 pub struct CreateArguments {
     /// Name of the new schedule, unique in the cluster
     name: String,
@@ -75,6 +77,12 @@ pub struct CreateArguments {
     /// Partition to produce to [default: chosen by the key, or else by the name]
     #[arg(short = 'p', long, value_parser = partition_number())]
     partition: Option<u32>,
+    /// Dead-letter a record that is not delivered to a worker within this time, from 1s to 366d
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    expire_after: Option<Duration>,
+    /// Replace the definition of an existing schedule. It keeps its pause, and its next time unless the rule changes
+    #[arg(long)]
+    replace: bool,
     /// Validate the schedule and print its next times without creating it
     #[arg(long)]
     dry_run: bool,
@@ -109,6 +117,7 @@ pub(crate) const SCHEDULE: Shape = Shape {
         Column::wide("key", "key of its records; visible to the creator and to readers of the topic"),
         Column::wide("value", "value of its records"),
         Column::wide("headers", "headers of its records, besides schedule.name and schedule.time"),
+        Column::wide("expire_after", "time after which each of its records expires; empty if they do not"),
     ],
 };
 
@@ -128,7 +137,12 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Create(arguments) => {
             let (printer, dry_run) = (arguments.output.printer(&SCHEDULE)?, arguments.dry_run);
-            printer.one(row(&admin().await?.create_schedule(&spec(arguments), dry_run).await?))
+            let schedule = if arguments.replace {
+                admin().await?.replace_schedule(&spec(arguments), dry_run).await?
+            } else {
+                admin().await?.create_schedule(&spec(arguments), dry_run).await?
+            };
+            printer.one(row(&schedule))
         }
         Command::List { topic, output } => {
             let (printer, admin) = (output.printer(&SCHEDULE)?, admin().await?);
@@ -159,6 +173,7 @@ fn spec(arguments: CreateArguments) -> ScheduleSpec {
     };
     let mut spec = ScheduleSpec::new(name, topic, every.map_or(cron, Recurrence::Every));
     spec.partition = arguments.partition.map(PartitionId);
+    spec.expire_after = arguments.expire_after;
     spec.key = arguments.key.map(Into::into);
     spec.value = arguments.value.map(Into::into);
     spec.headers =
@@ -192,5 +207,6 @@ fn row(schedule: &Schedule) -> Value {
         "key": crate::json::inline(spec.key.as_deref()),
         "value": crate::json::inline(spec.value.as_deref()),
         "headers": crate::json::headers(&spec.headers),
+        "expire_after": spec.expire_after.map(durations::format),
     })
 }

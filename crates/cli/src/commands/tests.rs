@@ -86,6 +86,10 @@ fn policies_that_cannot_be_are_refused_with_the_value_and_what_can_be() {
         ("--max-in-flight many", ["many", "--max-in-flight"]),
         ("--backoff-jitter 1.5", ["1.5", "0 to 1"]),
         ("--order topic", ["topic", "key"]),
+        ("--set colour=red", ["colour", "hold_retention"]),
+        ("--set start_after=1", ["start_after", "one of filter"]),
+        ("--set dead_letters=maybe", ["maybe", "true or false"]),
+        ("--set dead_letters", ["dead_letters", "KEY=VALUE"]),
         ("--unset colour", ["colour", "lease-duration"]),
     ] {
         let line = format!("flotilla queue update -g billing {flags}");
@@ -123,6 +127,7 @@ fn flags_mean_what_the_pages_say() {
         "flotilla queue create orders payments -g billing --lease-duration 2m --max-deliveries 10 --order KEY",
         "flotilla queue create orders -g billing --backoff-initial 5s --backoff-max 1h --backoff-jitter 0.5",
         "flotilla queue update -g billing --dead-letter-copy-value false --unset order,max-deliveries",
+        "flotilla queue update -g billing --set Hold-Retention=true --unset dead_letters,FAIR-BY -X otlp=o",
         "flotilla queue update payments -g billing",
         "flotilla queue stats orders -g billing --by partition -o json",
         "flotilla dead-letter list orders -g billing --cause max_deliveries --reason timeout --age <1h -n 5",

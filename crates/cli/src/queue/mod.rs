@@ -2,12 +2,16 @@
 
 pub(crate) mod canary;
 pub(crate) mod cancel;
-mod classes;
 mod exec;
+pub(crate) mod jobs;
+mod notes;
 pub(crate) mod policy;
 mod preview;
 mod receive;
+pub(crate) mod reschedule;
 pub(crate) mod rollout;
+mod selection;
+mod settings;
 pub(crate) mod stats;
 mod worker;
 
@@ -30,12 +34,25 @@ pub enum Command {
     ///
     /// This step is optional: the first worker creates its group with the default policy.
     Create(policy::CreateArguments),
-    /// Update a queue group's policy or add topics to it
+    /// Update a queue group's policy and settings, or add topics to it
     Update(policy::UpdateArguments),
-    /// Cancel records that no worker has received yet, or that wait for a retry
+    /// List jobs with their state, attempts, due time and last error
     ///
-    /// The group settles them without a delivery and without a dead letter. Other groups are not affected.
+    /// Except with --offset, the leaders scan the topic for matching jobs.
+    Jobs(jobs::ListArguments),
+    /// Show the job at a position
+    ///
+    /// If the position has no record, the state is UNKNOWN and the exit code is 3.
+    Job(jobs::GetArguments),
+    /// Cancel jobs, so that they are not delivered again
+    ///
+    /// The group settles them without a dead letter. A running job is not interrupted, but its attempt is the last one.
+    /// Other groups are not affected.
     Cancel(cancel::Arguments),
+    /// Change the due time of jobs that are not running
+    ///
+    /// The new time replaces the producer's delay and any backoff, but not the expiry time. Other groups are not affected.
+    Reschedule(reschedule::Arguments),
 }
 
 /// Runs the command.
@@ -47,6 +64,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Describe(arguments) => policy::describe(session, &arguments).await,
         Command::Create(arguments) => policy::create(session, &arguments).await,
         Command::Update(arguments) => policy::update(session, &arguments).await,
+        Command::Jobs(arguments) => jobs::list(session, &arguments).await,
+        Command::Job(arguments) => jobs::get(session, &arguments).await,
         Command::Cancel(arguments) => cancel::run(session, &arguments).await,
+        Command::Reschedule(arguments) => reschedule::run(session, &arguments).await,
     }
 }

@@ -1,18 +1,18 @@
 //! `flotilla queue describe`, `create` and `update`: a queue group's policy, the same in all its topics.
 
-use super::classes::ClassArgs;
-use super::rollout::RolloutArgs;
+use super::notes;
+use super::settings::{self, SettingArgs, flag_name};
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
-use crate::output::{Column, Shape};
-use crate::record_filter::FilterArgs;
+use crate::output::{Column, Output, Printer, Shape};
 use crate::session::Session;
 use crate::warnings;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings, Share};
+use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings, Share};
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
-use std::num::NonZeroU32;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// `flotilla queue describe`.
@@ -27,12 +27,14 @@ pub struct DescribeArguments {
 
 /// `flotilla queue create`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:
+#[command(after_help = format!("{}
+
+Examples:
   flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key
   # Deliver only records whose routing key starts with eu
   flotilla queue create orders -g billing-eu --route 'eu.#'
   # Deliver urgent records first, and share the workers between tenants
-  flotilla queue create jobs -g render --priority-by header:priority --fair-by header:tenant")]
+  flotilla queue create jobs -g render --priority-by header:priority --fair-by header:tenant", settings::help()))]
 pub struct CreateArguments {
     /// Topics that the group receives records from
     #[arg(required = true, add = crate::completion::topics())]
@@ -41,13 +43,9 @@ pub struct CreateArguments {
     #[arg(short = 'g', long, value_name = "GROUP")]
     group: String,
     #[command(flatten)]
-    settings: Settings,
+    policy: PolicyArgs,
     #[command(flatten)]
-    filter: FilterArgs,
-    #[command(flatten)]
-    rollout: RolloutArgs,
-    #[command(flatten)]
-    classes: ClassArgs,
+    settings: SettingArgs,
     /// Do not fail if the group already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
@@ -59,6 +57,8 @@ pub struct CreateArguments {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   flotilla queue update -g billing --lease-duration 2m --unset order
+  # Keep the unprocessed and failed jobs of a group that a Kafka client created
+  flotilla queue update -g billing --set hold_retention=true --set dead_letters=true
   # Add a topic to the group
   flotilla queue update payments -g billing")]
 pub struct UpdateArguments {
@@ -69,23 +69,19 @@ pub struct UpdateArguments {
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
     #[command(flatten)]
-    settings: Settings,
+    policy: PolicyArgs,
     #[command(flatten)]
-    filter: FilterArgs,
-    #[command(flatten)]
-    rollout: RolloutArgs,
-    #[command(flatten)]
-    classes: ClassArgs,
+    settings: SettingArgs,
     /// Reset these settings to their defaults (comma-separated)
-    #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
-    unset: Vec<Setting>,
+    #[arg(long, value_parser = unset_name(), ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
+    unset: Vec<String>,
     #[command(flatten)]
     output: OutputArgument,
 }
 
 /// A policy on the command line.
 #[derive(Debug, Default, Args)]
-struct Settings {
+struct PolicyArgs {
     /// Lease duration for workers that do not request their own, from 100ms to 12h. New groups default to 30s
     #[arg(long, value_parser = lease, value_name = "TIME")]
     lease_duration: Option<Duration>,
@@ -126,9 +122,9 @@ enum Order {
     Key,
 }
 
-/// What can be unset, by the names of the flags.
+/// The fields of the policy, by the names of the flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Setting {
+enum Field {
     LeaseDuration,
     MaxDeliveries,
     MaxInFlight,
@@ -139,12 +135,6 @@ enum Setting {
     BackoffJitter,
     DeadLetterTopic,
     DeadLetterCopyValue,
-    Filter,
-    MaxRate,
-    Canary,
-    PriorityBy,
-    FairBy,
-    MaxInFlightPerTenant,
 }
 
 pub(crate) const POLICY: Shape = Shape {
@@ -177,6 +167,11 @@ pub(crate) const POLICY: Shape = Shape {
             "max_in_flight_per_tenant",
             "maximum number of in-flight records per tenant and partition; empty if there is none",
         ),
+        Column::wide(
+            "retry_window",
+            "approximate total backoff between the first and the last attempt of a failing job",
+        ),
+        Column::wide("settings", "value or default of every setting that --set accepts, as text"),
     ],
 };
 
@@ -209,7 +204,7 @@ fn share(text: &str) -> Result<f64, String> {
     number(text, 0.0, 1.0)
 }
 
-impl Settings {
+impl PolicyArgs {
     /// The policy with the settings of the command line in place of its own.
     fn over(&self, policy: QueuePolicy) -> Result<QueuePolicy, Failed> {
         let order_by_key = self.order.map(|order| order == Order::Key);
@@ -236,7 +231,7 @@ impl Settings {
     }
 }
 
-impl Setting {
+impl Field {
     fn is_set(self, policy: &QueuePolicy) -> bool {
         let mut without = policy.clone();
         self.unset(&mut without);
@@ -255,41 +250,29 @@ impl Setting {
             Self::BackoffJitter => policy.backoff_jitter = None,
             Self::DeadLetterTopic => policy.dead_letter_topic = None,
             Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
-            Self::Filter
-            | Self::MaxRate
-            | Self::Canary
-            | Self::PriorityBy
-            | Self::FairBy
-            | Self::MaxInFlightPerTenant => {}
         }
     }
 }
 
-/// The changes to the settings that are not part of the policy.
-fn changes(
-    filter: &FilterArgs,
-    rollout: &RolloutArgs,
-    classes: &ClassArgs,
-    unset: &[Setting],
-) -> Result<QueueChanges, Failed> {
-    let mut changes = rollout.changes(unset.contains(&Setting::MaxRate), unset.contains(&Setting::Canary));
-    if classes.priority_by.is_some() || unset.contains(&Setting::PriorityBy) {
-        changes = changes.priority_by(classes.priority_by.clone());
+/// Parses a field of the policy or a setting.
+fn unset_name() -> impl TypedValueParser<Value = String> {
+    let fields = Field::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+    PossibleValuesParser::new(fields.chain(settings::names())).map(|name: String| flag_name(&name))
+}
+
+/// Prints a group. Below a table, notes on stderr describe what happens to a failing job.
+fn print(
+    session: &Session,
+    printer: Printer,
+    group: &QueueGroup,
+    settings: &QueueSettings,
+    note: Option<String>,
+) -> Result<(), Failed> {
+    printer.one(row(group, settings))?;
+    if session.shows_progress() && matches!(printer.format, Output::Table | Output::Wide) {
+        notes::attempts(&group.policy, settings).into_iter().chain(note).for_each(|note| eprintln!("{note}"));
     }
-    if classes.fair_by.is_some() || unset.contains(&Setting::FairBy) {
-        changes = changes.fair_by(classes.fair_by.clone());
-    }
-    if classes.max_in_flight_per_tenant.is_some() || unset.contains(&Setting::MaxInFlightPerTenant) {
-        changes =
-            changes.max_in_flight_per_tenant(classes.max_in_flight_per_tenant.and_then(NonZeroU32::new));
-    }
-    match (filter.filter()?, unset.contains(&Setting::Filter)) {
-        (Some(_), true) => {
-            Err(Failed::Usage("--unset filter cannot be used with --route or --where".to_owned()))
-        }
-        (None, false) => Ok(changes),
-        (filter, _) => Ok(changes.filter(filter.as_ref())),
-    }
+    Ok(())
 }
 
 /// Shows a group's policy.
@@ -298,32 +281,38 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
     let admin = session.client().await?.admin();
     let (group, settings) = admin.queue_group_with_settings(&arguments.group).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
-    printer.one(row(&group, &settings))
+    print(session, printer, &group, &settings, notes::missing_protection(&group, &settings, &[]))
 }
 
 /// Makes a group.
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
-    let policy = arguments.settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, &arguments.rollout, &arguments.classes, &[])?;
+    let CreateArguments { topics, group, .. } = arguments;
+    let policy = arguments.policy.over(QueuePolicy::default())?;
+    let changes = arguments.settings.changes(&[])?;
     let admin = session.client().await?.admin();
-    let created = admin.create_queue_group_with(&arguments.group, &arguments.topics, &policy, &changes).await;
-    let (made, settings) = match created {
-        Err(error) if arguments.if_not_exists && error.reason() == Some(Reason::AlreadyExists) => {
-            admin.queue_group_with_settings(&arguments.group).await?
+    let (created, settings) = match admin.create_queue_group_with(group, topics, &policy, &changes).await {
+        Err(error) if error.reason() == Some(Reason::AlreadyExists) => {
+            let (existing, settings) = admin.queue_group_with_settings(group).await?;
+            match notes::missing_protection(&existing, &settings, arguments.settings.assignments()) {
+                hint if arguments.if_not_exists => warnings::warn_all(hint),
+                Some(hint) => return Err(Failed::from(error).hinted(hint)),
+                None => return Err(error.into()),
+            }
+            (existing, settings)
         }
-        made => made?,
+        result => result?,
     };
-    warnings::of_queue_group(&admin, &made.group_id).await;
-    printer.one(row(&made, &settings))
+    warnings::of_queue_group(&admin, group).await;
+    print(session, printer, &created, &settings, None)
 }
 
 /// Changes a group's policy, or gives it more topics.
 pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
-    let UpdateArguments { topics, group, settings, unset, .. } = arguments;
-    let specified = settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, &arguments.rollout, &arguments.classes, unset)?;
+    let UpdateArguments { topics, group, unset, .. } = arguments;
+    let specified = arguments.policy.over(QueuePolicy::default())?;
+    let changes = arguments.settings.changes(unset)?;
     if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
@@ -331,24 +320,24 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     }
     let admin = session.client().await?.admin();
     let mut policy = admin.queue_group(group).await?.policy;
-    unset.iter().for_each(|setting| setting.unset(&mut policy));
+    let mut overridden: BTreeSet<String> =
+        arguments.settings.flags().map(|setting| flag_name(setting.name())).collect();
+    for name in unset {
+        if let Ok(field) = Field::from_str(name, false) {
+            field.unset(&mut policy);
+            overridden.extend(field.is_set(&specified).then(|| name.clone()));
+        }
+    }
     let (updated, settings) =
-        admin.update_queue_group_with(group, topics, &settings.over(policy)?, &changes).await?;
-    let is_specified = |setting| match setting {
-        Setting::MaxRate => arguments.rollout.max_rate.is_some(),
-        Setting::Canary => arguments.rollout.canary.is_some(),
-        Setting::PriorityBy => arguments.classes.priority_by.is_some(),
-        Setting::FairBy => arguments.classes.fair_by.is_some(),
-        Setting::MaxInFlightPerTenant => arguments.classes.max_in_flight_per_tenant.is_some(),
-        other => other.is_set(&specified),
-    };
-    let overridden =
-        Setting::value_variants().iter().filter(|&setting| unset.contains(setting) && is_specified(*setting));
-    for value in overridden.filter_map(ValueEnum::to_possible_value) {
-        warnings::of_ignored_unset(value.get_name());
+        admin.update_queue_group_with(group, topics, &arguments.policy.over(policy)?, &changes).await?;
+    for name in overridden.iter().filter(|name| unset.contains(name)) {
+        warnings::of_ignored_unset(name);
     }
     warnings::of_queue_group(&admin, group).await;
-    printer.one(row(&updated, &settings))
+    if specified == QueuePolicy::default() {
+        return printer.one(row(&updated, &settings));
+    }
+    print(session, printer, &updated, &settings, None)
 }
 
 fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
@@ -374,6 +363,8 @@ fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
         "priority_by": settings.priority_by,
         "fair_by": settings.fair_by,
         "max_in_flight_per_tenant": settings.max_in_flight_per_tenant,
+        "retry_window": notes::retry_window(policy),
+        "settings": settings::effective(settings),
     })
 }
 
@@ -390,7 +381,7 @@ mod tests {
         for slip in ["0.5", "NaN", "x", ""] {
             assert_eq!(multiplier(slip).unwrap_err(), "expected 1 to 100", "{slip:?}");
         }
-        let minute = Settings { backoff_initial: Some(Duration::from_secs(60)), ..Settings::default() };
+        let minute = PolicyArgs { backoff_initial: Some(Duration::from_secs(60)), ..PolicyArgs::default() };
         let second = QueuePolicy { backoff_max: Some(Duration::from_secs(1)), ..QueuePolicy::default() };
         let refused = minute.over(second).unwrap_err();
         assert_eq!(
@@ -407,9 +398,9 @@ mod tests {
             dead_letter_topic: Some("dead".to_owned()),
             ..QueuePolicy::default()
         };
-        let settings = Settings { max_deliveries: Some(3), ..Settings::default() };
+        let settings = PolicyArgs { max_deliveries: Some(3), ..PolicyArgs::default() };
         let mut policy = before.clone();
-        Setting::Order.unset(&mut policy);
+        Field::Order.unset(&mut policy);
         let expected = QueuePolicy { max_deliveries: Some(3), order_by_key: None, ..before };
         assert_eq!(settings.over(policy).unwrap(), expected);
     }

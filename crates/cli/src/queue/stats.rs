@@ -48,7 +48,10 @@ pub(crate) const STATS: Shape = Shape {
         Column::wide("blocked", "records waiting for an earlier record with the same key"),
         Column::wide("archiving", "expired or failed records not yet stored in the dead-letter topic"),
         Column::new("total", "all unsettled records; empty if a partition leader is unavailable"),
-        Column::new("oldest_age", "age of the oldest unsettled record; empty if there is none"),
+        Column::new(
+            "oldest_age",
+            "longest time that an unsettled record has been due; empty if there is none",
+        ),
         Column::wide("error", "error message if the statistics are unavailable"),
         Column::new("past_retention", "records that the group retains beyond the topic's retention time"),
         Column::new(

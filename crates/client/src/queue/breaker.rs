@@ -10,11 +10,19 @@
 //! The probe is a fresh record, one without a failed attempt, if there is one: the failure of a record that failed before
 //! does not distinguish an outage from a bad record. Such a failure therefore only delays the next probe of that kind.
 
-use flotilla_proto::v1::receive_request::Probe;
+use flotilla_proto::convert::duration_to_wire;
+use flotilla_proto::v1::receive_request::{Probe, TenantBreaker};
 use flotilla_types::Monotonic;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// The API's limit on the pauses of a tenant.
+const TENANT_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+
 /// Options of the circuit breaker, which pauses handlers after consecutive failures.
+///
+/// In a group with [`fair_by`](super::admin::QueueChanges::fair_by), the leaders apply these options to each tenant, with
+/// pauses of at most an hour. The worker's own breaker then counts each tenant only once in a series of failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BreakerOptions {
     /// The number of consecutive failures that opens the breaker. Zero disables it. Default 10.
@@ -28,6 +36,17 @@ pub struct BreakerOptions {
 impl Default for BreakerOptions {
     fn default() -> Self {
         Self { failures: 10, pause: Duration::from_secs(1), pause_max: Duration::from_secs(60) }
+    }
+}
+
+impl BreakerOptions {
+    /// `None` if the breaker is disabled.
+    pub(crate) fn to_wire(self) -> Option<TenantBreaker> {
+        (self.failures > 0).then(|| TenantBreaker {
+            failures: i32::try_from(self.failures).unwrap_or(i32::MAX),
+            pause: Some(duration_to_wire(self.pause.min(TENANT_PAUSE_MAX))),
+            pause_max: Some(duration_to_wire(self.pause_max.min(TENANT_PAUSE_MAX))),
+        })
     }
 }
 
@@ -49,6 +68,8 @@ pub(crate) struct Breaker {
     state: BreakerState,
     /// Since the last success.
     failures: u32,
+    /// The tenants that were counted while it was closed; at most `options.failures`.
+    tenants: BTreeSet<u64>,
     /// Probes in a row that have failed.
     tries: u32,
     /// Of these, the fresh records.
@@ -66,6 +87,7 @@ impl Breaker {
             options,
             state: BreakerState::Closed,
             failures: 0,
+            tenants: BTreeSet::new(),
             tries: 0,
             fresh_tries: 0,
             until: Monotonic::default(),
@@ -115,7 +137,11 @@ impl Breaker {
     }
 
     /// A handler failed on a record that is fresh, or has failed before.
-    pub(crate) fn failed(&mut self, now: Monotonic, is_fresh: bool) {
+    pub(crate) fn failed(&mut self, now: Monotonic, is_fresh: bool, tenant: Option<u64>) {
+        // A failed probe always starts another pause, or an outage would use up the attempts of every tenant.
+        if self.state == BreakerState::Closed && tenant.is_some_and(|tenant| !self.tenants.insert(tenant)) {
+            return;
+        }
         self.failures = self.failures.saturating_add(1);
         let opens = match self.state {
             BreakerState::Closed => self.options.failures > 0 && self.failures >= self.options.failures,
@@ -154,13 +180,13 @@ mod tests {
         let mut breaker = breaker(3);
         for failed in [true, true, false, true, true] {
             if failed {
-                breaker.failed(at(0), true);
+                breaker.failed(at(0), true, None);
             } else {
                 breaker.succeeded();
             }
             assert_eq!(breaker.state(), BreakerState::Closed);
         }
-        breaker.failed(at(5), true);
+        breaker.failed(at(5), true, None);
         assert_eq!((breaker.state(), breaker.rest(at(5))), (BreakerState::Open, Some(SECOND)));
         breaker.succeeded();
         assert_eq!(breaker.state(), BreakerState::Open, "that handler was begun before");
@@ -169,28 +195,28 @@ mod tests {
     #[test]
     fn a_failed_try_doubles_the_pause_up_to_its_bound_and_a_success_closes() {
         let mut breaker = breaker(1);
-        breaker.failed(at(0), true);
+        breaker.failed(at(0), true, None);
         for pause in [2, 3, 3] {
             breaker.try_again();
             assert_eq!((breaker.state(), breaker.rest(at(0))), (BreakerState::HalfOpen, None));
-            breaker.failed(at(10), true);
+            breaker.failed(at(10), true, None);
             assert_eq!(breaker.rest(at(10)), Some(pause * SECOND));
         }
         breaker.try_again();
         breaker.succeeded();
         assert_eq!(breaker.state(), BreakerState::Closed);
-        breaker.failed(at(20), true);
+        breaker.failed(at(20), true, None);
         assert_eq!(breaker.rest(at(20)), Some(SECOND), "short at first again");
     }
 
     #[test]
     fn records_that_failed_before_do_not_delay_the_probe_of_a_fresh_one() {
         let mut breaker = breaker(1);
-        breaker.failed(at(0), true);
+        breaker.failed(at(0), true, None);
         breaker.try_again();
         for pause in [2, 3, 3] {
             assert_eq!((breaker.probe(), breaker.rest(at(0))), (Probe::FreshFirst, None));
-            breaker.failed(at(10), false);
+            breaker.failed(at(10), false, None);
             assert_eq!(breaker.rest(at(10)), Some(SECOND));
             breaker.try_again();
             assert_eq!((breaker.probe(), breaker.rest(at(10))), (Probe::FreshOnly, Some(pause * SECOND)));
@@ -201,9 +227,44 @@ mod tests {
     }
 
     #[test]
+    fn each_tenant_counts_once_in_a_series_of_failures() {
+        use BreakerState::{Closed, Open};
+        // A letter is a failure of that tenant, `-` one without a tenant, `+` a success, and `.` the end of a pause.
+        for (events, expected) in [
+            ("aaaabbab", Closed),
+            ("aabbc", Open),
+            ("aa--", Open),
+            ("ab+cc", Closed),
+            ("ab+abc", Open),
+            ("abc.a", Open),
+        ] {
+            let mut breaker = breaker(3);
+            for event in events.bytes() {
+                match event {
+                    b'+' => breaker.succeeded(),
+                    b'.' => breaker.try_again(),
+                    tenant => breaker.failed(at(0), true, (tenant != b'-').then_some(tenant.into())),
+                }
+            }
+            assert_eq!(breaker.state(), expected, "{events}");
+        }
+    }
+
+    #[test]
+    fn leaders_receive_options_within_their_limits() {
+        let options = BreakerOptions { failures: u32::MAX, pause: Duration::MAX, pause_max: Duration::MAX };
+        let hour = Some(duration_to_wire(TENANT_PAUSE_MAX));
+        assert_eq!(
+            options.to_wire(),
+            Some(TenantBreaker { failures: i32::MAX, pause: hour, pause_max: hour })
+        );
+        assert_eq!(BreakerOptions { failures: 0, ..options }.to_wire(), None);
+    }
+
+    #[test]
     fn without_a_number_of_failures_it_never_opens() {
         let mut breaker = breaker(0);
-        (0..1_000).for_each(|_| breaker.failed(at(0), true));
+        (0..1_000).for_each(|_| breaker.failed(at(0), true, None));
         assert_eq!(breaker.state(), BreakerState::Closed);
     }
 }

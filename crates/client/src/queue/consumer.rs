@@ -4,7 +4,7 @@ use super::config::QueueOptions;
 use super::group::GroupView;
 use super::handle::QueueHandle;
 use super::record::LeasedRecord;
-use super::shared::Shared;
+use super::shared::{Mode, Shared};
 use super::topic;
 use crate::client::Inner;
 use crate::error::{Error, Result};
@@ -72,8 +72,12 @@ impl QueueConsumer {
     ///
     /// An error means that one topic or partition is no longer consumed. The others continue.
     pub async fn receive(&mut self) -> Result<LeasedRecord> {
+        self.next_record(Mode::Manual).await
+    }
+
+    pub(super) async fn next_record(&self, mode: Mode) -> Result<LeasedRecord> {
         loop {
-            if let Some(record) = self.begun(1).await?.pop() {
+            if let Some(record) = self.begun(1, mode).await?.pop() {
                 return Ok(record);
             }
         }
@@ -82,7 +86,7 @@ impl QueueConsumer {
     /// Returns up to `most` records that are available together, or no records if `timeout` expires first.
     /// The number is also limited by [`QueueOptions::concurrency`].
     pub async fn receive_up_to(&mut self, most: usize, timeout: Duration) -> Result<Vec<LeasedRecord>> {
-        let begun = self.begun(most.max(1));
+        let begun = self.begun(most.max(1), Mode::Manual);
         tokio::time::timeout(timeout, begun).await.unwrap_or_else(|_| Ok(Vec::new()))
     }
 
@@ -92,12 +96,12 @@ impl QueueConsumer {
     }
 
     /// Waits for records that may be begun.
-    async fn begun(&self, most: usize) -> Result<Vec<LeasedRecord>> {
+    async fn begun(&self, most: usize, mode: Mode) -> Result<Vec<LeasedRecord>> {
         let shared = &self.handle.shared;
         let mut versions = shared.watch();
         loop {
             versions.borrow_and_update();
-            let begun = shared.begin(most)?;
+            let begun = shared.begin(most, mode)?;
             if !begun.is_empty() {
                 return Ok(begun.into_iter().map(|begun| LeasedRecord::new(begun, shared)).collect());
             }

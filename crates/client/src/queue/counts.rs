@@ -16,7 +16,7 @@ pub struct SettlementCounts {
     pub exhausted: u64,
     /// Rejections that took effect.
     pub rejected: u64,
-    /// Releases that took effect, excluding those of unprocessed records.
+    /// Releases and snoozes that took effect, excluding those of unprocessed records.
     pub released: u64,
     /// Settlements that had no effect, usually because the lease had expired or their transaction was aborted.
     pub refused: u64,

@@ -31,6 +31,11 @@ impl Ending {
         Self { unprocessed: true, ..Self::new(Outcome::Release) }
     }
 
+    /// A release with a delay. Leaders treat less than a millisecond as a plain release, which can use an attempt.
+    pub(crate) fn snooze(delay: Duration) -> Self {
+        Self::new(Outcome::Release).after(Some(delay.max(Duration::from_millis(1))))
+    }
+
     pub(crate) fn after(mut self, delay: Option<Duration>) -> Self {
         self.delay = delay;
         self
@@ -114,6 +119,11 @@ impl HandlerError {
         Self(Ending::new(Outcome::Release))
     }
 
+    /// Like [`LeasedRecord::snooze`](super::LeasedRecord::snooze), but a longer delay is capped at 7 days.
+    pub fn snooze(delay: Duration) -> Self {
+        Self(Ending::snooze(delay.min(limits::QUEUE_DELAY_MAX)))
+    }
+
     /// Like [`LeasedRecord::release_unprocessed`](super::LeasedRecord::release_unprocessed).
     pub fn release_unprocessed() -> Self {
         Self(Ending::unprocessed())
@@ -152,6 +162,14 @@ mod tests {
     fn a_delay_that_leaders_refuse_is_cut() {
         let HandlerError(ending) = HandlerError::retry_after(Duration::MAX, "next year");
         assert_eq!(ending.delay, Some(limits::QUEUE_DELAY_MAX));
+    }
+
+    #[test]
+    fn a_snooze_is_a_release_with_a_valid_delay() {
+        let ms = Duration::from_millis;
+        for (delay, sent) in [(ms(0), ms(1)), (ms(500), ms(500)), (Duration::MAX, limits::QUEUE_DELAY_MAX)] {
+            assert_eq!(HandlerError::snooze(delay).0, Ending::new(Outcome::Release).after(Some(sent)));
+        }
     }
 
     #[test]

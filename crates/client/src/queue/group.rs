@@ -1,5 +1,5 @@
-//! The worker's view of its group. The policy is stored in the topics' partitions and is deleted with the last of them,
-//! so the worker keeps a copy, and restores it instead of continuing with the defaults.
+//! The worker's view of its group. A group is deleted with the last of its topics, so the worker keeps a copy of its
+//! policy and settings, and restores them instead of continuing with the defaults.
 
 use super::Key;
 use super::admin::{QueueChanges, QueuePolicy, QueueSettings};
@@ -37,6 +37,10 @@ impl GroupView {
         self.requested_filter = Some(filter_to_wire(filter));
     }
 
+    pub(crate) fn has_tenants(&self) -> bool {
+        self.settings.as_ref().is_some_and(|settings| settings.fair_by.is_some())
+    }
+
     /// Whether a stream that created the group would lose its policy or settings.
     pub(crate) fn must_exist(&self) -> bool {
         let has_filter = self.settings.as_ref().is_some_and(|settings| settings.filter.is_some());
@@ -60,10 +64,7 @@ pub(super) fn confirm_canary(first: &v1::ReceiveResponse) -> Result<(), Error> {
     if matches!(&first.response, Some(Response::Group(state)) if state.canary) {
         return Ok(());
     }
-    Err(Error::fatal(
-        Reason::UnsupportedVersion,
-        "the node does not support canary workers; upgrade the cluster",
-    ))
+    Err(Error::unsupported("canary workers"))
 }
 
 /// Records what a leader reports about the group.

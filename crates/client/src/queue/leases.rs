@@ -39,6 +39,9 @@ pub(crate) struct Arrival {
     pub(crate) attempt: u32,
     /// The contract's `acquire_count`.
     pub(crate) hand_outs: u32,
+    pub(crate) priority: Option<i32>,
+    /// A hash of its tenant, if the leader has a circuit breaker for it.
+    pub(crate) tenant: Option<u64>,
     /// When its first lease must be extended, from its arrival.
     pub(crate) extend_in: Duration,
     pub(crate) start: Start,
@@ -94,7 +97,7 @@ pub(crate) struct Leases {
     group_lease: Duration,
     credit: Credit,
     held: HashMap<Bytes, Held>,
-    /// In the order they came.
+    /// By descending priority, and then in the order of arrival.
     waiting: VecDeque<(Monotonic, Arrival)>,
     in_work: usize,
     outboxes: BTreeMap<Key, Outbox>,
@@ -176,7 +179,7 @@ impl Leases {
                 arrival.start = Start::Unconfirmed;
             }
         }
-        // A new leader restores a lease with the group's duration, which may end before the next extension is due.
+        // Retries the extensions that failed or were in flight. Below feature level 16, a new leader also shortens leases.
         for held in self.held.values_mut().filter(|held| held.key == *key) {
             if let Stage::InWork { extend_at, is_revoked: false, .. } = &mut held.stage {
                 *extend_at = Some(now);
@@ -207,7 +210,11 @@ impl Leases {
                 continue; // told again by a new leader
             }
             self.held.insert(arrival.id.clone(), Held { key: key.clone(), stage: Stage::Waiting });
-            self.waiting.push_back((now, arrival));
+            // The leader counts a confirmed record as started, so none overtakes it.
+            let previous = self.waiting.iter().rposition(|(_, other)| {
+                other.priority >= arrival.priority || other.start == Start::Confirming
+            });
+            self.waiting.insert(previous.map_or(0, |index| index + 1), (now, arrival));
         }
         if self.is_closing || self.credit.places() == 0 {
             self.release_waiting(now);
@@ -321,11 +328,15 @@ impl Leases {
     pub(crate) fn look(&mut self, now: Monotonic) -> Vec<Finished> {
         // The lease of a waiting record is not extended, and its expiry would count as a failed attempt.
         let wait_max = WAIT_MAX.min(self.group_lease / 2);
-        while self.waiting.front().is_some_and(|(since, _)| now.since(*since) >= wait_max) {
-            if let Some((_, arrival)) = self.waiting.pop_front() {
-                self.release(&arrival.id, now);
-                self.credit.fall_behind();
-            }
+        let mut overdue = Vec::new();
+        self.waiting.retain(|(since, arrival)| {
+            let is_overdue = now.since(*since) >= wait_max;
+            overdue.extend(is_overdue.then(|| arrival.id.clone()));
+            !is_overdue
+        });
+        for id in overdue {
+            self.release(&id, now);
+            self.credit.fall_behind();
         }
         let mut due = Vec::new();
         for (id, held) in &mut self.held {

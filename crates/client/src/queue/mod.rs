@@ -2,13 +2,14 @@
 //!
 //! Queue groups read the same partitions as consumers. A [`QueueConsumer`] is one worker:
 //! [`QueueConsumer::run`] calls a handler for each record, and [`QueueConsumer::receive`] returns records to
-//! be settled manually. [`admin`] manages queue groups and their dead letters.
+//! be settled manually. [`admin`] manages queue groups, their jobs and their dead letters.
 //!
 //! | Handler result | Effect on the record |
 //! | --- | --- |
 //! | `Ok(())` | acknowledged |
 //! | any other error, or a panic | redelivered with exponential backoff, and dead-lettered after the last attempt |
 //! | [`HandlerError::retry_after`] | redelivered after the given delay |
+//! | [`HandlerError::snooze`] | redelivered after the given delay, without counting as a failed attempt |
 //! | [`HandlerError::reject`] | dead-lettered immediately |
 //! | [`HandlerError::release`] | redelivered to another worker, without counting as a failed attempt |
 //!
@@ -26,7 +27,7 @@
 //! one responds. It succeeds only if that same settlement took effect. See [`Settling`].
 //!
 //! *Bounded prefetching.* A worker prefetches only as many records as it can start soon. A record that has
-//! waited for one second is released to another worker.
+//! waited for one second is released to another worker. Higher priorities start first.
 //!
 //! # Invariants
 //!

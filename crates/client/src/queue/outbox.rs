@@ -86,7 +86,9 @@ impl Settlement {
             },
             // The partition has no room for another delayed record or dead letter. This record is delivered again when
             // its lease ends, and does not hold up other settlements.
-            QUOTA_EXCEEDED if self.ending.outcome != Outcome::Ack => Answer::Refused(error),
+            QUOTA_EXCEEDED if !matches!(self.ending.outcome, Outcome::Ack | Outcome::Extend) => {
+                Answer::Refused(error)
+            }
             _ if error.class() == Class::Fatal => Answer::Refused(error),
             _ => Answer::Later(error),
         }

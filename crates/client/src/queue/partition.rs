@@ -2,7 +2,7 @@
 //! each stream with what the worker still has, so that a new leader gives that to no other worker.
 
 use super::Key;
-use super::shared::Shared;
+use super::shared::{Mode, Shared};
 use super::{group, wire};
 use crate::connection::{Connection, Lane};
 use crate::error::{Class, Error, Result};
@@ -139,10 +139,10 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
     Error::retriable(Reason::NotLeader, "the leader changed while the queue stream was open")
 }
 
-/// One stream, from its first message to its end. `Ok` = the leader has credit that is taken back.
+/// One stream, from its first message to its end. `Ok` = it is reopened to withdraw credit or to change options.
 async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut Backoff) -> Result<()> {
     shared.set_idle(key, false);
-    let held = shared.look(|inside| inside.leases.open(key));
+    let (held, mode) = shared.look(|inside| (inside.leases.open(key), inside.mode));
     let (requests, mut answers) = open(shared, key, connection, held).await?;
     shared.look(|inside| inside.trouble.remove(key));
     let wake = shared.look(|inside| Arc::clone(&inside.leases.outbox(key).wake));
@@ -153,8 +153,9 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut needs_confirmation = shared.look(|inside| inside.group.is_canary);
     loop {
         let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
+            let has_stale_breaker = inside.mode != mode && inside.group.has_tenants();
             let outbox = inside.leases.outbox(key);
-            (outbox.begins_anew(), outbox.waits_since().is_some(), outbox.is_empty())
+            (outbox.begins_anew() || has_stale_breaker, outbox.waits_since().is_some(), outbox.is_empty())
         });
         // Responses in flight are awaited first: the outcome of a repeated settlement can be unknown.
         if reopens && !is_awaiting {
@@ -216,6 +217,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         report_idle: inside.group.tracks_idle,
         require_group: inside.group.must_exist(),
         probe: inside.leases.probe().into(),
+        tenant_breaker: shared.options.breaker.to_wire().filter(|_| inside.mode == Mode::Handlers),
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
     requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's send buffer is full"))?;

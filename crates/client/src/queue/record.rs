@@ -30,6 +30,7 @@ use tokio::sync::oneshot;
 pub struct LeasedRecord {
     record: ConsumedRecord,
     hand_outs: u32,
+    pub(super) tenant: Option<u64>,
     lease: Arc<Lease>,
     shared: Arc<Shared>,
     /// The worker settles it when the handler has ended.
@@ -60,6 +61,7 @@ impl LeasedRecord {
         Self {
             record: arrival.record,
             hand_outs: arrival.hand_outs,
+            tenant: arrival.tenant,
             lease,
             shared: Arc::clone(shared),
             is_in_handler: false,
@@ -151,6 +153,12 @@ impl LeasedRecord {
     /// the group's backoff applies. From the 21st, each release counts as a failed attempt.
     pub fn release(self) -> Settling {
         self.settle(Ending::new(Outcome::Release))
+    }
+
+    /// Redelivers the record after a delay of at most 7 days. This never uses an attempt, however often it is
+    /// repeated. Use it for a job that waits for something else.
+    pub fn snooze(self, delay: Duration) -> Settling {
+        self.settle(Ending::snooze(delay))
     }
 
     /// Releases a record that was only displayed, or that arrived during shutdown. The record keeps its

@@ -24,6 +24,13 @@ use tokio::sync::{oneshot, watch};
 /// Notices that are kept until the application takes them. The oldest are dropped.
 const NOTICES_MAX: usize = 100;
 
+/// How the application receives records. Only handlers have circuit breakers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Handlers,
+    Manual,
+}
+
 /// Everything behind the lock. Nothing is awaited while it is held.
 #[derive(Debug)]
 pub(crate) struct Inside {
@@ -35,6 +42,8 @@ pub(crate) struct Inside {
     /// Partitions whose leaders may have more records for this worker.
     pub(crate) busy: BTreeSet<Key>,
     pub(crate) breaker: BreakerState,
+    /// `Handlers` until the application first requests a record, so that earlier deliveries have their tenants.
+    pub(crate) mode: Mode,
     pub(crate) group: GroupView,
     pub(crate) notices: VecDeque<Notice>,
 }
@@ -68,6 +77,7 @@ impl Shared {
             trouble: BTreeMap::new(),
             busy: BTreeSet::new(),
             breaker: BreakerState::default(),
+            mode: Mode::Handlers,
             group: view,
             notices: VecDeque::new(),
         };
@@ -155,11 +165,14 @@ impl Shared {
     }
 
     /// The next records, as there are places for them.
-    pub(crate) fn begin(&self, most: usize) -> Result<Vec<Begun>> {
+    pub(crate) fn begin(&self, most: usize, mode: Mode) -> Result<Vec<Begun>> {
         let now = self.now();
-        self.look(|inside| match inside.errors.pop_front() {
-            Some(error) => Err(error),
-            None => Ok(inside.leases.begin(most, now)),
+        self.look(|inside| {
+            inside.mode = mode;
+            match inside.errors.pop_front() {
+                Some(error) => Err(error),
+                None => Ok(inside.leases.begin(most, now)),
+            }
         })
     }
 

@@ -6,7 +6,7 @@ use super::ending::{Ending, HandlerError};
 use super::lease::Lease;
 use super::notice::Notice;
 use super::record::LeasedRecord;
-use super::shared::Shared;
+use super::shared::{Mode, Shared};
 use crate::error::Result;
 use crate::outcomes;
 use crate::task::Group;
@@ -59,23 +59,23 @@ impl QueueConsumer {
             tokio::select! {
                 biased;
                 () = &mut stop => break Ok(()),
-                Some((ending, is_fresh)) = ended.recv() => {
-                    observe(&shared, &mut breaker, ending, is_fresh);
+                Some((ending, is_fresh, tenant)) = ended.recv() => {
+                    observe(&shared, &mut breaker, ending, is_fresh, tenant);
                     obey(&shared, &breaker);
                 }
                 () = tokio::time::sleep(rest.unwrap_or_default()), if rest.is_some() => {
                     breaker.try_again();
                     obey(&shared, &breaker);
                 }
-                record = self.receive() => match record {
+                record = self.next_record(Mode::Handlers) => match record {
                     Ok(record) => {
                         let (record, lease) = record.hand_over();
                         let running = Running { shared: Arc::clone(&shared), lease };
                         let (handler, endings) = (Arc::clone(&handler), endings.clone());
                         tasks.spawn(async move {
-                            let is_fresh = record.attempt() <= 1;
+                            let (is_fresh, tenant) = (record.attempt() <= 1, record.tenant);
                             let ending = handle(running, &*handler, record, timeout).await;
-                            let _ = endings.send((ending, is_fresh)).await; // the loop may be over
+                            let _ = endings.send((ending, is_fresh, tenant)).await; // the loop may be over
                         });
                     }
                     Err(error) => break Err(error),
@@ -91,11 +91,11 @@ impl QueueConsumer {
 }
 
 /// Passes a handler's result to the breaker, and reports when it opens or closes.
-fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: bool) {
+fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: bool, tenant: Option<u64>) {
     let (before, now) = (breaker.state(), shared.now());
     match ending.outcome {
         Outcome::Ack => breaker.succeeded(),
-        Outcome::Retry => breaker.failed(now, is_fresh),
+        Outcome::Retry => breaker.failed(now, is_fresh, tenant),
         _ => {} // no evidence about the next record
     }
     match breaker.state() {

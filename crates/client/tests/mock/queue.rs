@@ -62,6 +62,10 @@ pub struct Queue {
     pub dead: Vec<v1::DeadLetter>,
     /// Policies that clients have set, by group.
     pub policies: BTreeMap<String, v1::QueuePolicy>,
+    /// Whether the group has `fair_by`. All records belong to one tenant.
+    pub has_tenants: bool,
+    /// The names of the schedules.
+    pub schedules: Vec<String>,
     pub faults: VecDeque<QueueFault>,
     /// How each stream began.
     pub opened: Vec<Open>,
@@ -86,6 +90,8 @@ impl Default for Queue {
             max_deliveries: 5,
             dead: Vec::new(),
             policies: BTreeMap::new(),
+            has_tenants: false,
+            schedules: Vec::new(),
             faults: VecDeque::new(),
             opened: Vec::new(),
             settled: Vec::new(),

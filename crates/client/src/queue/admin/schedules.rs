@@ -2,14 +2,14 @@
 
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::queue::wire::queue;
 use crate::record::Header;
 use bytes::Bytes;
 use flotilla_proto::convert::{duration_to_wire, timestamp_from_wire};
 use flotilla_proto::v1;
 use flotilla_types::schedule::Recurrence;
-use flotilla_types::{Offset, PartitionId, TimestampMs};
+use flotilla_types::{Offset, PartitionId, Reason, TimestampMs};
 use std::time::Duration;
 
 /// What a schedule produces, and when. The key, the value and the headers have at most 16 KiB together.
@@ -30,6 +30,9 @@ pub struct ScheduleSpec {
     pub value: Option<Bytes>,
     /// Their headers, to which `schedule.name` and `schedule.time` are added.
     pub headers: Vec<Header>,
+    /// If set, each record expires this long after it was produced, so that runs do not pile up without workers. From
+    /// 1 second to 366 days. Requires feature level 16.
+    pub expire_after: Option<Duration>,
 }
 
 impl ScheduleSpec {
@@ -43,11 +46,12 @@ impl ScheduleSpec {
             key: None,
             value: None,
             headers: Vec::new(),
+            expire_after: None,
         }
     }
 
     fn to_wire(&self) -> v1::Schedule {
-        let Self { name, topic, recurrence, partition, key, value, headers } = self.clone();
+        let Self { name, topic, recurrence, partition, key, value, headers, expire_after } = self.clone();
         let (cron, zone, every) = match recurrence {
             Recurrence::Every(interval) => (String::new(), String::new(), Some(duration_to_wire(interval))),
             Recurrence::Cron { expression, zone } => (expression, zone, None),
@@ -64,6 +68,7 @@ impl ScheduleSpec {
             key,
             value,
             headers,
+            expire_after: expire_after.map(duration_to_wire),
             ..v1::Schedule::default()
         }
     }
@@ -103,6 +108,7 @@ impl Schedule {
                 .into_iter()
                 .map(|v1::Header { key, value }| Header { key, value })
                 .collect(),
+            expire_after: wire.expire_after.and_then(|time| Duration::try_from(time).ok()),
             ..ScheduleSpec::new(wire.name, wire.topic, recurrence)
         };
         Self {
@@ -119,12 +125,49 @@ impl Schedule {
 impl Admin {
     /// Creates a schedule, which produces with the caller's permissions. With `dry_run`, it is only validated.
     pub async fn create_schedule(&self, spec: &ScheduleSpec, dry_run: bool) -> Result<Schedule> {
-        let created = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
+        self.put_schedule(spec, false, dry_run).await
+    }
+
+    /// Like [`create_schedule`](Self::create_schedule), but updates an existing schedule of this name, which then runs as
+    /// the caller. It keeps its pause, and its next time unless the recurrence changes, so an application can call this
+    /// at every start. Requires feature level 16.
+    pub async fn replace_schedule(&self, spec: &ScheduleSpec, dry_run: bool) -> Result<Schedule> {
+        self.put_schedule(spec, true, dry_run).await
+    }
+
+    async fn put_schedule(&self, spec: &ScheduleSpec, replace: bool, dry_run: bool) -> Result<Schedule> {
+        // An older node would create the schedule without its expiry.
+        if spec.expire_after.is_some() && !dry_run {
+            self.send_schedule(spec, replace, true).await?;
+        }
+        self.send_schedule(spec, replace, dry_run).await
+    }
+
+    async fn send_schedule(
+        &self,
+        spec: &ScheduleSpec,
+        replace: bool,
+        validate_only: bool,
+    ) -> Result<Schedule> {
+        let repeat = match (validate_only, replace) {
+            (true, _) => Repeat::Freely,
+            (false, true) => Repeat::IdempotentChange,
+            (false, false) => Repeat::WhileNothingHappened,
+        };
+        let response = anywhere(self.inner(), repeat, |channel| {
             let request =
-                v1::CreateScheduleRequest { schedule: Some(spec.to_wire()), validate_only: dry_run };
+                v1::CreateScheduleRequest { schedule: Some(spec.to_wire()), validate_only, replace };
             async move { queue(channel).create_schedule(request).await }
         });
-        created.await.map(Schedule::from_wire)
+        match response.await {
+            Ok(schedule) if spec.expire_after.is_some() && schedule.expire_after.is_none() => {
+                Err(Error::unsupported("expire_after in schedules"))
+            }
+            Err(error) if replace && error.reason() == Some(Reason::AlreadyExists) => {
+                Err(Error::unsupported("replacing a schedule"))
+            }
+            result => result.map(Schedule::from_wire),
+        }
     }
 
     /// Lists the schedules of one topic or of all topics, by name.

@@ -4,11 +4,12 @@ use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire, selector_to_wire};
 use flotilla_proto::v1;
+use flotilla_types::queue_settings::{InvalidSetting, Setting};
 use flotilla_types::{Rate, Selector, Share};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
 
-/// The optional settings of a queue group.
+/// The optional settings of a queue group. [`get`](Self::get) also returns those that have no field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueSettings {
@@ -24,6 +25,8 @@ pub struct QueueSettings {
     pub fair_by: Option<Selector>,
     /// The limit on one tenant's leased records per partition.
     pub max_in_flight_per_tenant: Option<NonZeroU32>,
+    /// The settings without a field, including those that are newer than this library.
+    others: BTreeMap<String, String>,
 }
 
 /// Both messages have the same fields for the settings.
@@ -38,11 +41,38 @@ macro_rules! from_wire {
             max_in_flight_per_tenant: u32::try_from($wire.max_in_flight_per_tenant)
                 .ok()
                 .and_then(NonZeroU32::new),
+            others: BTreeMap::new(),
         }
+        .with_others(&$wire.queue_settings)
     };
 }
 
 impl QueueSettings {
+    /// Returns any setting as text, such as `hold_retention`, or `None` if it is unset.
+    pub fn get(&self, name: &str) -> Option<String> {
+        let field = self.fields().into_iter().find(|field| field.name() == name);
+        field.map_or_else(|| self.others.get(name).cloned(), |field| field.text())
+    }
+
+    fn fields(&self) -> [Setting; 6] {
+        [
+            Setting::Filter(self.filter.clone()),
+            Setting::MaxRate(self.max_rate),
+            Setting::Canary(self.canary),
+            Setting::PriorityBy(self.priority_by.clone()),
+            Setting::FairBy(self.fair_by.clone()),
+            Setting::MaxInFlightPerTenant(self.max_in_flight_per_tenant.map(NonZeroU32::get)),
+        ]
+    }
+
+    fn with_others(mut self, all: &HashMap<String, String>) -> Self {
+        self.others.extend(all.clone());
+        for field in self.fields() {
+            self.others.remove(field.name());
+        }
+        self
+    }
+
     pub(crate) fn of_group(wire: &v1::Group) -> Self {
         from_wire!(wire)
     }
@@ -64,98 +94,151 @@ impl QueueSettings {
 /// Changes to a group's [`QueueSettings`]. The default changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueChanges {
-    values: QueueSettings,
-    /// The paths of the update mask.
-    fields: BTreeSet<&'static str>,
+    changes: BTreeMap<&'static str, Setting>,
+    /// The values that a node has reported, which this library may be unable to parse.
+    restored: BTreeMap<String, String>,
 }
 
 impl QueueChanges {
+    /// Sets or removes any setting by its name. [`Setting::all`] describes the settings.
+    ///
+    /// ```
+    /// # use flotilla_client::queue::admin::{InvalidSetting, QueueChanges};
+    /// let changes = QueueChanges::default().set("hold_retention", Some("false"))?.set("max_rate", None)?;
+    /// # Ok::<(), InvalidSetting>(())
+    /// ```
+    pub fn set(self, name: &str, value: Option<&str>) -> Result<Self, InvalidSetting> {
+        Ok(self.with(Setting::parse(name, value)?))
+    }
+
     /// Sets or removes the filter. Records that the previous filter has skipped remain settled.
     #[must_use]
-    pub fn filter(mut self, filter: Option<&Filter>) -> Self {
-        self.values.filter = filter.map(|filter| filter.as_str().to_owned());
-        self.fields.insert("filter");
-        self
+    pub fn filter(self, filter: Option<&Filter>) -> Self {
+        self.with(Setting::Filter(filter.map(|filter| filter.as_str().to_owned())))
     }
 
     /// Sets or removes the rate limit.
     #[must_use]
-    pub fn max_rate(mut self, rate: Option<Rate>) -> Self {
-        self.values.max_rate = rate;
-        self.fields.insert("max_rate");
-        self
+    pub fn max_rate(self, rate: Option<Rate>) -> Self {
+        self.with(Setting::MaxRate(rate))
     }
 
     /// Sets or removes the share of the [canary workers](crate::queue::QueueBuilder::canary).
     #[must_use]
-    pub fn canary(mut self, share: Option<Share>) -> Self {
-        self.values.canary = share;
-        self.fields.insert("canary_percent");
-        self
+    pub fn canary(self, share: Option<Share>) -> Self {
+        self.with(Setting::Canary(share))
     }
 
-    /// Sets or removes the header that holds a record's priority, a digit from 0 to 9. Each partition delivers higher
-    /// priorities first. A record without a valid priority has 4.
+    /// Sets or removes the header that holds a record's priority, an integer that is clamped to 0 to 9. Higher
+    /// priorities are delivered first. A record without a valid priority has 4.
     #[must_use]
-    pub fn priority_by(mut self, header: Option<Selector>) -> Self {
-        self.values.priority_by = header;
-        self.fields.insert("priority_by");
-        self
+    pub fn priority_by(self, header: Option<Selector>) -> Self {
+        self.with(Setting::PriorityBy(header))
     }
 
     /// Sets or removes what identifies a record's tenant. Within a priority, the tenant with the fewest leased records
     /// is served first.
     #[must_use]
-    pub fn fair_by(mut self, tenant: Option<Selector>) -> Self {
-        self.values.fair_by = tenant;
-        self.fields.insert("fair_by");
-        self
+    pub fn fair_by(self, tenant: Option<Selector>) -> Self {
+        self.with(Setting::FairBy(tenant))
     }
 
     /// Sets or removes the limit on one tenant's leased records per partition. It requires [`fair_by`](Self::fair_by).
     #[must_use]
-    pub fn max_in_flight_per_tenant(mut self, limit: Option<NonZeroU32>) -> Self {
-        self.values.max_in_flight_per_tenant = limit;
-        self.fields.insert("max_in_flight_per_tenant");
-        self
+    pub fn max_in_flight_per_tenant(self, limit: Option<NonZeroU32>) -> Self {
+        self.with(Setting::MaxInFlightPerTenant(limit.map(NonZeroU32::get)))
     }
 
     /// Whether nothing is changed.
     pub fn is_empty(&self) -> bool {
-        self.fields.is_empty()
+        *self == Self::default()
+    }
+
+    fn with(mut self, change: Setting) -> Self {
+        self.changes.insert(change.name(), change);
+        self
     }
 
     /// The changes that give a new group these settings.
-    pub(crate) fn restoring(values: QueueSettings) -> Self {
-        let fields = [
-            values.filter.as_ref().map(|_| "filter"),
-            values.max_rate.map(|_| "max_rate"),
-            values.canary.map(|_| "canary_percent"),
-            values.priority_by.as_ref().map(|_| "priority_by"),
-            values.fair_by.as_ref().map(|_| "fair_by"),
-            values.max_in_flight_per_tenant.map(|_| "max_in_flight_per_tenant"),
-        ];
-        Self { values, fields: fields.into_iter().flatten().collect() }
+    pub(crate) fn restoring(settings: QueueSettings) -> Self {
+        let fields = settings.fields().into_iter().filter(|field| field.text().is_some());
+        fields.fold(Self { restored: settings.others, ..Self::default() }, Self::with)
     }
 
     /// A request for these changes, and for the policy of `group` if it has one.
-    pub(super) fn to_request(&self, group: v1::Group) -> v1::UpdateGroupRequest {
-        let policy = group.queue_policy.is_some().then_some("queue_policy");
-        let paths = policy.into_iter().chain(self.fields.iter().copied()).map(str::to_owned).collect();
-        v1::UpdateGroupRequest {
-            group: Some(v1::Group {
-                filter: self.values.filter_to_wire(),
-                max_rate: self.values.max_rate.map(rate_to_wire),
-                canary_percent: self.values.canary.map(Share::percent),
-                priority_by: selector_to_wire(self.values.priority_by.as_ref()),
-                fair_by: selector_to_wire(self.values.fair_by.as_ref()),
-                max_in_flight_per_tenant: self
-                    .values
-                    .max_in_flight_per_tenant
-                    .map_or(0, |limit| i32::try_from(limit.get()).unwrap_or(i32::MAX)),
-                ..group
-            }),
-            update_mask: Some(prost_types::FieldMask { paths }),
+    pub(super) fn to_request(&self, mut group: v1::Group) -> v1::UpdateGroupRequest {
+        let mut paths: Vec<String> = group.queue_policy.iter().map(|_| "queue_policy".to_owned()).collect();
+        paths.extend(self.changes.values().map(|change| write_change(&mut group, change)));
+        paths.extend(
+            self.restored.iter().map(|(name, text)| write_entry(&mut group, name, Some(text.clone()))),
+        );
+        v1::UpdateGroupRequest { group: Some(group), update_mask: Some(prost_types::FieldMask { paths }) }
+    }
+}
+
+/// Uses the setting's own field if it has one, because older nodes know only those. Returns the path for the update mask.
+fn write_change(group: &mut v1::Group, change: &Setting) -> String {
+    match change {
+        Setting::Filter(filter) => group.filter = filter.as_ref().map(filter_to_wire),
+        Setting::MaxRate(rate) => group.max_rate = rate.map(rate_to_wire),
+        Setting::Canary(share) => {
+            group.canary_percent = share.map(Share::percent);
+            return "canary_percent".to_owned();
         }
+        Setting::PriorityBy(header) => group.priority_by = selector_to_wire(header.as_ref()),
+        Setting::FairBy(tenant) => group.fair_by = selector_to_wire(tenant.as_ref()),
+        // In the field, an invalid 0 would remove the limit.
+        Setting::MaxInFlightPerTenant(limit) if *limit != Some(0) => {
+            group.max_in_flight_per_tenant = i32::try_from(limit.unwrap_or(0)).unwrap_or(i32::MAX);
+        }
+        _ => return write_entry(group, change.name(), change.text()),
+    }
+    change.name().to_owned()
+}
+
+fn write_entry(group: &mut v1::Group, name: &str, text: Option<String>) -> String {
+    group.queue_settings.extend(text.map(|text| (name.to_owned(), text)));
+    format!("queue_settings.{name}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(changes: &QueueChanges) -> (v1::Group, Vec<String>) {
+        let request = changes.to_request(v1::Group::default());
+        (request.group.unwrap(), request.update_mask.unwrap().paths)
+    }
+
+    #[test]
+    fn settings_are_sent_in_the_oldest_form_and_are_restored() {
+        for (name, text, path) in [
+            ("filter", "key == \"a\"", "filter"),
+            ("max_rate", "50/s", "max_rate"),
+            ("canary", "5%", "canary_percent"),
+            ("priority_by", "header:p", "priority_by"),
+            ("fair_by", "key", "fair_by"),
+            ("max_in_flight_per_tenant", "3", "max_in_flight_per_tenant"),
+            ("hold_retention", "false", "queue_settings.hold_retention"),
+        ] {
+            let change = |value| request(&QueueChanges::default().set(name, value).unwrap());
+            assert_eq!(change(None), (v1::Group::default(), vec![path.to_owned()]));
+            let (mut group, paths) = change(Some(text));
+            assert_eq!(paths, [path]);
+            assert_eq!(QueueSettings::of_group(&group).get(name).as_deref(), Some(text));
+
+            group.queue_settings.insert(name.to_owned(), text.to_owned());
+            let reported = QueueSettings::of_group(&group);
+            assert_eq!(reported.needs_update(), name != "filter");
+            assert_eq!(request(&QueueChanges::restoring(reported)), change(Some(text)));
+        }
+    }
+
+    #[test]
+    fn a_setting_of_a_newer_node_is_restored() {
+        let queue_settings = HashMap::from([("newer".to_owned(), "7".to_owned())]);
+        let group = v1::Group { queue_settings, ..v1::Group::default() };
+        let changes = QueueChanges::restoring(QueueSettings::of_group(&group));
+        assert_eq!(request(&changes), (group, vec!["queue_settings.newer".to_owned()]));
     }
 }

@@ -34,7 +34,7 @@ pub struct Depth {
     pub blocked: u64,
     /// Records that have expired or failed and are not yet stored in the dead-letter topic.
     pub archiving: u64,
-    /// The time since the oldest unsettled record was appended, or `None` if all records are settled.
+    /// The longest time for which an unsettled record has been due, or `None` if all records are settled.
     pub oldest_age: Option<Duration>,
 }
 

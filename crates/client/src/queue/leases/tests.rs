@@ -30,7 +30,16 @@ fn arrival(number: u64) -> Arrival {
         received: Default::default(),
     };
     let id = number.to_string().into();
-    Arrival { record, id, attempt: 1, hand_outs: 1, extend_in: Duration::from_secs(1), start: Start::Allowed }
+    Arrival {
+        record,
+        id,
+        attempt: 1,
+        hand_outs: 1,
+        priority: None,
+        tenant: None,
+        extend_in: Duration::from_secs(1),
+        start: Start::Allowed,
+    }
 }
 
 /// A worker with these places and an open stream.
@@ -333,4 +342,64 @@ fn a_prefetched_record_is_released_before_a_short_lease_expires() {
     arrive(&mut leases, 0..1, at(0));
     leases.look(at(200));
     assert_eq!(told(&mut leases, at(200)).0, [(Outcome::Release, 0)]);
+}
+
+fn retriable_errors() -> [v1::Error; 3] {
+    use v1::ErrorReason::{LeaderNotAvailable, NotLeader, QuotaExceeded};
+    let action = v1::ErrorAction::Retry as i32;
+    [NotLeader, LeaderNotAvailable, QuotaExceeded].map(|reason| v1::Error {
+        reason: reason as i32,
+        action,
+        ..v1::Error::default()
+    })
+}
+
+/// Fails the settlement of record 0, and returns what the next stream lists as held.
+fn fail_and_reopen(leases: &mut Leases, error: v1::Error, now: Monotonic) -> Vec<Bytes> {
+    let results = vec![v1::SettleResult { delivery_id: "0".into(), error: Some(error) }];
+    assert!(leases.answered(&key(), results, now).1.is_err());
+    leases.close_stream(&key(), now);
+    let mut held = leases.open(&key());
+    held.sort();
+    held
+}
+
+#[test]
+fn an_extension_that_fails_retriably_is_retried() {
+    for error in retriable_errors() {
+        let mut leases = worker(1);
+        arrive(&mut leases, 0..1, at(0));
+        let begun = leases.begin(1, at(0));
+        assert_eq!(extensions(&mut leases, at(1_000)), [LEASE]);
+        assert_eq!(fail_and_reopen(&mut leases, error, at(1_000)), ["0"]);
+        assert_eq!(extensions(&mut leases, at(1_000)), [LEASE]);
+        assert!(!begun[0].lease.is_lost());
+    }
+}
+
+#[test]
+fn failed_unanswered_and_unsent_settlements_are_listed_as_held() {
+    for error in retriable_errors() {
+        let mut leases = worker(3);
+        arrive(&mut leases, 0..3, at(0));
+        let begun = leases.begin(3, at(0));
+        for record in &begun {
+            told(&mut leases, at(0));
+            ack(&mut leases, record, at(0));
+        }
+        assert_eq!(fail_and_reopen(&mut leases, error, at(0)), ["0", "1", "2"]);
+        assert_eq!(told(&mut leases, at(0)).0.len(), 3);
+    }
+}
+
+#[test]
+fn prefetched_records_start_by_priority_and_an_overtaken_one_is_released_in_time() {
+    let mut leases = worker(9);
+    for (number, priority) in (0..).zip([0, 4, 9, 4, 9, 0]) {
+        leases.arrive(&key(), vec![Arrival { priority: Some(priority), ..arrival(number) }], at(number));
+    }
+    leases.look(at(1_000));
+    assert_eq!(told(&mut leases, at(1_000)).0, [(Outcome::Release, 0)]);
+    let started: Vec<u64> = leases.begin(9, at(1_000)).iter().map(|begun| begun.lease.offset.get()).collect();
+    assert_eq!(started, [2, 4, 1, 3, 5]);
 }

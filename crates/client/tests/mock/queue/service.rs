@@ -29,6 +29,7 @@ struct Session {
     number: usize,
     member: String,
     probe: v1::receive_request::Probe,
+    tenant: Option<u64>,
     credit: i64,
     answers: Answers,
 }
@@ -41,7 +42,7 @@ impl Session {
 
     /// Hands out what there is credit for, as long as this node leads.
     async fn hand_out(&mut self) -> Result<(), Status> {
-        let (deliveries, lost) = {
+        let (mut deliveries, lost) = {
             let partitions = self.cluster.partitions.lock();
             let log = &partitions[self.partition as usize];
             if log.leader != Some(self.node) {
@@ -58,6 +59,7 @@ impl Session {
             self.tell(Tells::LeaseLost(v1::LeaseLost { delivery_ids: lost })).await?;
         }
         if !deliveries.is_empty() {
+            deliveries.iter_mut().for_each(|delivery| delivery.tenant = self.tenant);
             self.credit -= deliveries.len() as i64;
             self.tell(Tells::Deliveries(v1::Deliveries { deliveries })).await?;
         }
@@ -107,6 +109,7 @@ async fn serve(
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
     let credit = open.credit.map_or(0, |credit| credit.records);
     let probe = open.probe();
+    let tenant = (open.tenant_breaker.is_some() && cluster.queue.lock().has_tenants).then_some(7);
     let (number, state) = {
         let mut queue = cluster.queue.lock();
         let created = queue.group(&open.group_id).is_none();
@@ -117,11 +120,12 @@ async fn serve(
         let state = open.report_group.then_some(v1::receive_response::GroupState {
             created,
             custom_policy,
+            fair_by: if queue.has_tenants { "key".to_owned() } else { String::new() },
             ..Default::default()
         });
         (queue.open(open), state)
     };
-    let mut session = Session { cluster, node, partition, number, member, probe, credit, answers };
+    let mut session = Session { cluster, node, partition, number, member, probe, tenant, credit, answers };
     if let Some(state) = state {
         session.tell(Tells::Group(state)).await?;
     }
@@ -208,12 +212,49 @@ impl Service for Node {
         Ok(Response::new(progress(found.len(), request.validate_only)))
     }
 
-    async fn cancel(&self, _: Request<v1::CancelRequest>) -> Answer<v1::CancelResponse> {
-        Err(Status::unimplemented("cancel"))
+    async fn get_job(&self, _: Request<v1::GetJobRequest>) -> Answer<v1::Job> {
+        Err(Status::unimplemented("get_job"))
     }
 
-    async fn create_schedule(&self, _: Request<v1::CreateScheduleRequest>) -> Answer<v1::Schedule> {
-        Err(Status::unimplemented("create_schedule"))
+    /// Each page scans at most two of 20 offsets. The jobs are at 0, 1, 10 and 11.
+    async fn list_jobs(&self, request: Request<v1::ListJobsRequest>) -> Answer<v1::ListJobsResponse> {
+        let request = request.into_inner();
+        let from: i64 = request.page_token.parse().unwrap_or(0);
+        let to = (from + i64::from(request.page_size.min(2))).min(20);
+        let jobs = (from..to)
+            .filter(|offset| offset % 10 < 2)
+            .map(|offset| v1::Job { offset, ..Default::default() });
+        let next_page_token = if to < 20 { to.to_string() } else { String::new() };
+        Ok(Response::new(v1::ListJobsResponse { jobs: jobs.collect(), next_page_token }))
+    }
+
+    /// Has two equal pages.
+    async fn reschedule(&self, request: Request<v1::RescheduleRequest>) -> Answer<v1::RescheduleResponse> {
+        let next_page_token = if request.get_ref().page_token.is_empty() { "next" } else { "" }.to_owned();
+        Ok(Response::new(v1::RescheduleResponse { rescheduled: 2, leased: 1, next_page_token }))
+    }
+
+    /// Like version 0.2, which ignores `message_id` and does not cancel a leased record.
+    async fn cancel(&self, request: Request<v1::CancelRequest>) -> Answer<v1::CancelResponse> {
+        if !request.get_ref().message_id.is_empty() {
+            return Err(status(
+                &Failure::new(Reason::InvalidArgument, "nothing is selected").with("field", "request"),
+            ));
+        }
+        Ok(Response::new(v1::CancelResponse { leased: 1, ..Default::default() }))
+    }
+
+    /// Like version 0.2, which ignores `replace` and `expire_after`.
+    async fn create_schedule(&self, request: Request<v1::CreateScheduleRequest>) -> Answer<v1::Schedule> {
+        let request = request.into_inner();
+        let (schedule, mut queue) = (request.schedule.unwrap(), self.cluster.queue.lock());
+        if queue.schedules.contains(&schedule.name) {
+            return Err(status(&Failure::new(Reason::AlreadyExists, "the schedule exists")));
+        }
+        if !request.validate_only {
+            queue.schedules.push(schedule.name.clone());
+        }
+        Ok(Response::new(v1::Schedule { expire_after: None, ..schedule }))
     }
 
     async fn list_schedules(

@@ -1,0 +1,96 @@
+//! Describes when the attempts of a failing job end, and whether the job is lost then.
+
+use crate::escape::shell;
+use flotilla_client::queue::admin::{QueueGroup, QueuePolicy, QueueSettings};
+use flotilla_types::duration;
+use flotilla_types::plural::counted;
+use flotilla_types::queue_settings::Setting;
+use std::time::Duration;
+
+/// The average sum of the backoffs between a job's first and last attempt, rounded to a readable unit.
+pub(super) fn retry_window(policy: &QueuePolicy) -> Option<String> {
+    let (mut backoff, max) =
+        (policy.backoff_initial?.as_millis() as f64, policy.backoff_max?.as_millis() as f64);
+    let mut total: f64 = 0.0;
+    for _ in 1..policy.max_deliveries? {
+        backoff = backoff.min(max);
+        total += backoff;
+        backoff *= policy.backoff_multiplier?;
+    }
+    // Jitter only shortens a backoff.
+    let ms = (total * (1.0 - policy.backoff_jitter? / 2.0)) as u64;
+    let unit: u64 =
+        [86_400_000, 3_600_000, 60_000, 1_000].into_iter().find(|unit: &u64| ms >= 3 * unit).unwrap_or(1);
+    Some(duration::format(Duration::from_millis((ms + unit / 2) / unit * unit)))
+}
+
+pub(super) fn attempts(policy: &QueuePolicy, settings: &QueueSettings) -> Option<String> {
+    Some(format!(
+        "a job that keeps failing is {} after {} and about {} of backoff; to outlast a longer outage, increase --max-deliveries or --backoff-initial",
+        if discards(policy, settings) { "discarded" } else { "dead-lettered" },
+        counted(policy.max_deliveries?, "attempt"),
+        retry_window(policy)?,
+    ))
+}
+
+/// Names the command that gives a group the retention and the dead letters that it lacks, except those that `requested`
+/// disables.
+pub(super) fn missing_protection(
+    group: &QueueGroup,
+    settings: &QueueSettings,
+    requested: &[Setting],
+) -> Option<String> {
+    let (mut effects, mut options) = (Vec::new(), vec![("-g", Some(group.group_id.as_str()))]);
+    if is_disabled(settings, "hold_retention") && !requested.contains(&Setting::HoldRetention(Some(false))) {
+        effects.push("lets retention delete unprocessed jobs");
+        options.push(("--set", Some("hold_retention=true")));
+    }
+    if discards(&group.policy, settings) && !requested.contains(&Setting::DeadLetters(Some(false))) {
+        effects.push("stores no dead letters");
+        options.push(("--set", Some("dead_letters=true")));
+    }
+    (!effects.is_empty()).then(|| {
+        format!(
+            "group {} {}, as is the default for groups that Kafka clients create; to change that, run `{}`",
+            group.group_id,
+            effects.join(" and "),
+            shell::command("queue update", &[], &options)
+        )
+    })
+}
+
+fn discards(policy: &QueuePolicy, settings: &QueueSettings) -> bool {
+    is_disabled(settings, "dead_letters") && policy.dead_letter_topic.is_none()
+}
+
+fn is_disabled(settings: &QueueSettings, name: &str) -> bool {
+    settings.get(name).as_deref() == Some("false")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_retry_window_is_the_average_sum_of_the_backoffs() {
+        for (attempts, initial, multiplier, jitter, expected) in [
+            (5, 1, 2.0, 0.2, "14s"),
+            (5, 1, 2.0, 0.0, "15s"),
+            (1, 1, 2.0, 0.2, "0ms"),
+            (2, 1, 2.0, 1.0, "500ms"),
+            (20, 1, 2.0, 0.2, "53m"),
+            (1_000, 1, 100.0, 0.0, "3d"),
+            (1_000, 0, 100.0, 0.0, "0ms"),
+        ] {
+            let policy = QueuePolicy {
+                max_deliveries: Some(attempts),
+                backoff_initial: Some(Duration::from_secs(initial)),
+                backoff_max: Some(Duration::from_secs(300)),
+                backoff_multiplier: Some(multiplier),
+                backoff_jitter: Some(jitter),
+                ..QueuePolicy::default()
+            };
+            assert_eq!(retry_window(&policy).as_deref(), Some(expected), "{policy:?}");
+        }
+    }
+}

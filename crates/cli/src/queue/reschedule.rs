@@ -1,0 +1,77 @@
+//! `flotilla queue reschedule`: changes the due time of jobs.
+
+use super::selection::{QueueArgs, SelectorArgs};
+use crate::args::{OutputArgument, duration};
+use crate::exit::Failed;
+use crate::output::{Column, Shape};
+use crate::session::Session;
+use crate::warnings::warn;
+use clap::{ArgGroup, Args};
+use flotilla_client::queue::admin::{Due, Rescheduled};
+use flotilla_types::plural::counted_as;
+use flotilla_types::position;
+use serde_json::json;
+use std::time::Duration;
+
+/// `flotilla queue reschedule`.
+#[derive(Debug, Args)]
+#[command(group(SelectorArgs::required()))]
+#[command(group(ArgGroup::new("due").required(true).args(["delay", "at"])))]
+#[command(after_help = "Examples:
+  flotilla queue reschedule reminders -g mail --message-id reminder-7 --delay 2h
+  # Retry a job now, without waiting for its backoff
+  flotilla queue reschedule reminders -g mail --offset 3:1042 --delay 0")]
+pub struct Arguments {
+    #[command(flatten)]
+    queue: QueueArgs,
+    #[command(flatten)]
+    selector: SelectorArgs,
+    /// Make the jobs due this long from now, from 0 to 366d
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    delay: Option<Duration>,
+    /// Make the jobs due at this time, such as 2026-11-01T10:00Z. A time in the past makes them due now
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    at: Option<String>,
+    /// Count the matching jobs without changing them
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    output: OutputArgument,
+}
+
+pub(crate) const RESCHEDULED: Shape = Shape {
+    what: "the unsettled jobs that matched",
+    columns: &[
+        Column::new("rescheduled", "number of jobs rescheduled, or that a dry run would reschedule"),
+        Column::new("leased", "number of jobs not changed because a worker holds them"),
+    ],
+};
+
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
+    let Arguments { queue, dry_run, .. } = arguments;
+    let printer = arguments.output.printer(&RESCHEDULED)?;
+    let selector = arguments.selector.selector()?.expect("clap requires a selector");
+    let due = match &arguments.at {
+        Some(text) => Due::At(
+            position::time(text, session.clock.wall())
+                .map_err(|why| Failed::Usage(format!("--at: {why}")))?,
+        ),
+        None => Due::After(arguments.delay.expect("clap requires --at or --delay")),
+    };
+    let admin = session.client().await?.admin();
+    let mut progress = session.progress(if *dry_run { "matched" } else { "rescheduled" });
+    let on_progress = |total: Rescheduled| progress.tick_with(total.rescheduled);
+    let Rescheduled { rescheduled, leased, .. } =
+        admin.reschedule_jobs(&queue.group, &queue.topic, &selector, due, *dry_run, on_progress).await?;
+    printer.one(json!({ "rescheduled": rescheduled, "leased": leased }))?;
+    if rescheduled + leased == 0 {
+        return Err(queue.no_match("rescheduled"));
+    }
+    if leased > 0 {
+        warn(&format!(
+            "{} running and cannot be rescheduled",
+            counted_as(leased, "matching job is", "matching jobs are")
+        ));
+    }
+    Ok(())
+}
