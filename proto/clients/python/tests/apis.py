@@ -22,6 +22,10 @@ async def done(result: Any) -> Any:
     return await asyncio.create_task(result) if inspect.iscoroutine(result) else result
 
 
+async def collect(iterator: Any) -> list[Any]:
+    return [one async for one in iterator] if isinstance(iterator, AsyncIterator) else list(iterator)
+
+
 @asynccontextmanager
 async def entered(manager: Any) -> AsyncIterator[Any]:
     """A `with` block of either API."""

@@ -21,6 +21,7 @@ from flotilla_client._proto import (
     log_pb2,
     queue_pb2,
     records_pb2,
+    schedules_pb2,
     transactions_pb2,
 )
 
@@ -91,7 +92,9 @@ class FakeNode:
         self._add("Transactions", "AddToTransaction", transactions_pb2, self._add_to_transaction)
         self._add("Transactions", "EndTransaction", transactions_pb2, self._end_transaction)
         self._add("Groups", "FetchOffsets", groups_pb2, lambda _: {})
-        self._add("Queue", "Stats", queue_pb2, lambda _: {})
+        for method in ("Stats", "ListJobs", "Cancel", "Reschedule"):
+            self._add("Queue", method, queue_pb2, lambda _: {})
+        self._add("Queue", "CreateSchedule", schedules_pb2, lambda _: {}, "Schedule")
         self._add("Log", "Produce", log_pb2, self._produce)
         self._add("Log", "Fetch", log_pb2, self._fetch)
         self._add("Log", "ListOffsets", log_pb2, lambda r: {"results": [{"offset": self.end(0) if r.queries[0].latest else 0}]})

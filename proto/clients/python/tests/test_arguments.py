@@ -55,6 +55,15 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("work", {"lease": 0.5}, "1 to 43200"),
     ("work", {"handler": asyncio.sleep}, "flotilla_client.aio"),
     ("work", {"handler": lambda job: (yield)}, "does not yield"),
+    ("get_job", {"position": 5}, "position is 5.*a receipt"),
+    ("list_jobs", {"key": "k", "message_id": "m"}, "at most one of"),
+    ("list_jobs", {"states": "dead"}, "a list"),
+    ("list_jobs", {"states": ["done"]}, "'done'.*'finished'"),
+    ("list_jobs", {"positions": [(0, 0)] * 10_001}, "10001.*10000"),
+    ("reschedule_jobs", {"delay": 1}, "exactly one of key"),
+    ("reschedule_jobs", {"key": "k"}, "exactly one of due"),
+    ("reschedule_jobs", {"key": "k", "due": datetime(2020, 1, 1)}, "time zone"),
+    ("release", {"delay": -1}, "0 to 604800"),
     ("create_topic", {"partitions": 0}, "1 to 10000"),
 ]
 
@@ -68,6 +77,8 @@ def test_invalid_arguments_report_the_value_and_the_remedy(node: FakeNode, clien
         "reader": partial(client.reader, "t"),
         "consumer": partial(client.consumer, "t", group="g"),
         "work": partial(client.work, topics="t", group="g", handler=print),
+        **{name: partial(getattr(client, name), "t", group="g") for name in ("get_job", "list_jobs", "reschedule_jobs")},
+        "release": fc.Release,
         "create_topic": partial(client.create_topic, "t"),
     }
     for call, arguments, message in INVALID:

@@ -1,20 +1,23 @@
 """The package against three real nodes and the Rust client of the CLI."""
 
 import asyncio
+import json
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from http.client import HTTPConnection
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import pytest
-from apis import Api, done, each_api
+from apis import Api, collect, done, each_api
 from cluster import Cluster
 from fake import wait_for
 
@@ -273,6 +276,9 @@ def test_priorities_cancellation_and_schedules(client: fc.Client, api: Api) -> N
     async def body(other: Any) -> None:
         group = await done(other.configure_queue_group(topic, group=topic, priority_by="header:priority", fair_by="key"))
         assert (group.priority_by, group.fair_by, group.max_in_flight_per_tenant) == ("header:priority", "key", None)
+        settings = {"dead_letters": "false", "fair_by": None, "priority_by": "header:overridden"}
+        group = await done(other.configure_queue_group(topic, group=topic, settings=settings, priority_by="header:priority"))
+        assert group.settings == {"dead_letters": "false", "priority_by": "header:priority"}
         selections: list[dict[str, Any]] = [
             {"key": "a"},
             {"positions": receipts[:2]},
@@ -284,6 +290,8 @@ def test_priorities_cancellation_and_schedules(client: fc.Client, api: Api) -> N
             await done(other.create_schedule(topic, topic, cron="0 24 * * *"))
         schedule = await done(other.create_schedule(topic, topic, "urgent", every=86_400, headers={"priority": "9"}))
         assert (len(schedule.next_times), await done(other.list_schedules(topic))) == (3, [schedule])
+        options = {"every": 86_400, "headers": {"priority": "9"}, "expire_after": 3600, "replace": True}
+        assert await done(other.create_schedule(topic, topic, "urgent", **options)) == replace(schedule, expire_after=3600)
         assert (await done(other.pause_schedule(topic))).paused and not (await done(other.resume_schedule(topic))).paused
         assert await done(other.run_schedule(topic)) == (0, 3)
         await done(other.delete_schedule(topic))
@@ -294,6 +302,89 @@ def test_priorities_cancellation_and_schedules(client: fc.Client, api: Api) -> N
         assert [job.value for job in handled] == [b"urgent", b"c"]
 
     api.run(body)
+
+
+@each_api
+def test_jobs_are_snoozed_listed_rescheduled_and_cancelled(client: fc.Client, api: Api) -> None:
+    topic = f"addressed-{api.is_async}"
+    client.create_topic(topic, partitions=1, dedup_window=60)
+    with client.producer() as producer:
+        a, b = [producer.send(topic, "v", key=name, message_id=name).result() for name in "ab"]
+
+    async def body(other: Any) -> None:
+        receiver = other.receiver(topic, group=topic)
+        await done(receiver.release(await done(receiver.receive(max_jobs=1)), delay=3600))
+        await done(receiver.close())
+        selections: list[tuple[dict[str, Any], list[str]]] = [
+            ({"page_size": 1}, ["a", "b"]),
+            ({"states": ["delayed"]}, ["a"]),
+            ({"key": "b"}, ["b"]),
+            ({"message_id": "a"}, ["a"]),
+            ({"filter": 'key == "b"'}, ["b"]),
+            ({"positions": [b]}, ["b"]),
+        ]
+        for selection, expected in selections:
+            assert [job.message_id for job in await collect(other.list_jobs(topic, group=topic, **selection))] == expected
+        due = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
+        assert (await done(other.reschedule_jobs(topic, group=topic, positions=[a, b], due=due))).rescheduled == 2
+        assert (await done(other.get_job(topic, b, group=topic))).due == due
+        await done(other.reschedule_jobs(topic, group=topic, key="a", delay=0))
+        receiver = other.receiver(topic, group=topic)
+        [job] = await done(receiver.receive())
+        result = await done(other.cancel_jobs(topic, group=topic, message_id="a"))
+        assert (job.attempt, result.leased, result.covers_leased) == (1, 1, True)
+        assert (await done(other.get_job(topic, job, group=topic))).cancel_requested
+        await done(receiver.retry(job))
+        assert (await done(other.get_job(topic, a, group=topic))).state == "cancelled"
+
+    api.run(body)
+
+
+def test_the_status_example_serves_every_state(client: fc.Client) -> None:
+    example, topic = Path(__file__).parents[1] / "examples/job_status.py", "status"
+    assert len(example.read_text().splitlines()) <= 40
+    client.create_topic(topic, partitions=1)
+    client.configure_queue_group(topic, group=topic, order="key")
+    producer = client.producer()
+    producer.send(topic, "expired", ttl=0.001).result()
+    wait_for(lambda: client.get_job(topic, (0, 0), group=topic).state == "expired")
+    for state in ("running", "retrying", "dead", "finished"):
+        producer.send(topic, state, key=state)
+    producer.send(topic, "waiting", key="running")
+    producer.send(topic, "delayed", delay=3600)
+    client.cancel_jobs(topic, group=topic, positions=[producer.send(topic, "cancelled").result()])
+    receiver = client.receiver(topic, group=topic)
+    jobs: dict[bytes | None, fc.Job] = {}
+    while len(jobs) < 4:
+        jobs |= {job.value: job for job in receiver.receive()}
+    receiver.retry(jobs[b"retrying"], "timeout", delay=3600)
+    receiver.reject(jobs[b"dead"], "bad")
+    receiver.ack(jobs[b"finished"])
+    wait_for(lambda: len(client.list_dead_letters(topic, group=topic)) == 2)
+    cases: list[tuple[str, int, dict[str, object]]] = [
+        ("/0/0", 410, {"state": "expired"}),
+        ("/0/1", 200, {"state": "running", "attempts": 1}),
+        ("/0/2", 200, {"state": "retrying", "attempts": 1, "error": "timeout"}),
+        ("/0/3", 200, {"state": "dead", "error": "bad"}),
+        ("/0/4", 200, {"state": "finished"}),
+        ("/0/5", 200, {"state": "waiting", "attempts": 0}),
+        ("/0/6", 200, {"state": "delayed"}),
+        ("/0/7", 200, {"state": "cancelled"}),
+        ("/0/8", 404, {"state": "unknown"}),
+        ("/1/0", 404, {"state": "unknown"}),
+        ("/0/-1", 400, {}),
+    ]
+    with subprocess.Popen([sys.executable, example, topic, topic, "0"], stdout=subprocess.PIPE, text=True) as child:
+        try:
+            assert child.stdout
+            address = child.stdout.readline().split()[-1]
+            for path, code, fields in cases:
+                with closing(HTTPConnection(address)) as connection:
+                    connection.request("GET", path)
+                    body = json.load(response := connection.getresponse())
+                assert (response.status, body) == (code, body | fields), path
+        finally:
+            child.kill()
 
 
 def test_a_successor_fences_a_transaction(client: fc.Client) -> None:

@@ -194,3 +194,35 @@ def test_until_empty_waits_for_delayed_jobs_and_unavailable_partitions(node: Fak
     node.script["Stats"] += [{"partitions": [one]} for one in ({"delayed": 1}, {"error": error("NOT_LEADER", "RETRY")})]
     client.work("t", group="g", handler=print, until_empty=True)
     assert len(node.requests["Stats"]) == 3
+
+
+@pytest.mark.parametrize(
+    ("results", "state"),
+    [
+        ([0, 0, 0], "closed"),
+        ([0, 0, 1], "open"),
+        ([None, None], "open"),
+        ([0, "ok", 0, 1], "open"),
+        ([0, 1, "probe", 0], "open"),
+    ],
+)
+def test_the_breaker_counts_each_tenant_once(results: list[Any], state: str) -> None:
+    breaker = Breaker({"breaker_failures": 2})
+    for result in results:
+        match result:
+            case "ok":
+                breaker.record_success()
+            case "probe":
+                breaker.advance(breaker.until)
+            case tenant:
+                breaker.record_failure(0, True, tenant)
+    assert breaker.state == state
+
+
+@each_api
+def test_the_leader_pauses_a_failing_tenant_instead_of_the_worker(node: FakeNode, api: Api) -> None:
+    node.enqueue(b"a", b"b", b"c", tenant=0)
+    with working(api, lambda _: fc.Retry(), breaker_failures=2, breaker_pause=5):
+        wait_for(lambda: node.outcomes(b"c"))
+    sent = node.requests["Open"][0].tenant_breaker
+    assert (node.outcomes(b"c"), sent.failures, sent.pause.seconds, sent.pause_max.seconds) == (["RETRY"], 2, 5, 60)

@@ -86,3 +86,18 @@ def test_receive_can_be_cancelled_and_ends_on_close(node: FakeNode) -> None:
                 await waiting
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("share", "warnings"), [(None, 1), (0, 0), (5, 0)])
+def test_a_canary_without_a_share_warns_once(
+    node: FakeNode, client: fc.Client, clock: LeaseClock, caplog: pytest.LogCaptureFixture, share: int | None, warnings: int
+) -> None:
+    node.partitions, node.group = (
+        2,
+        {"canary": True, "canary_percent": share, "custom_policy": {"lease_duration": {"seconds": 600}}},
+    )
+    node.enqueue(b"a")
+    client.receiver("t", group="g", canary=True).receive()
+    clock.is_late = True
+    wait_for(lambda: len(node.outcomes(b"a")) >= 2)
+    assert caplog.text.count("no canary share") == warnings

@@ -32,6 +32,7 @@ def run_one(client: fc.Client, handler: Callable[[fc.Job], object]) -> fc.Flotil
         (fc.Retry("later", delay=7), ("RETRY", "later", 7)),
         (fc.Reject("€" * 1000), ("REJECT", "€" * 333, 0)),
         (fc.Release(), ("RELEASE", "", 0)),
+        (fc.Release("busy", delay=7), ("RELEASE", "", 7)),
     ],
 )
 def test_the_handler_selects_the_outcome(node: FakeNode, client: fc.Client, raised: Any, expected: Any) -> None:
@@ -101,8 +102,9 @@ def test_a_handler_sees_that_its_lease_is_lost(node: FakeNode, client: fc.Client
         wait_for(lambda: job.lease_lost)
 
     node.enqueue(b"a")
+    node.script["Settle"].append(LOST)
     run_one(client, handler)
-    assert node.outcomes(b"a") == ["ACK"]
+    assert (node.outcomes(b"a"), node.requests["Open"][1].held) == (["ACK", "ACK"], [b"a"])
 
 
 def test_the_shutdown_timeout_releases_running_jobs(node: FakeNode, client: fc.Client) -> None:
@@ -131,3 +133,34 @@ def test_a_returned_outcome_counts_as_raised(node: FakeNode, client: fc.Client, 
     node.enqueue(b"a")
     run_one(client, lambda _: returned)
     assert node.outcomes(b"a") == [expected]
+
+
+def test_prefetched_jobs_start_by_priority(node: FakeNode, client: fc.Client) -> None:
+    def handler(job: fc.Job) -> None:
+        started.append(job.offset)
+        if len(started) == len(jobs):
+            worker.stop()
+
+    started: list[int] = []
+    jobs = [{"delivery_id": bytes([at]), "offset": at, "priority": rank} for at, rank in enumerate([0, 4, 9, 4, 9])]
+    node.jobs.append({"deliveries": jobs})
+    worker = client.worker("t", group="g", handler=handler)
+    worker.run()
+    assert started == [2, 4, 1, 3, 0]
+
+
+@pytest.mark.parametrize("failure", [LOST, error("NOT_LEADER", "REFRESH_METADATA"), error("OVERLOADED", "RETRY")])
+def test_an_extension_is_retried(node: FakeNode, client: fc.Client, failure: Any) -> None:
+    node.enqueue(b"a", confirm_start=True)
+    node.script["Settle"].append(failure)
+    assert run_one(client, lambda _: None) is None
+    assert node.outcomes(b"a") == ["EXTEND", "EXTEND", "ACK"]
+
+
+@pytest.mark.parametrize("settings", [{}, {"hold_retention": "false"}])
+def test_a_group_with_settings_is_not_recreated_with_defaults(node: FakeNode, client: fc.Client, settings: Any) -> None:
+    node.group = {"queue_settings": settings}
+    node.enqueue(b"a")
+    node.script["Settle"].append(LOST)
+    run_one(client, lambda _: None)
+    assert node.requests["Open"][1].require_group == bool(settings)

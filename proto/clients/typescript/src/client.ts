@@ -1,8 +1,8 @@
 // The entry point: a connection to a cluster.
 
 import * as backlog from "./admin/backlog.js";
-import { cancel, type Cancellation } from "./admin/cancel.js";
 import * as deadLetters from "./admin/dead-letters.js";
+import * as jobs from "./admin/jobs.js";
 import * as queueGroups from "./admin/queue-groups.js";
 import * as schedules from "./admin/schedules.js";
 import * as check from "./check.js";
@@ -18,7 +18,10 @@ import type {
   ConsumerOptions,
   CreateTopicOptions,
   DeleteTopicOptions,
+  GetJobOptions,
+  JobPosition,
   ListDeadLettersOptions,
+  ListJobsOptions,
   ListSchedulesOptions,
   ProducerOptions,
   PurgeOptions,
@@ -27,6 +30,7 @@ import type {
   ReaderOptions,
   ReceiverOptions,
   ReplayOptions,
+  RescheduleOptions,
   ScheduleOptions,
   TopicOptions,
   TransactionalProducerOptions,
@@ -162,9 +166,24 @@ export class Client {
     return deadLetters.purge(this.#session.transport, topic, options);
   }
 
-  /** Settles jobs without a delivery and without a dead letter, unless a worker holds them. */
-  cancelJobs(topic: string, options: CancelOptions): Promise<Cancellation> {
-    return cancel(this.#session.transport, topic, options);
+  /** Returns the state of the job at a position, such as a receipt of `send`, without a scan. */
+  getJob(topic: string, position: JobPosition, options: GetJobOptions): Promise<jobs.JobStatus> {
+    return jobs.get(this.#session, topic, position, options);
+  }
+
+  /** Iterates over jobs with their states, and requests pages as needed. Without `positions`, the leaders scan the topic. */
+  listJobs(topic: string, options: ListJobsOptions): AsyncIterableIterator<jobs.JobStatus> {
+    return jobs.list(this.#session, topic, options);
+  }
+
+  /** Prevents all future deliveries of jobs, without a dead letter. A running job is not interrupted. */
+  cancelJobs(topic: string, options: CancelOptions): Promise<jobs.Cancellation> {
+    return jobs.cancel(this.#session, topic, options);
+  }
+
+  /** Replaces the delivery time and any backoff of jobs, but not their expiry time. Running jobs are unchanged. */
+  rescheduleJobs(topic: string, options: RescheduleOptions): Promise<jobs.Rescheduling> {
+    return jobs.reschedule(this.#session, topic, options);
   }
 
   /** Creates a schedule that produces a record to a topic whenever it is due. */

@@ -1,8 +1,8 @@
 // The public API. Only this module and testing.ts can be imported from outside the package.
 
 export type { GroupLag, JobCounts, PartitionLag, QueueDepth } from "./admin/backlog.js";
-export type { Cancellation } from "./admin/cancel.js";
 export type { DeadLetter, DeadLetterResult } from "./admin/dead-letters.js";
+export type { Cancellation, JobState, JobStatus, Rescheduling } from "./admin/jobs.js";
 export type { QueueGroup } from "./admin/queue-groups.js";
 export type { Schedule } from "./admin/schedules.js";
 export { type Client, connect } from "./client.js";

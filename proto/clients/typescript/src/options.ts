@@ -1,5 +1,6 @@
 // The options of the public API. An unknown option is an error, and `undefined` selects the default.
 
+import type { JobState } from "./admin/jobs.js";
 import type { Consumer } from "./consume/consumer.js";
 import type { FlotillaError } from "./errors.js";
 import type { Partitioner } from "./produce/partitioner.js";
@@ -198,7 +199,10 @@ export interface WorkerOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** After consecutive failed attempts, a worker pauses. It then runs one job as a probe, and resumes if that succeeds. */
+/**
+ * After consecutive failed attempts, a worker pauses. It then runs one job as a probe, and resumes if that succeeds.
+ * In a group with `fairBy`, one tenant's failures pause only that tenant, and count once for the worker.
+ */
 export interface BreakerOptions {
   /** The number of consecutive failures that starts a pause. Default 10. */
   failures?: number | undefined;
@@ -258,18 +262,52 @@ export interface QueueGroupOptions extends CallOptions {
   fairBy?: ("key" | `header:${string}` | null) | undefined;
   /** The limit of one tenant's leased jobs in each partition. Requires `fairBy`. `null` removes it. */
   maxInFlightPerTenant?: (number | null) | undefined;
+  /**
+   * Settings by name, as text, such as `{ hold_retention: "false" }`. `null` restores a default. A setting's own option
+   * takes precedence.
+   */
+  settings?: Readonly<Record<string, string | null>> | undefined;
 }
 
-/** Pass exactly one of `key`, `filter` and `positions`. */
-export interface CancelOptions extends CallOptions {
+/** Where a job is stored. Receipts, jobs and their statuses have these fields. */
+export interface JobPosition {
+  readonly partition: number;
+  readonly offset: bigint;
+}
+
+export interface GetJobOptions extends CallOptions {
+  group: string;
+}
+
+export interface JobSelection extends CallOptions {
   group: string;
   key?: Data | undefined;
+  messageId?: string | undefined;
   /** An expression such as `headers.tenant == "acme"`. */
   filter?: string | undefined;
-  /** At most 10,000, such as the receipts of `send`. */
-  positions?: readonly { readonly partition: number; readonly offset: bigint }[] | undefined;
+  /** At most 10,000, such as the receipts of `send`. An empty array selects none. */
+  positions?: readonly JobPosition[] | undefined;
+}
+
+/** Pass at most one of `key`, `messageId`, `filter` and `positions`. */
+export interface ListJobsOptions extends JobSelection {
+  /** Default: all states. */
+  states?: readonly JobState[] | undefined;
+  /** The limit of jobs per request, from 1 to 1,000. Default 100. */
+  pageSize?: number | undefined;
+}
+
+/** Pass exactly one of `key`, `messageId`, `filter` and `positions`. */
+export interface CancelOptions extends JobSelection {
   /** Only counts the jobs. */
   dryRun?: boolean | undefined;
+}
+
+/** Select the jobs as for a cancellation, and pass either `due` or `delayMs`, at most 366 days ahead. */
+export interface RescheduleOptions extends CancelOptions {
+  /** A time in the past makes the jobs due now. */
+  due?: Date | undefined;
+  delayMs?: number | undefined;
 }
 
 /** Pass either `cron` or `everyMs`. The key, the value and the headers have at most 16 KiB together. */
@@ -284,6 +322,13 @@ export interface ScheduleOptions extends CallOptions, Pick<RecordOptions, "key" 
   value?: (Data | null) | undefined;
   /** Default: the partition of the key, or else of the name. */
   partition?: number | undefined;
+  /** Each record expires this long after it was produced, from 1 s to 366 days. Requires feature level 16. */
+  expireAfterMs?: number | undefined;
+  /**
+   * Whether to update an existing schedule instead of rejecting with `AlreadyExistsError`. It keeps its pause, and its
+   * next time unless the rule changes. Requires feature level 16.
+   */
+  replace?: boolean | undefined;
   /** Only validates the schedule, and returns it with its next times. */
   dryRun?: boolean | undefined;
 }

@@ -16,7 +16,7 @@ import { failure, setUp } from "./fake.js";
 const GROUP = { customPolicy: { leaseDuration: { seconds: 3600n } } };
 
 /** A leader with an endless queue. The offset of each job is the probe of its stream. */
-async function endlessQueue(t: TestContext) {
+async function endlessQueue(t: TestContext, fields: (index: number) => object = () => ({})) {
   const context = await setUp(t);
   const reasons: string[] = [];
   let probe = Probe.UNSPECIFIED;
@@ -27,11 +27,12 @@ async function endlessQueue(t: TestContext) {
       probe = request.value.probe;
       call.reply({ response: { case: "group", value: GROUP } });
     } else if (request.case === "credit") {
-      const deliveries = Array.from({ length: Number(request.value.records) }, () => ({
+      const deliveries = Array.from({ length: Number(request.value.records) }, (_, index) => ({
         topic: "t",
         offset: BigInt(probe),
         deliveryId: Buffer.from(String(++count)),
         deliveryCount: 1,
+        ...fields(index),
       }));
       call.reply({ response: { case: "deliveries", value: { deliveries } } });
     } else if (request.case === "settle") {
@@ -90,6 +91,39 @@ test("an open breaker releases prefetched jobs, and probes until a job succeeds"
   const { UNSPECIFIED: NONE, FRESH_FIRST } = Probe;
   assert.deepEqual(probes.slice(0, 5), [NONE, NONE, NONE, FRESH_FIRST, FRESH_FIRST]);
   assert.match(warnings.join(), /for 20 ms after 3 consecutive failures \(last: Error: outage\).*for 40 ms.*resuming/s);
+});
+
+test("the breaker counts each tenant once in a series of failures", () => {
+  const cases = [
+    [[0n, 0n, 0n], "closed"],
+    [[0n, 0n, 1n], "open"],
+    [[0n, "ok", 0n, 1n], "open"],
+    [[0n, 1n, "probe", 0n], "open"],
+  ] as const;
+  for (const [results, state] of cases) {
+    const breaker = new Breaker({ failures: 2 });
+    for (const result of results) {
+      if (result === "ok") breaker.recordSuccess();
+      else if (result === "probe") breaker.endPause();
+      else breaker.recordFailure(0, true, result);
+    }
+    assert.equal(breaker.state, state, results.join());
+  }
+});
+
+test("jobs start by priority, and one failing tenant does not pause the worker", async (t) => {
+  const fields = (index: number) => ({ offset: BigInt(index), priority: [0, 4, 9, 4, 9][index], tenant: 0n });
+  const { client, warnings } = await endlessQueue(t, fields);
+  const stopping = new AbortController();
+  const started: bigint[] = [];
+  const handler = (job: Job) => {
+    if (started.push(job.offset) === 20) stopping.abort();
+    throw new Error("outage");
+  };
+  await client.work("t", { group: "g", handler, concurrency: 5, breaker: { failures: 2 }, signal: stopping.signal });
+  // On a busy machine, the later jobs can be released before they start.
+  assert.equal(started[0], 2n);
+  assert.doesNotMatch(warnings.join(), /pausing/);
 });
 
 test("a hung handler times out, and the next job starts", async (t) => {

@@ -266,6 +266,22 @@ describe("three nodes with TLS and tokens", { concurrency: 3, skip }, () => {
     await exited();
   });
 
+  test("a receiver keeps its jobs through a leader change", async () => {
+    const group = "transfer";
+    await client.createTopic(group, { partitions: 1 });
+    await client.producer().sendBatch(group, ["held", "next"], { partition: 0 });
+    await using receiver = client.receiver(group, { group, leaseMs: 3_600_000 });
+    const [held] = await receiver.receive({ maxJobs: 1 });
+    assert(held);
+    await cluster.cli(`cluster transfer-leader ${group} 0`);
+    assert.equal((await receiver.receive()).map(({ value }) => value).join(), "next");
+    const { state, leaseExpires } = await client.getJob(group, held, { group });
+    assert(Number(leaseExpires) > Date.now() + 1_800_000);
+    await held.extend();
+    await held.ack();
+    assert.deepEqual([state, held.signal.aborted], ["running", false]);
+  });
+
   test("SIGTERM completes the running job and releases the waiting ones", async (t) => {
     await client.createTopic("stop", { partitions: 1 });
     // A job that is not released stays leased for longer than the test may run.

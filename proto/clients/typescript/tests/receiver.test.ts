@@ -1,7 +1,10 @@
 // Receivers and dead letters against responses that real nodes rarely send.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { Groups, GroupType } from "../src/generated/flotilla/v1/groups_pb.js";
 import { Queue, SettleRequest_Outcome as Outcome } from "../src/generated/flotilla/v1/queue_pb.js";
 import { failure, setUp } from "./fake.js";
 
@@ -57,6 +60,39 @@ test("a receive ends after its timeout, and on close", async (t) => {
   assert.deepEqual(await Promise.all([receiver.receive(), receiver.close()]), [[], undefined]);
   await assert.rejects(receiver.receive(), { name: "ClosedError" });
   await assert.rejects(client.receiver("t", { ...OPTIONS, canary: true }).receive(), { name: "UnsupportedError" });
+});
+
+test("an extension is retried, and only a lost lease aborts the signal", async (t) => {
+  const { node, client } = await setUp(t);
+  node.on(pull, (call) => call.reply({ deliveries }));
+  const [job] = await client.receiver("t", OPTIONS).receive();
+  assert(job);
+  const errors = [failure("NOT_LEADER", "REFRESH_METADATA"), undefined, failure("LEASE_EXPIRED")];
+  node.on(settle, (call) => call.reply({ results: [{ error: errors.shift() }] }));
+  await job.extend();
+  assert(!job.leaseLost);
+  await assert.rejects(job.extend(), { name: "FencedError" });
+  assert(job.signal.aborted);
+});
+
+test("a lease still expires after a failed settlement or extension", async (t) => {
+  const { node, client } = await setUp(t);
+  node.on(pull, (call) => call.reply({ deliveries }));
+  node.on(settle, (call) => call.refuse("PERMISSION_DENIED"));
+  const [shortened] = await client.receiver("t", OPTIONS).receive();
+  const [unsettled] = await client.receiver("t", { ...OPTIONS, leaseMs: 1000 }).receive();
+  assert(shortened && unsettled);
+  const aborts = [shortened, unsettled].map(({ signal }) => once(signal, "abort"));
+  await Promise.all([assert.rejects(unsettled.ack()), assert.rejects(shortened.extend({ leaseMs: 1000 })), ...aborts]);
+  assert(shortened.leaseLost && unsettled.leaseLost);
+});
+
+test("a canary without a share warns", async (t) => {
+  const { node, client, warnings } = await setUp(t);
+  node.on(pull, (call) => call.reply({ canary: true }));
+  await client.receiver("t", { ...OPTIONS, canary: true }).receive({ timeoutMs: 0 });
+  (await node.next(Groups.method.getGroup)).reply({ groupType: GroupType.QUEUE });
+  while (!warnings.join().includes("group g has no canary share")) await setTimeout(5);
 });
 
 test("an unfinished replay is neither repeated nor reported as complete", async (t) => {

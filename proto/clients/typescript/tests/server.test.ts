@@ -82,7 +82,15 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     assert.deepEqual(created, { ...created, ...settings, leaseMs: 30_000, backoffMs: 1000, order: "none" });
     const changes = { order: "key", filter: null, deadLetterTopic: null } as const;
     await client.configureQueueGroup("policy-out", { group, ...changes });
-    assert.deepEqual(await client.describeQueueGroup(group), { ...created, ...changes, topics: [group, "policy-out"] });
+    assert.deepEqual(await client.describeQueueGroup(group), {
+      ...created,
+      ...changes,
+      topics: [group, "policy-out"],
+      settings: { max_rate: created.settings.max_rate },
+    });
+    const named = { dead_letters: "false", max_rate: null, fair_by: "header:overridden" };
+    const updated = await client.configureQueueGroup(group, { group, settings: named, fairBy: "key" });
+    assert.deepEqual(updated.settings, { dead_letters: "false", fair_by: "key" });
   });
 
   test("jobs are ranked, cancelled and scheduled", async () => {
@@ -102,6 +110,8 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     const options = { topic: group, everyMs: 86_400_000, value: "urgent", headers: { priority: "9" } };
     const schedule = await client.createSchedule(group, options);
     assert.deepEqual([schedule.nextTimes.length, await client.listSchedules({ topic: group })], [3, [schedule]]);
+    const replaced = await client.createSchedule(group, { ...options, expireAfterMs: 3_600_000, replace: true });
+    assert.deepEqual(replaced, { ...schedule, expireAfterMs: 3_600_000 });
     assert.deepEqual(
       [(await client.pauseSchedule(group)).paused, (await client.resumeSchedule(group)).paused],
       [true, false],
@@ -112,6 +122,40 @@ describe("a node from the fixture", { concurrency: 3, skip }, () => {
     const values: string[] = [];
     await client.work(group, { group, handler: (job) => values.push(String(job.value)), untilEmpty: true });
     assert.deepEqual(values, ["urgent", "plain"]);
+  });
+
+  test("jobs are snoozed, listed, rescheduled and cancelled", async () => {
+    const group = "addressed";
+    await fill(group, []);
+    const producer = client.producer();
+    const a = await producer.send(group, "v", { key: "a", messageId: "a" });
+    const b = await producer.send(group, "v", { key: "b", messageId: "b" });
+    await using receiver = client.receiver(group, { group });
+    await (await receive(receiver, 1))[0]?.release({ delayMs: 3_600_000 });
+    const selections = [
+      [{ pageSize: 1 }, "a,b"],
+      [{ states: ["delayed"] }, "a"],
+      [{ key: "b" }, "b"],
+      [{ messageId: "a" }, "a"],
+      [{ filter: 'key == "b"' }, "b"],
+      [{ positions: [b] }, "b"],
+    ] as const;
+    for (const [selection, expected] of selections) {
+      const found = [];
+      for await (const job of client.listJobs(group, { group, ...selection })) found.push(job.messageId);
+      assert.equal(found.join(), expected);
+    }
+    const due = new Date(Date.now() + 86_400_000);
+    assert.equal((await client.rescheduleJobs(group, { group, positions: [a, b], due })).rescheduled, 2);
+    assert.deepEqual((await client.getJob(group, b, { group })).due, due);
+    await client.rescheduleJobs(group, { group, key: "a", delayMs: 0 });
+    const [job] = await receive(receiver, 1);
+    assert(job);
+    const { leased, coversLeased } = await client.cancelJobs(group, { group, messageId: "a" });
+    const { state, cancelRequested } = await client.getJob(group, job, { group });
+    assert.deepEqual([job.attempt, leased, coversLeased, state, cancelRequested], [1, 1, true, "running", true]);
+    await job.retry();
+    assert.match(JSON.stringify(await client.getJob(group, a, { group })), /"offset":"0","state":"cancelled"/);
   });
 
   test("a receiver settles each job once, and releases the rest on close", async () => {

@@ -33,6 +33,7 @@ async function runOnce(
   options: Omit<WorkerOptions, "group">,
   respond: (outcome: Outcome) => ReturnType<typeof failure> | "break" | undefined = () => undefined,
   confirmStart = false,
+  groupState: object = GROUP,
 ) {
   const requests: ReceiveRequest["request"][] = [];
   const delivery = { topic: "t", deliveryId: Buffer.from("id"), deliveryCount: 1, confirmStart };
@@ -50,7 +51,7 @@ async function runOnce(
     requests.push(request);
     if (request.case === "open") {
       isOpen = true;
-      call.reply({ response: { case: "group", value: GROUP } });
+      call.reply({ response: { case: "group", value: groupState } });
     } else if (request.case === "credit" && isOpen && deliveries.length > 0) {
       call.reply({ response: { case: "deliveries", value: { deliveries: deliveries.splice(0) } } });
     } else if (request.case === "settle") {
@@ -91,6 +92,8 @@ test("worker", async (t) => {
       [throwing(new Reject("\ud83d")), Outcome.REJECT, "\ufffd"],
       [() => new Reject("returned"), Outcome.REJECT, "returned"],
       [throwing(new Release()), Outcome.RELEASE, ""],
+      [throwing(new Release({ delayMs: 2000 })), Outcome.RELEASE, "", 2n],
+      [throwing(new Release("busy", { cause: 1, delayMs: 3000 })), Outcome.RELEASE, "", 3n],
     ] as const;
     for (const [handler, outcome, reason, delay] of endings) {
       const [sent] = (await run({ handler })).settlements;
@@ -141,6 +144,46 @@ test("worker", async (t) => {
     const events: string[] = [];
     await run({ handler: () => events.push("handler") }, (outcome) => void events.push(Outcome[outcome]), true);
     assert.deepEqual(events, ["EXTEND", "handler", "ACK"]);
+  });
+
+  await t.test("an extension is retried after a transient error", async () => {
+    for (const first of ["break" as const, failure("NOT_LEADER", "REFRESH_METADATA")]) {
+      const results = [first];
+      const { settlements } = await run({ handler: succeed }, () => results.shift(), true);
+      assert.equal(settlements.map(({ outcome }) => Outcome[outcome]).join(), "EXTEND,EXTEND,ACK");
+    }
+  });
+
+  await t.test("a group with settings is not recreated with defaults", async () => {
+    for (const [queueSettings, isRequired] of [
+      [{}, false],
+      [{ hold_retention: "false" }, true],
+    ] as const) {
+      const results = ["break" as const];
+      const { opens } = await run({ handler: succeed }, () => results.shift(), false, { queueSettings });
+      assert.equal(opens[1]?.requireGroup, isRequired);
+    }
+  });
+
+  await t.test("a canary without a share warns once", async () => {
+    for (const [canaryPercent, count] of [
+      [0, 0],
+      [undefined, 1],
+    ]) {
+      const results = ["break" as const];
+      await run({ handler: succeed, canary: true }, () => results.shift(), false, { canary: true, canaryPercent });
+      assert.equal(warnings.filter((warning) => warning.includes("no canary share")).length, count);
+    }
+  });
+
+  await t.test("the leader receives the options of the breaker", async () => {
+    for (const [breaker, expected] of [
+      [{ failures: 3, pauseMs: 2000 }, [3, 2n, 60n]],
+      [false, undefined],
+    ] as const) {
+      const sent = (await run({ handler: succeed, breaker })).opens[0]?.tenantBreaker;
+      assert.deepEqual(sent && [sent.failures, sent.pause?.seconds, sent.pauseMax?.seconds], expected);
+    }
   });
 
   await t.test("a rejected extension aborts the job's signal", async () => {

@@ -115,10 +115,17 @@ def topics(value: str | Iterable[str]) -> list[str]:
     return sorted(names)
 
 
+def aware_datetime(what: str, value: object) -> datetime:
+    if not isinstance(value, datetime):
+        raise wrong_type(what, value, "a datetime")
+    if value.utcoffset() is None:
+        raise invalid(what, str(value), "a datetime with a time zone; call astimezone() for local time")
+    return value
+
+
 def position(what: str, value: Position) -> Position:
     if isinstance(value, datetime):
-        if value.utcoffset() is None:
-            raise invalid(what, str(value), "a datetime with a time zone; call astimezone() for local time")
+        aware_datetime(what, value)
     elif isinstance(value, int):
         integer(what, value, 0)
     elif value not in ("earliest", "latest"):

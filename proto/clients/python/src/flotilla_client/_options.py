@@ -145,6 +145,7 @@ class WorkerOptions(LeaseOptions, total=False):
         handler_timeout: The time after which a job fails its attempt. A process is then killed, and a task is cancelled.
             A thread cannot be ended: it is replaced, and sees `Job.lease_lost`. Default: none.
         breaker_failures: The number of consecutive failed attempts that pause the worker, or 0 to never pause. Default 10.
+            In a group with `fair_by`, one tenant's failures pause only that tenant, and count once for the worker.
         breaker_pause: The time until one job is tried as a probe. It doubles after each failed probe. Default 1 s.
         breaker_pause_max: The limit of that time, at most 1 h. Default 60 s.
         until_empty: Whether to stop once the group has no unsettled jobs, including delayed ones and those of other
@@ -200,6 +201,8 @@ class QueueGroupOptions(TypedDict, total=False):
         priority_by: The header with a job's priority, such as "header:priority". 9 is first, 0 is last, and the default is 4.
         fair_by: "key" or "header:NAME", which identifies a job's tenant. The tenant with the fewest leases is served first.
         max_in_flight_per_tenant: The limit of one tenant's leased jobs in each partition. Requires `fair_by`.
+        settings: Settings by name, as text, such as {"hold_retention": "false"}. None restores a default. A setting's own
+            argument takes precedence.
     """
 
     lease: Duration
@@ -216,6 +219,7 @@ class QueueGroupOptions(TypedDict, total=False):
     priority_by: str | None
     fair_by: str | None
     max_in_flight_per_tenant: int | None
+    settings: Mapping[str, str | None]
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -228,6 +232,9 @@ class ScheduleOptions(TypedDict, total=False):
         key: The key of the records. The key, the value and the headers have at most 16 KiB together.
         headers: Their headers, to which `schedule.name` and `schedule.time` are added.
         partition: Default: the partition of the key, or else of the name.
+        expire_after: Each record expires this long after it was produced, from 1 s to 366 days. Default: never.
+        replace: Whether to update an existing schedule instead of raising `AlreadyExistsError`. It keeps its pause, and its
+            next time unless the rule changes. This option and `expire_after` require feature level 16.
         dry_run: Only validates the schedule, and returns it with its next times.
     """
 
@@ -237,6 +244,8 @@ class ScheduleOptions(TypedDict, total=False):
     key: Data | None
     headers: Headers
     partition: int
+    expire_after: Duration | None
+    replace: bool
     dry_run: bool
 
 

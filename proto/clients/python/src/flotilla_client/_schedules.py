@@ -3,6 +3,7 @@
 from datetime import UTC
 
 from . import _check
+from ._errors import UnsupportedError
 from ._options import ScheduleOptions
 from ._produce.record import header_pairs
 from ._proto import schedules_pb2 as pb
@@ -26,8 +27,19 @@ async def create(session: Session, name: str, topic: str, value: Data | None, op
         schedule.every.FromMilliseconds(round(1000 * _check.seconds("every", options["every"], 1, 366 * _check.DAY)))
     for header, content in header_pairs(options.get("headers", ())):
         schedule.headers.add(key=header, value=content)
-    request = pb.CreateScheduleRequest(schedule=schedule, validate_only=_check.flag("dry_run", options.get("dry_run", False)))
-    return _from_wire(await session.transport.call_any("Queue/CreateSchedule", request, pb.Schedule, idempotent=False))
+    dry_run, replace = (_check.flag(option, options.get(option, False)) for option in ("dry_run", "replace"))
+
+    async def call(validate_only: bool) -> Schedule:
+        request = pb.CreateScheduleRequest(schedule=schedule, validate_only=validate_only, replace=replace)
+        idempotent = validate_only or replace
+        return _from_wire(await session.transport.call_any("Queue/CreateSchedule", request, pb.Schedule, idempotent=idempotent))
+
+    if (expire_after := options.get("expire_after")) is not None:
+        schedule.expire_after.FromMilliseconds(round(1000 * _check.seconds("expire_after", expire_after, 1, 366 * _check.DAY)))
+        # An older node would create the schedule without the expiry.
+        if not (await call(validate_only=True)).expire_after:
+            raise UnsupportedError("the node does not support expire_after; upgrade the cluster to feature level 16")
+    return await call(validate_only=dry_run)
 
 
 async def list_all(session: Session, topic: str | None) -> list[Schedule]:
@@ -73,4 +85,5 @@ def _from_wire(wire: pb.Schedule) -> Schedule:
         next_times=[time.ToDatetime(UTC) for time in wire.next_times],
         last_run=wire.last_run.ToDatetime(UTC) if wire.HasField("last_run") else None,
         last_error=wire.last_error or None,
+        expire_after=wire.expire_after.ToMilliseconds() / 1000 or None,
     )

@@ -14,6 +14,22 @@ Duration = float | timedelta
 Headers = Mapping[str, Data] | Sequence[tuple[str, Data]]
 Cleanup = Literal["delete", "compact", "compact+delete"]
 Position = Literal["earliest", "latest"] | int | datetime
+JobState = Literal[
+    "waiting",
+    "delayed",
+    "running",
+    "retrying",
+    "dead",
+    "cancelled",
+    "finished",
+    "expired",
+    "skipped",
+    "settled",
+    "uncommitted",
+    "deleted",
+    "unknown",
+    "unspecified",
+]
 
 ROUTING_KEY = "routing-key"
 
@@ -147,6 +163,52 @@ class QueueGroup:
     priority_by: str | None = None
     fair_by: str | None = None
     max_in_flight_per_tenant: int | None = None
+    settings: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, kw_only=True)
+class JobStatus:
+    """The state of a job in one queue group. Finished, cancelled and skipped jobs have no attempts, error or worker.
+
+    Attributes:
+        state: "unknown" if there is no record at the position, and "deleted" if retention has removed it. "settled" if the
+            node no longer knows how the job ended. "unspecified" for a state that is newer than this package.
+        attempts: The failed attempts, plus the running one.
+        last_error: The first 256 bytes of the reason of the last failed attempt.
+        worker: The member ID or the address of the worker that holds it, or else of the last one that failed.
+        due: When a waiting, delayed or retrying job became or becomes due.
+        lease_expires: Set while it is running.
+        cancel_requested: Whether it was cancelled while running, so that this attempt is its last.
+        key: The first 1,024 bytes of its key.
+        trace_id: The trace in which it was produced.
+        enqueued: When it was stored.
+    """
+
+    topic: str
+    partition: int
+    offset: int
+    state: JobState
+    attempts: int
+    last_error: str | None
+    worker: str | None
+    due: datetime | None
+    lease_expires: datetime | None
+    cancel_requested: bool
+    key: bytes | None
+    message_id: str | None
+    trace_id: str | None
+    enqueued: datetime | None
+
+
+JobPosition = Receipt | Record | JobStatus | tuple[int, int]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Rescheduling:
+    """The unsettled jobs that `Client.reschedule_jobs` has matched. Those in `leased` are running, and are unchanged."""
+
+    rescheduled: int
+    leased: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -155,10 +217,11 @@ class Cancellation:
 
     Attributes:
         cancelled: These jobs are not delivered afterwards, unless a seek reopens them.
-        leased: Not cancelled, because a worker holds them.
-        pending_commit: Not cancelled, because an open transaction settles them.
-        replayed: Not cancelled, because they are replayed dead letters.
+        leased: A worker holds them, and may still acknowledge them.
+        pending_commit: Like `leased`, but an open transaction settles them.
+        replayed: Replayed dead letters, which cannot be cancelled below feature level 16.
         archiving: Not cancelled, because they are becoming dead letters.
+        covers_leased: Whether the jobs in `leased` and `pending_commit` are not delivered again, as from feature level 16.
     """
 
     cancelled: int
@@ -166,6 +229,7 @@ class Cancellation:
     pending_commit: int
     replayed: int
     archiving: int
+    covers_leased: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -193,6 +257,7 @@ class Schedule:
     next_times: Sequence[datetime]
     last_run: datetime | None
     last_error: str | None
+    expire_after: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -206,7 +271,7 @@ class QueueDepth:
         blocked: Waiting for an earlier job with the same key.
         archiving: Not yet stored as dead letters.
         in_transaction: Part of an open transaction, or behind one.
-        oldest_age: The age in seconds of the oldest unsettled job, or None.
+        oldest_age: The longest time in seconds for which an unsettled job has been due, or None.
     """
 
     available: int

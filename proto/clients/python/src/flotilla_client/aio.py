@@ -8,7 +8,7 @@ Open an object with `async with` or `await`. Otherwise it opens on first use. A 
 and a cancelled `poll` or `receive` has consumed none.
 """
 
-from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable, Mapping
 from datetime import datetime
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack
 
@@ -34,8 +34,8 @@ from ._produce.batch import Batch
 from ._produce.producer import ProducerCore
 from ._produce.record import Prepared
 from ._queue import admin as _groups
-from ._queue import cancel as _cancel
 from ._queue import dead_letters as _dead_letters
+from ._queue import jobs as _jobs
 from ._queue import leases as _leases
 from ._queue.receiver import ReceiverCore
 from ._queue.worker import WorkerCore
@@ -49,13 +49,17 @@ from ._types import (
     Duration,
     Headers,
     Job,
+    JobPosition,
     Jobs,
+    JobState,
+    JobStatus,
     NewRecord,
     Position,
     QueueDepth,
     QueueGroup,
     Receipt,
     Record,
+    Rescheduling,
     Schedule,
     Topic,
     TopicPartition,
@@ -235,24 +239,79 @@ class Client(_Closeable[Session]):
         letters = _dead_letters.snapshot(letters)
         return await self._core.call(_dead_letters.purge, self._core, topic, group, letters, filter)
 
+    async def get_job(self, topic: str, position: JobPosition, *, group: str) -> JobStatus:
+        """Returns the state of the job at a receipt's position or at (partition, offset), without a scan."""
+        return await self._core.call(_jobs.get, self._core, topic, group, position)
+
+    def list_jobs(
+        self,
+        topic: str,
+        *,
+        group: str,
+        key: Data | None = None,
+        message_id: str | None = None,
+        filter: str | None = None,
+        positions: Iterable[JobPosition] | None = None,
+        states: Iterable[JobState] | None = None,
+        page_size: int = 100,
+    ) -> AsyncIterator[JobStatus]:
+        """Iterates over all jobs, or over those of one selector as in `cancel_jobs`, optionally only in some states.
+
+        Pages are requested during the iteration. Without `positions`, the leaders scan the topic.
+        """
+        pages = _jobs.Pages(
+            topic, group, _jobs.select(key, message_id, filter, positions, is_required=False), states, page_size
+        )
+
+        async def iterate() -> AsyncIterator[JobStatus]:
+            while pages.has_more:
+                for job in await self._core.call(pages.next, self._core):
+                    yield job
+
+        return iterate()
+
     async def cancel_jobs(
         self,
         topic: str,
         *,
         group: str,
         key: Data | None = None,
+        message_id: str | None = None,
         filter: str | None = None,
-        positions: Iterable[Receipt | tuple[int, int]] | None = None,
+        positions: Iterable[JobPosition] | None = None,
         dry_run: bool = False,
     ) -> Cancellation:
-        """Cancels the jobs with a key, those that match a filter, or those at (partition, offset), unless they are leased."""
-        request = _cancel.selection(key, filter, positions)
-        return await self._core.call(_cancel.cancel, self._core, topic, group, request, dry_run)
+        """Cancels the jobs with a key or a message ID, those that match a filter, or those at (partition, offset).
+
+        A running job is not interrupted. Any outcome other than an acknowledgement then cancels it.
+        """
+        selector = _jobs.select(key, message_id, filter, positions)
+        return await self._core.call(_jobs.cancel, self._core, topic, group, selector, dry_run)
+
+    async def reschedule_jobs(
+        self,
+        topic: str,
+        *,
+        group: str,
+        key: Data | None = None,
+        message_id: str | None = None,
+        filter: str | None = None,
+        positions: Iterable[JobPosition] | None = None,
+        due: datetime | None = None,
+        delay: Duration | None = None,
+        dry_run: bool = False,
+    ) -> Rescheduling:
+        """Makes jobs due at a time or after a delay, at most 366 days ahead. Select them as in `cancel_jobs`.
+
+        This replaces their delivery time and any backoff, but not their expiry time. Running jobs are unchanged.
+        """
+        selector = _jobs.select(key, message_id, filter, positions)
+        return await self._core.call(_jobs.reschedule, self._core, topic, group, selector, due, delay, dry_run)
 
     async def create_schedule(
         self, name: str, topic: str, value: Data | None = None, **options: Unpack[ScheduleOptions]
     ) -> Schedule:
-        """Creates a schedule that produces a record to the topic whenever it is due."""
+        """Creates a schedule that produces a record to the topic whenever it is due. See `ScheduleOptions`."""
         return await self._core.call(_schedules.create, self._core, name, topic, value, options)
 
     async def list_schedules(self, topic: str | None = None) -> list[Schedule]:
@@ -449,9 +508,9 @@ class _Settler(Generic[_S]):
         """Dead-letters the jobs."""
         await self._core.settle(jobs, _leases.reject(reason))
 
-    async def release(self, jobs: Jobs) -> None:
-        """Returns the jobs to the queue without counting an attempt."""
-        await self._core.settle(jobs, _leases.RELEASE)
+    async def release(self, jobs: Jobs, *, delay: Duration | None = None) -> None:
+        """Returns the jobs to the queue without counting an attempt. A `delay` snoozes them, for at most 7 days."""
+        await self._core.settle(jobs, _leases.release(delay))
 
 
 class Receiver(_Closeable[ReceiverCore], _Settler[ReceiverCore]):

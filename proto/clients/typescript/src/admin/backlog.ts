@@ -26,7 +26,7 @@ export interface JobCounts {
   readonly archiving: number;
   /** The sum of all states. */
   readonly unsettled: number;
-  /** The time since the oldest unsettled job was stored, or `null` if there is none. */
+  /** The longest time for which an unsettled job has been due, or `null` if there is none. */
   readonly oldestAgeMs: number | null;
 }
 

@@ -19,6 +19,8 @@ type QueueSettings = {
 export interface QueueGroup extends QueueSettings {
   readonly name: string;
   readonly topics: readonly string[];
+  /** Every setting that is set, by name. The policy is not included. */
+  readonly settings: Readonly<Record<string, string>>;
 }
 
 /** In the other fields of a policy, 0 selects the default. */
@@ -47,6 +49,10 @@ const RULES: check.Rules<QueueGroupOptions> = {
   priorityBy: check.nullable(check.text),
   fairBy: check.nullable(check.text),
   maxInFlightPerTenant: check.nullable(check.integer(1, 10_000)),
+  settings: (name, settings) => {
+    check.rule('an object such as { hold_retention: "false" }', check.isPlainObject)(name, settings);
+    for (const [key, value] of Object.entries(settings as object)) check.nullable(check.text)(`${name}.${key}`, value);
+  },
   signal: check.signal,
 };
 
@@ -78,6 +84,9 @@ export async function configure(
   const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
     options[key as keyof QueueGroupOptions] === undefined ? [] : [path],
   );
+  const settings = Object.entries(options.settings ?? {}).filter(
+    ([name]) => !paths.includes(name === "canary" ? UPDATE_PATHS.canaryPercent : name),
+  );
   const request = {
     group: {
       groupId: group,
@@ -90,8 +99,9 @@ export async function configure(
       priorityBy: options.priorityBy ?? "",
       fairBy: options.fairBy ?? "",
       maxInFlightPerTenant: options.maxInFlightPerTenant ?? 0,
+      queueSettings: Object.fromEntries(settings.filter((entry): entry is [string, string] => entry[1] !== null)),
     },
-    updateMask: { paths: ["queue_policy", ...paths] },
+    updateMask: { paths: ["queue_policy", ...paths, ...settings.map(([name]) => `queue_settings.${name}`)] },
   };
   const updated = await transport.callAny(`configure group ${group}`, Groups.method.updateGroup, request, {
     signal,
@@ -160,5 +170,6 @@ function fromWire(group: Group): QueueGroup {
     priorityBy: (group.priorityBy || null) as QueueGroup["priorityBy"],
     fairBy: (group.fairBy || null) as QueueGroup["fairBy"],
     maxInFlightPerTenant: group.maxInFlightPerTenant || null,
+    settings: { ...group.queueSettings },
   };
 }

@@ -2,6 +2,7 @@
 
 import { durationFromMs, durationMs, timestampDate } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
+import { createError } from "../errors.js";
 import { Queue } from "../generated/flotilla/v1/queue_pb.js";
 import type { Schedule as WireSchedule } from "../generated/flotilla/v1/schedules_pb.js";
 import type { Transport } from "../net/transport.js";
@@ -17,6 +18,7 @@ export interface Schedule {
   readonly cron: string | null;
   readonly zone: string | null;
   readonly everyMs: number | null;
+  readonly expireAfterMs: number | null;
   readonly key: Buffer | null;
   readonly value: Buffer | null;
   readonly headers: readonly (readonly [string, Buffer])[];
@@ -40,6 +42,8 @@ const RULES: check.Rules<ScheduleOptions> = {
   value: checkValue,
   headers: RECORD_RULES.headers,
   partition: check.partition,
+  expireAfterMs: check.milliseconds(1000, 366 * check.DAY_MS),
+  replace: check.boolean,
   dryRun: check.boolean,
   signal: check.signal,
 };
@@ -49,6 +53,7 @@ export async function create(transport: Transport, name: string, options: Schedu
   check.name("name", name);
   check.options(options, RULES, ["topic"]);
   const { topic, partition, cron = "", zone = "", everyMs, key = null, value = null, dryRun = false, signal } = options;
+  const { expireAfterMs, replace = false } = options;
   const schedule = {
     name,
     topic,
@@ -59,14 +64,19 @@ export async function create(transport: Transport, name: string, options: Schedu
     key: key === null ? undefined : Buffer.from(key),
     value: value === null ? undefined : Buffer.from(value),
     headers: headersOf(options).map(([key, value]) => ({ key, value })),
+    expireAfter: expireAfterMs === undefined ? undefined : durationFromMs(Math.ceil(expireAfterMs)),
   };
-  const request = { schedule, validateOnly: dryRun };
-  return fromWire(
-    await transport.callAny(`create schedule ${name}`, Queue.method.createSchedule, request, {
-      signal,
-      shouldRetry: hadNoEffect,
-    }),
-  );
+  const call = (validateOnly: boolean) => {
+    const request = { schedule, validateOnly, replace };
+    const retry = { signal, shouldRetry: validateOnly || replace ? isTransient : hadNoEffect };
+    return transport.callAny(`create schedule ${name}`, Queue.method.createSchedule, request, retry);
+  };
+  // An older node would create the schedule without the expiry.
+  if (schedule.expireAfter && !(await call(true)).expireAfter) {
+    const message = "the node does not support expireAfterMs: upgrade the cluster to feature level 16";
+    throw createError("UNSUPPORTED_VERSION", message);
+  }
+  return fromWire(await call(dryRun));
 }
 
 /** @internal */
@@ -132,6 +142,7 @@ function fromWire(wire: WireSchedule): Schedule {
     cron: wire.cron || null,
     zone: wire.zone || null,
     everyMs: wire.every ? durationMs(wire.every) : null,
+    expireAfterMs: wire.expireAfter ? durationMs(wire.expireAfter) : null,
     key: wire.key ? Buffer.from(wire.key) : null,
     value: wire.value ? Buffer.from(wire.value) : null,
     headers: wire.headers.map(({ key, value }) => [key, Buffer.from(value)]),

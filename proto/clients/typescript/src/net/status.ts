@@ -43,7 +43,8 @@ export function fromStatus(
   const cause = status.details.replace(/^.*Last error: (Error: )?|\.?\s*Resolution note:\s*$/g, "").trim();
   const message = `${endpoint}: ${cause.includes("wrong version number") ? "the server does not use TLS" : cause}`;
   const reason = REASONS_BY_CODE[status.code];
-  if (reason) return createError(reason, message);
+  const remedy = status.code === Code.UNIMPLEMENTED && !cause ? "the node lacks this call: upgrade the cluster" : "";
+  if (reason) return createError(reason, message + remedy);
   const isTimeout = status.code === Code.DEADLINE_EXCEEDED;
   // grpc-js has no other way to report that the request never left this process.
   const isUnsent = /^(round_robin: )?(No connection established|Name resolution failed)/.test(status.details);

@@ -2,7 +2,10 @@
 //
 // The probe is a fresh job, one without a failed attempt, if there is one: the failure of a job that has failed before
 // does not distinguish an outage from a bad job. Such a failure therefore only delays the next probe of that kind.
+//
+// The leaders apply the same options to each tenant, so a tenant counts only once towards pausing the whole worker.
 
+import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import * as check from "../check.js";
 import { ReceiveRequest_Probe as Probe } from "../generated/flotilla/v1/queue_pb.js";
 import type { BreakerOptions } from "../options.js";
@@ -25,6 +28,7 @@ export class Breaker {
   probe = Probe.UNSPECIFIED;
   /** Since the last success. */
   failures = 0;
+  readonly #failedTenants = new Set<bigint>();
   readonly #threshold: number;
   readonly #pauseMs: number;
   readonly #pauseMaxMs: number;
@@ -40,6 +44,13 @@ export class Breaker {
     this.#threshold = options ? failures : Infinity;
     this.#pauseMs = pauseMs ?? 1000;
     this.#pauseMaxMs = pauseMaxMs ?? Math.max(60_000, this.#pauseMs);
+  }
+
+  /** The options for the leaders, unless the breaker is disabled. */
+  get forTenants() {
+    if (this.#threshold === Infinity) return undefined;
+    const [pause, pauseMax] = [this.#pauseMs, this.#pauseMaxMs].map((ms) => durationFromMs(Math.ceil(ms)));
+    return { failures: this.#threshold, pause, pauseMax };
   }
 
   /** The number of handlers that may run, or `undefined` if the breaker is closed. */
@@ -65,10 +76,15 @@ export class Breaker {
     if (this.state === "open") return;
     this.state = "closed";
     this.probe = Probe.UNSPECIFIED;
+    if (this.failures > 0) this.#failedTenants.clear();
     this.failures = this.#probes = this.#freshProbes = 0;
   }
 
-  recordFailure(time: number, isFresh: boolean): void {
+  recordFailure(time: number, isFresh: boolean, tenant?: bigint): void {
+    if (tenant !== undefined && this.state === "closed") {
+      if (this.#failedTenants.has(tenant)) return;
+      this.#failedTenants.add(tenant);
+    }
     this.failures++;
     if (this.state === "open" || this.failures < this.#threshold) return;
     if (this.state === "half-open") {

@@ -6,6 +6,9 @@ import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/q
 import { ConsumedRecord, nameOf } from "../records.js";
 import type { Claim, Settlement } from "./settlement.js";
 
+/** @internal */
+export const checkDelay = check.milliseconds(0, 7 * check.DAY_MS);
+
 /** @internal What a job needs from the worker or receiver that holds its lease. */
 export interface JobLease {
   readonly controller: { readonly signal: AbortSignal };
@@ -53,7 +56,7 @@ export class Retry extends Error {
       "reason",
       reason,
     );
-    check.options(options, { delayMs: check.milliseconds(0, 7 * check.DAY_MS) });
+    check.options(options, { delayMs: checkDelay });
     super(reason);
     this.delayMs = options.delayMs;
   }
@@ -64,9 +67,24 @@ export class Reject extends Error {
   override readonly name = "Reject";
 }
 
-/** Returns the job to the queue without counting an attempt. */
+interface ReleaseOptions {
+  delayMs?: number | undefined;
+  cause?: unknown;
+}
+
+/** Returns the job to the queue without counting an attempt. `new Release({ delayMs })` snoozes it, for at most 7 days. */
 export class Release extends Error {
   override readonly name = "Release";
+  readonly delayMs: number | undefined;
+
+  constructor(options?: ReleaseOptions);
+  constructor(message?: string, options?: ReleaseOptions);
+  constructor(first?: string | ReleaseOptions, second: ReleaseOptions = {}) {
+    const [message, options] = (check.isPlainObject(first) ? ["", first] : [first, second]) as [string, ReleaseOptions];
+    check.options(options, { delayMs: checkDelay, cause: () => undefined });
+    super(message, options);
+    this.delayMs = options.delayMs;
+  }
 }
 
 /** @internal */
@@ -78,7 +96,8 @@ export function isOutcome(value: unknown): value is Retry | Reject | Release {
 export function settlementOf(outcome: Retry | Reject | Release): Settlement {
   const { REJECT, RELEASE, RETRY } = SettleRequest_Outcome;
   if (outcome instanceof Retry) return { outcome: RETRY, reason: outcome.message, delayMs: outcome.delayMs };
-  return outcome instanceof Reject ? { outcome: REJECT, reason: outcome.message } : { outcome: RELEASE };
+  if (outcome instanceof Reject) return { outcome: REJECT, reason: outcome.message };
+  return { outcome: RELEASE, delayMs: outcome.delayMs };
 }
 
 /** @internal */

@@ -5,12 +5,17 @@ import type { Delivery, ReceiveRequest_Probe } from "../generated/flotilla/v1/qu
 import type { NodeAddress } from "../net/addresses.js";
 import type { Settings } from "../net/settings.js";
 import { now } from "../waiting.js";
+import type { Breaker } from "./breaker.js";
 import type { Settlement } from "./settlement.js";
 
 /** The longest lease, and the longest time for which a lease is extended. */
 export const LEASE_MAX_MS = 12 * 3_600_000;
 /** The `lease_duration` of the default policy, which leaders do not send. */
 export const DEFAULT_LEASE_MS = 30_000;
+
+export function noCanaryShare(group: string): string {
+  return `group ${group} has no canary share, so this canary is idle: set canaryPercent with configureQueueGroup`;
+}
 
 /** The state of the client's connection when the thread starts. */
 export interface ThreadData {
@@ -28,6 +33,7 @@ export interface QueueSettings {
   filter?: string;
   canary?: boolean;
   handlerTimeoutMs?: number;
+  tenantBreaker?: Breaker["forTenants"];
 }
 
 /** Leases are numbered consecutively in the order of delivery. */

@@ -5,7 +5,7 @@ import { amend, createError, describe, FencedError } from "../errors.js";
 import { type Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
 import type { Transport } from "../net/transport.js";
 import { now } from "../waiting.js";
-import { alreadySettled, Job, type JobLease, labelOf, Retry, settlementOf } from "./job.js";
+import { alreadySettled, checkDelay, Job, type JobLease, labelOf, Retry, settlementOf } from "./job.js";
 import { LEASE_MAX_MS } from "./messages.js";
 import type { Claim, Settlement } from "./settlement.js";
 import type { Settler } from "./settler.js";
@@ -44,9 +44,10 @@ export class ReceivedJob extends Job {
     await this.#lease.settle({ outcome: REJECT, reason });
   }
 
-  /** Returns the job to the queue without counting an attempt. */
-  async release(): Promise<void> {
-    await this.#lease.settle({ outcome: RELEASE });
+  /** Returns the job to the queue without counting an attempt. `delayMs` snoozes it, for at most 7 days. */
+  async release(options: { delayMs?: number | undefined } = {}): Promise<void> {
+    check.options(options, { delayMs: checkDelay });
+    await this.#lease.settle({ outcome: RELEASE, delayMs: options.delayMs });
   }
 
   /** Restarts the lease, by default with its original duration. */
@@ -93,13 +94,21 @@ export class HeldLease implements JobLease {
 
   /** The leader decides whether the lease is still valid, so this also sends the settlement of an expired one. */
   async settle(settlement: Settlement): Promise<void> {
+    const expiresAt = this.#expiresAt;
     this.#markSettled();
-    await this.#send(settlement);
+    try {
+      await this.#send(settlement);
+    } catch (error) {
+      if (!this.controller.signal.aborted) this.#expireAt(expiresAt);
+      throw error;
+    }
   }
 
   async extend(leaseMs = this.leaseMs): Promise<void> {
     if (this.#isSettled) throw alreadySettled(this.job);
     const sentAt = now();
+    // A shorter lease can take effect without a response.
+    if (sentAt + leaseMs < this.#expiresAt) this.#expireAt(sentAt + leaseMs);
     await this.#send({ outcome: EXTEND, delayMs: leaseMs });
     if (this.owner.held.has(this)) this.#expireAt(sentAt + leaseMs);
   }
@@ -111,7 +120,12 @@ export class HeldLease implements JobLease {
       clusterId: this.owner.transport.settings.clusterId,
       deliveryId: this.#deliveryId,
       accept: () => undefined,
-      withdraw: (settlement) => this.#sendInBackground(settlement),
+      withdraw: (settlement) => {
+        this.#lose(
+          createError("LEASE_EXPIRED", `job ${labelOf(this.job)} was returned, because its transaction failed`),
+        );
+        this.#sendInBackground(settlement);
+      },
       finish: (error) => {
         if (error) this.#lose(error);
       },

@@ -9,7 +9,7 @@ import { ATTEMPT_TIMEOUT_MS, type RetryOptions } from "../net/retry.js";
 import type { CallOptions, ReceiveOptions, ReceiverOptions } from "../options.js";
 import { CLOSE_TIMEOUT_MS, type Session } from "../session.js";
 import { Condition, now, onAbort, sharedController, sleep } from "../waiting.js";
-import { DEFAULT_LEASE_MS } from "./messages.js";
+import { DEFAULT_LEASE_MS, noCanaryShare } from "./messages.js";
 import { checkLease, HeldLease, type LeaseOwner, type ReceivedJob } from "./received.js";
 import { Settler } from "./settler.js";
 
@@ -37,6 +37,7 @@ export class Receiver {
   readonly #disconnecting = sharedController();
   readonly #changed = new Condition();
   #pulls = 0;
+  #hasCheckedCanary = false;
   #groupLease = { ms: DEFAULT_LEASE_MS, readAt: -Infinity };
   #closed: Promise<void> | undefined;
 
@@ -122,11 +123,20 @@ export class Receiver {
       return transport.call(transport.preferred, Queue.method.pull, request, timeoutMs, this.#disconnecting.signal);
     });
     const leases = response.deliveries.map((delivery) => new HeldLease(this.#leases, delivery, leaseMs));
+    if (response.canary && leases.length === 0 && !this.#hasCheckedCanary) void this.#checkCanaryShare();
     if (!canary || response.canary) return leases;
     const message = "the node ignored the canary option: upgrade the cluster to feature level 7";
     const error = createError("UNSUPPORTED_VERSION", message);
     for (const lease of leases) lease.giveBack(error, true);
     throw error;
+  }
+
+  /** Only a diagnostic, so it neither delays nor fails `receive`. */
+  async #checkCanaryShare(): Promise<void> {
+    this.#hasCheckedCanary = true;
+    const { transport, group } = this.#leases;
+    const found = await read(transport, group, { signal: this.#closing.signal }).catch(() => undefined);
+    if (found?.canaryPercent === null) transport.warn(noCanaryShare(group));
   }
 
   /** Delivery.lease_expires is not used, because the node's clock can differ from this one. */

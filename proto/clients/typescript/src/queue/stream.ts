@@ -9,7 +9,7 @@ import { fromWire } from "../net/status.js";
 import type { Duplex } from "../net/transport.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { now } from "../waiting.js";
-import { DEFAULT_LEASE_MS, type LeaseState, type QueueSettings } from "./messages.js";
+import { DEFAULT_LEASE_MS, type LeaseState, noCanaryShare, type QueueSettings } from "./messages.js";
 import { interpret, type Settlement, SETTLEMENTS_PER_REQUEST, toWire } from "./settlement.js";
 
 const SETTLE_TIMEOUT_MS = 60_000;
@@ -171,6 +171,7 @@ export class Stream {
       held: Array.from(this.held, (lease) => lease.deliveryId),
       canary: settings.canary,
       probe,
+      tenantBreaker: settings.tenantBreaker,
       confirmsStart: true,
       reportGroup: true,
       // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
@@ -178,7 +179,8 @@ export class Stream {
       requireGroup:
         (known?.customPolicy ?? known?.filter ?? known?.maxRate ?? known?.canaryPercent) !== undefined ||
         Boolean(known?.priorityBy) ||
-        Boolean(known?.fairBy),
+        Boolean(known?.fairBy) ||
+        Object.keys(known?.queueSettings ?? {}).length > 0,
     };
     try {
       this.#sentAt = now();
@@ -227,6 +229,10 @@ export class Stream {
     }
     if (settings.filter && !groupState && !state.filter?.expression) {
       throw createError("UNSUPPORTED_VERSION", "the node ignored the filter: upgrade the cluster to feature level 6");
+    }
+    const hasWarned = groupState && groupState.canaryPercent === undefined;
+    if (settings.canary && state.canaryPercent === undefined && !hasWarned) {
+      this.owner.routes.transport.warn(noCanaryShare(settings.group));
     }
     this.owner.groupState = state;
     const duration = state.customPolicy?.leaseDuration;

@@ -14,6 +14,7 @@ import { waitUntilEmpty } from "./emptiness.js";
 import { callHandler, HandlerTimeout } from "./handler.js";
 import { alreadySettled, isOutcome, Job, labelOf, settlementOf } from "./job.js";
 import { type Command, LEASE_MAX_MS, LeaseState, type Notice, type QueueSettings } from "./messages.js";
+import { Prefetched } from "./prefetched.js";
 import { type Claim, type Settlement, timedOut } from "./settlement.js";
 import { onTermination } from "./signals.js";
 import type { LeaseThread } from "./thread.js";
@@ -46,6 +47,8 @@ const RULES: check.Rules<WorkerOptions> = {
 interface Task {
   readonly lease: number;
   readonly job: Job;
+  readonly priority: number;
+  readonly tenant: bigint | undefined;
   readonly state: LeaseState;
   readonly controller: AbortController;
   isConfirmed: boolean;
@@ -59,7 +62,7 @@ export class Worker {
   readonly #settings: QueueSettings;
   /** All tasks until the leader has responded to their settlement, by lease number. */
   readonly #tasks = new Map<number, Task>();
-  readonly #waiting = new Set<Task>();
+  readonly #waiting = new Prefetched<Task>();
   readonly #running = new Set<Task>();
   readonly #changed = new Condition();
   readonly #stopping = new AbortController();
@@ -84,6 +87,7 @@ export class Worker {
     this.#options = { ...options };
     this.#settings = { topics: names, group, concurrency, prefetch, leaseMs, filter, canary, handlerTimeoutMs };
     this.#breaker = new Breaker(options.breaker);
+    this.#settings.tenantBreaker = this.#breaker.forTenants;
   }
 
   async run(thread: LeaseThread): Promise<void> {
@@ -194,14 +198,16 @@ export class Worker {
         isLost: () => !task.isClaimed && state.hasExpired(),
         claim: () => this.#claim(task, delivery.deliveryId),
       });
-      const task: Task = { lease: firstLease + index, job, state, controller, isConfirmed: !delivery.confirmStart };
+      const { priority = 0, tenant } = delivery;
+      const isConfirmed = !delivery.confirmStart;
+      const task: Task = { lease: firstLease + index, job, priority, tenant, state, controller, isConfirmed };
       this.#tasks.set(task.lease, task);
       this.#waiting.add(task);
     }
   }
 
   #startHandlers(): void {
-    for (const task of this.#waiting) {
+    for (let task; (task = this.#waiting.first());) {
       const limit = this.#breaker.limit ?? this.#settings.concurrency;
       if (this.#stopping.signal.aborted || this.#running.size >= limit || this.#mustYield()) return;
       this.#waiting.delete(task);
@@ -236,7 +242,7 @@ export class Worker {
       task.hasStarted = true;
       const settlement = await this.#handle(task);
       // This comes first, so that the settlement does not free credit for a breaker that has opened.
-      this.#observe(task.job, settlement);
+      this.#observe(task, settlement);
       this.#finish(task, settlement, now() - startedAt);
     }
     queueMicrotask(() => this.#startHandlers());
@@ -263,11 +269,11 @@ export class Worker {
   }
 
   /** Passes a handler's result to the circuit breaker. A rejection or release is no evidence about the next job. */
-  #observe(job: Job, { outcome, reason = "" }: Settlement): void {
+  #observe({ job, tenant }: Task, { outcome, reason = "" }: Settlement): void {
     const breaker = this.#breaker;
     const [before, time] = [breaker.state, now()];
     if (outcome === ACK) breaker.recordSuccess();
-    else if (outcome === RETRY) breaker.recordFailure(time, job.attempt <= 1);
+    else if (outcome === RETRY) breaker.recordFailure(time, job.attempt <= 1, tenant);
     if (breaker.state === before || this.#stopping.signal.aborted) return;
     const pauseMs = Math.round((breaker.pauseEnd ?? time) - time);
     const event =

@@ -44,6 +44,8 @@ def from_status(status: grpc.aio.AioRpcError, endpoint: str) -> FlotillaError:
         error.metadata = metadata
         return error
     message = f"node at {endpoint}: {status.details()}"
+    if status.code() == grpc.StatusCode.UNIMPLEMENTED and not status.details():
+        message += "it does not support this call; upgrade the cluster"
     if reason := _PERMANENT.get(status.code()):
         return _create(reason, message, "FAIL")
     error = _create(

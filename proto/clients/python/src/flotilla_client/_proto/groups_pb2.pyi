@@ -175,7 +175,7 @@ class FetchOffsetsResponse(_message.Message):
     def __init__(self, offsets: _Optional[_Iterable[_Union[OffsetCommit, _Mapping]]] = ..., errors: _Optional[_Iterable[_Union[_errors_pb2.PartitionError, _Mapping]]] = ...) -> None: ...
 
 class Group(_message.Message):
-    __slots__ = ("group_id", "group_type", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_node_id", "members", "positions", "queue_policy", "paused_until", "member_count", "lag", "topic_regex", "topics", "warnings", "filter", "max_rate", "canary_percent", "priority_by", "fair_by", "max_in_flight_per_tenant")
+    __slots__ = ("group_id", "group_type", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_node_id", "members", "positions", "queue_policy", "paused_until", "member_count", "lag", "topic_regex", "topics", "warnings", "filter", "max_rate", "canary_percent", "priority_by", "fair_by", "max_in_flight_per_tenant", "queue_settings")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[Group.State]
@@ -190,6 +190,13 @@ class Group(_message.Message):
     STATE_RECONCILING: Group.State
     STATE_STABLE: Group.State
     STATE_DEAD: Group.State
+    class QueueSettingsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     class Warning(_message.Message):
         __slots__ = ("topic", "message")
         TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -283,6 +290,7 @@ class Group(_message.Message):
     PRIORITY_BY_FIELD_NUMBER: _ClassVar[int]
     FAIR_BY_FIELD_NUMBER: _ClassVar[int]
     MAX_IN_FLIGHT_PER_TENANT_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     group_type: GroupType
     state: Group.State
@@ -305,7 +313,8 @@ class Group(_message.Message):
     priority_by: str
     fair_by: str
     max_in_flight_per_tenant: int
-    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., state: _Optional[_Union[Group.State, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_node_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Group.Member, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[Group.Position, _Mapping]]] = ..., queue_policy: _Optional[_Union[_queue_pb2.QueuePolicy, _Mapping]] = ..., paused_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., member_count: _Optional[int] = ..., lag: _Optional[int] = ..., topic_regex: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[_Union[Group.Warning, _Mapping]]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[_queue_pb2.Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ...) -> None: ...
+    queue_settings: _containers.ScalarMap[str, str]
+    def __init__(self, group_id: _Optional[str] = ..., group_type: _Optional[_Union[GroupType, str]] = ..., state: _Optional[_Union[Group.State, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_node_id: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Group.Member, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[Group.Position, _Mapping]]] = ..., queue_policy: _Optional[_Union[_queue_pb2.QueuePolicy, _Mapping]] = ..., paused_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., member_count: _Optional[int] = ..., lag: _Optional[int] = ..., topic_regex: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[_Union[Group.Warning, _Mapping]]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[_queue_pb2.Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ..., queue_settings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
     __slots__ = ("page_size", "page_token", "filter", "group_types")

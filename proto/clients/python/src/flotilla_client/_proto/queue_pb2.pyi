@@ -68,7 +68,7 @@ class ReceiveRequest(_message.Message):
     PROBE_FRESH_ONLY: ReceiveRequest.Probe
     PROBE_FRESH_FIRST: ReceiveRequest.Probe
     class Open(_message.Message):
-        __slots__ = ("group_id", "member_id", "member_epoch", "partitions", "credit", "filter", "held", "confirms_start", "report_group", "require_group", "probe", "canary", "report_idle")
+        __slots__ = ("group_id", "member_id", "member_epoch", "partitions", "credit", "filter", "held", "confirms_start", "report_group", "require_group", "probe", "canary", "report_idle", "tenant_breaker")
         GROUP_ID_FIELD_NUMBER: _ClassVar[int]
         MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
         MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +82,7 @@ class ReceiveRequest(_message.Message):
         PROBE_FIELD_NUMBER: _ClassVar[int]
         CANARY_FIELD_NUMBER: _ClassVar[int]
         REPORT_IDLE_FIELD_NUMBER: _ClassVar[int]
+        TENANT_BREAKER_FIELD_NUMBER: _ClassVar[int]
         group_id: str
         member_id: str
         member_epoch: int
@@ -95,7 +96,17 @@ class ReceiveRequest(_message.Message):
         probe: ReceiveRequest.Probe
         canary: bool
         report_idle: bool
-        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: bool = ..., report_group: bool = ..., require_group: bool = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: bool = ..., report_idle: bool = ...) -> None: ...
+        tenant_breaker: ReceiveRequest.TenantBreaker
+        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: bool = ..., report_group: bool = ..., require_group: bool = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: bool = ..., report_idle: bool = ..., tenant_breaker: _Optional[_Union[ReceiveRequest.TenantBreaker, _Mapping]] = ...) -> None: ...
+    class TenantBreaker(_message.Message):
+        __slots__ = ("failures", "pause", "pause_max")
+        FAILURES_FIELD_NUMBER: _ClassVar[int]
+        PAUSE_FIELD_NUMBER: _ClassVar[int]
+        PAUSE_MAX_FIELD_NUMBER: _ClassVar[int]
+        failures: int
+        pause: _duration_pb2.Duration
+        pause_max: _duration_pb2.Duration
+        def __init__(self, failures: _Optional[int] = ..., pause: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., pause_max: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     SETTLE_FIELD_NUMBER: _ClassVar[int]
@@ -107,7 +118,14 @@ class ReceiveRequest(_message.Message):
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries", "settled", "lease_lost", "group", "idle")
     class GroupState(_message.Message):
-        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle", "priority_by", "fair_by", "max_in_flight_per_tenant")
+        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle", "priority_by", "fair_by", "max_in_flight_per_tenant", "queue_settings")
+        class QueueSettingsEntry(_message.Message):
+            __slots__ = ("key", "value")
+            KEY_FIELD_NUMBER: _ClassVar[int]
+            VALUE_FIELD_NUMBER: _ClassVar[int]
+            key: str
+            value: str
+            def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
         CREATED_FIELD_NUMBER: _ClassVar[int]
         CUSTOM_POLICY_FIELD_NUMBER: _ClassVar[int]
         FILTER_FIELD_NUMBER: _ClassVar[int]
@@ -118,6 +136,7 @@ class ReceiveResponse(_message.Message):
         PRIORITY_BY_FIELD_NUMBER: _ClassVar[int]
         FAIR_BY_FIELD_NUMBER: _ClassVar[int]
         MAX_IN_FLIGHT_PER_TENANT_FIELD_NUMBER: _ClassVar[int]
+        QUEUE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
         created: bool
         custom_policy: QueuePolicy
         filter: _log_pb2.Filter
@@ -128,7 +147,8 @@ class ReceiveResponse(_message.Message):
         priority_by: str
         fair_by: str
         max_in_flight_per_tenant: int
-        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ...) -> None: ...
+        queue_settings: _containers.ScalarMap[str, str]
+        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ..., queue_settings: _Optional[_Mapping[str, str]] = ...) -> None: ...
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     LEASE_LOST_FIELD_NUMBER: _ClassVar[int]
@@ -148,7 +168,7 @@ class Deliveries(_message.Message):
     def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ...) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "delivery_id", "delivery_count", "acquire_count", "lease_expires", "timestamp_ms", "record", "schema_id", "confirm_start")
+    __slots__ = ("topic", "partition", "offset", "delivery_id", "delivery_count", "acquire_count", "lease_expires", "timestamp_ms", "record", "schema_id", "confirm_start", "priority", "tenant")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -160,6 +180,8 @@ class Delivery(_message.Message):
     RECORD_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
     CONFIRM_START_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -171,7 +193,9 @@ class Delivery(_message.Message):
     record: _records_pb2.Record
     schema_id: int
     confirm_start: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_id: _Optional[bytes] = ..., delivery_count: _Optional[int] = ..., acquire_count: _Optional[int] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., timestamp_ms: _Optional[int] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., schema_id: _Optional[int] = ..., confirm_start: bool = ...) -> None: ...
+    priority: int
+    tenant: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_id: _Optional[bytes] = ..., delivery_count: _Optional[int] = ..., acquire_count: _Optional[int] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., timestamp_ms: _Optional[int] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., schema_id: _Optional[int] = ..., confirm_start: bool = ..., priority: _Optional[int] = ..., tenant: _Optional[int] = ...) -> None: ...
 
 class LeaseLost(_message.Message):
     __slots__ = ("delivery_ids",)
@@ -255,7 +279,7 @@ class SettleResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SettleResult, _Mapping]]] = ...) -> None: ...
 
 class CancelRequest(_message.Message):
-    __slots__ = ("group_id", "topic", "key", "filter", "positions", "validate_only", "page_token")
+    __slots__ = ("group_id", "topic", "key", "filter", "positions", "validate_only", "page_token", "message_id")
     class Position(_message.Message):
         __slots__ = ("partition", "offset")
         PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -270,6 +294,7 @@ class CancelRequest(_message.Message):
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topic: str
     key: bytes
@@ -277,23 +302,164 @@ class CancelRequest(_message.Message):
     positions: _containers.RepeatedCompositeFieldContainer[CancelRequest.Position]
     validate_only: bool
     page_token: str
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., key: _Optional[bytes] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ...) -> None: ...
+    message_id: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., key: _Optional[bytes] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ..., message_id: _Optional[str] = ...) -> None: ...
 
 class CancelResponse(_message.Message):
-    __slots__ = ("cancelled", "leased", "pending_commit", "replayed", "archiving", "next_page_token")
+    __slots__ = ("cancelled", "leased", "pending_commit", "replayed", "archiving", "next_page_token", "covers_leased")
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
     PENDING_COMMIT_FIELD_NUMBER: _ClassVar[int]
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
     ARCHIVING_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    COVERS_LEASED_FIELD_NUMBER: _ClassVar[int]
     cancelled: int
     leased: int
     pending_commit: int
     replayed: int
     archiving: int
     next_page_token: str
-    def __init__(self, cancelled: _Optional[int] = ..., leased: _Optional[int] = ..., pending_commit: _Optional[int] = ..., replayed: _Optional[int] = ..., archiving: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    covers_leased: bool
+    def __init__(self, cancelled: _Optional[int] = ..., leased: _Optional[int] = ..., pending_commit: _Optional[int] = ..., replayed: _Optional[int] = ..., archiving: _Optional[int] = ..., next_page_token: _Optional[str] = ..., covers_leased: bool = ...) -> None: ...
+
+class JobSelector(_message.Message):
+    __slots__ = ("key", "message_id", "filter", "positions")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    message_id: str
+    filter: _log_pb2.Filter
+    positions: _containers.RepeatedCompositeFieldContainer[CancelRequest.Position]
+    def __init__(self, key: _Optional[bytes] = ..., message_id: _Optional[str] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ...) -> None: ...
+
+class Job(_message.Message):
+    __slots__ = ("topic", "partition", "offset", "state", "attempts", "last_error", "worker", "due", "lease_expires", "cancel_requested", "key", "message_id", "trace_id", "enqueued")
+    class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        STATE_UNSPECIFIED: _ClassVar[Job.State]
+        STATE_WAITING: _ClassVar[Job.State]
+        STATE_DELAYED: _ClassVar[Job.State]
+        STATE_RUNNING: _ClassVar[Job.State]
+        STATE_RETRYING: _ClassVar[Job.State]
+        STATE_DEAD: _ClassVar[Job.State]
+        STATE_CANCELLED: _ClassVar[Job.State]
+        STATE_FINISHED: _ClassVar[Job.State]
+        STATE_EXPIRED: _ClassVar[Job.State]
+        STATE_SKIPPED: _ClassVar[Job.State]
+        STATE_SETTLED: _ClassVar[Job.State]
+        STATE_UNCOMMITTED: _ClassVar[Job.State]
+        STATE_DELETED: _ClassVar[Job.State]
+        STATE_UNKNOWN: _ClassVar[Job.State]
+    STATE_UNSPECIFIED: Job.State
+    STATE_WAITING: Job.State
+    STATE_DELAYED: Job.State
+    STATE_RUNNING: Job.State
+    STATE_RETRYING: Job.State
+    STATE_DEAD: Job.State
+    STATE_CANCELLED: Job.State
+    STATE_FINISHED: Job.State
+    STATE_EXPIRED: Job.State
+    STATE_SKIPPED: Job.State
+    STATE_SETTLED: Job.State
+    STATE_UNCOMMITTED: Job.State
+    STATE_DELETED: Job.State
+    STATE_UNKNOWN: Job.State
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
+    DUE_FIELD_NUMBER: _ClassVar[int]
+    LEASE_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
+    ENQUEUED_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    state: Job.State
+    attempts: int
+    last_error: str
+    worker: str
+    due: _timestamp_pb2.Timestamp
+    lease_expires: _timestamp_pb2.Timestamp
+    cancel_requested: bool
+    key: bytes
+    message_id: str
+    trace_id: str
+    enqueued: _timestamp_pb2.Timestamp
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., state: _Optional[_Union[Job.State, str]] = ..., attempts: _Optional[int] = ..., last_error: _Optional[str] = ..., worker: _Optional[str] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lease_expires: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_requested: bool = ..., key: _Optional[bytes] = ..., message_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., enqueued: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
+class GetJobRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "partition", "offset")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class ListJobsRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "selector", "states", "page_size", "page_token")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    selector: JobSelector
+    states: _containers.RepeatedScalarFieldContainer[Job.State]
+    page_size: int
+    page_token: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., selector: _Optional[_Union[JobSelector, _Mapping]] = ..., states: _Optional[_Iterable[_Union[Job.State, str]]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListJobsResponse(_message.Message):
+    __slots__ = ("jobs", "next_page_token")
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    jobs: _containers.RepeatedCompositeFieldContainer[Job]
+    next_page_token: str
+    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class RescheduleRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "selector", "due", "delay", "validate_only", "page_token")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    DUE_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    selector: JobSelector
+    due: _timestamp_pb2.Timestamp
+    delay: _duration_pb2.Duration
+    validate_only: bool
+    page_token: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., selector: _Optional[_Union[JobSelector, _Mapping]] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class RescheduleResponse(_message.Message):
+    __slots__ = ("rescheduled", "leased", "next_page_token")
+    RESCHEDULED_FIELD_NUMBER: _ClassVar[int]
+    LEASED_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    rescheduled: int
+    leased: int
+    next_page_token: str
+    def __init__(self, rescheduled: _Optional[int] = ..., leased: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class DeadLetter(_message.Message):
     __slots__ = ("topic", "partition", "offset", "group_id", "cause", "reason", "delivery_count", "first_delivery", "dead_lettered", "trace_id", "record", "stored_in", "stored_offset", "timestamp_ms", "deliver_at_ms", "expire_at_ms", "correlation_id", "schema_id")

@@ -17,7 +17,7 @@ from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&flotilla_client/_proto/schedules.proto\x12\x12\x66lotilla_client.v1\x1a$flotilla_client/_proto/records.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8b\x03\n\x08Schedule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x16\n\tpartition\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x0c\n\x04\x63ron\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12(\n\x05\x65very\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x10\n\x03key\x18\x07 \x01(\x0cH\x01\x88\x01\x01\x12\x12\n\x05value\x18\x08 \x01(\x0cH\x02\x88\x01\x01\x12+\n\x07headers\x18\t \x03(\x0b\x32\x1a.flotilla_client.v1.Header\x12\x0f\n\x07\x63reator\x18\n \x01(\t\x12\x0e\n\x06paused\x18\x0b \x01(\x08\x12.\n\nnext_times\x18\x0c \x03(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08last_run\x18\r \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nlast_error\x18\x0e \x01(\tB\x0c\n\n_partitionB\x06\n\x04_keyB\x08\n\x06_value\"^\n\x15\x43reateScheduleRequest\x12.\n\x08schedule\x18\x01 \x01(\x0b\x32\x1c.flotilla_client.v1.Schedule\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\"9\n\x14ListSchedulesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npage_token\x18\x02 \x01(\t\"a\n\x15ListSchedulesResponse\x12/\n\tschedules\x18\x01 \x03(\x0b\x32\x1c.flotilla_client.v1.Schedule\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x14PauseScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06paused\x18\x02 \x01(\x08\"\"\n\x12RunScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"8\n\x13RunScheduleResponse\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"%\n\x15\x44\x65leteScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x18\n\x16\x44\x65leteScheduleResponseB)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&flotilla_client/_proto/schedules.proto\x12\x12\x66lotilla_client.v1\x1a$flotilla_client/_proto/records.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x03\n\x08Schedule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x16\n\tpartition\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x0c\n\x04\x63ron\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12(\n\x05\x65very\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x10\n\x03key\x18\x07 \x01(\x0cH\x01\x88\x01\x01\x12\x12\n\x05value\x18\x08 \x01(\x0cH\x02\x88\x01\x01\x12+\n\x07headers\x18\t \x03(\x0b\x32\x1a.flotilla_client.v1.Header\x12/\n\x0c\x65xpire_after\x18\x0f \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0f\n\x07\x63reator\x18\n \x01(\t\x12\x0e\n\x06paused\x18\x0b \x01(\x08\x12.\n\nnext_times\x18\x0c \x03(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08last_run\x18\r \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nlast_error\x18\x0e \x01(\tB\x0c\n\n_partitionB\x06\n\x04_keyB\x08\n\x06_value\"o\n\x15\x43reateScheduleRequest\x12.\n\x08schedule\x18\x01 \x01(\x0b\x32\x1c.flotilla_client.v1.Schedule\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\x12\x0f\n\x07replace\x18\x03 \x01(\x08\"9\n\x14ListSchedulesRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npage_token\x18\x02 \x01(\t\"a\n\x15ListSchedulesResponse\x12/\n\tschedules\x18\x01 \x03(\x0b\x32\x1c.flotilla_client.v1.Schedule\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"4\n\x14PauseScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06paused\x18\x02 \x01(\x08\"\"\n\x12RunScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"8\n\x13RunScheduleResponse\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"%\n\x15\x44\x65leteScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x18\n\x16\x44\x65leteScheduleResponseB)\n\x0b\x66lotilla.v1Z\x0c./flotillapb\xaa\x02\x0b\x46lotilla.V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -26,21 +26,21 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['DESCRIPTOR']._options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013flotilla.v1Z\014./flotillapb\252\002\013Flotilla.V1'
   _globals['_SCHEDULE']._serialized_start=166
-  _globals['_SCHEDULE']._serialized_end=561
-  _globals['_CREATESCHEDULEREQUEST']._serialized_start=563
-  _globals['_CREATESCHEDULEREQUEST']._serialized_end=657
-  _globals['_LISTSCHEDULESREQUEST']._serialized_start=659
-  _globals['_LISTSCHEDULESREQUEST']._serialized_end=716
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=718
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=815
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=817
-  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=869
-  _globals['_RUNSCHEDULEREQUEST']._serialized_start=871
-  _globals['_RUNSCHEDULEREQUEST']._serialized_end=905
-  _globals['_RUNSCHEDULERESPONSE']._serialized_start=907
-  _globals['_RUNSCHEDULERESPONSE']._serialized_end=963
-  _globals['_DELETESCHEDULEREQUEST']._serialized_start=965
-  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1002
-  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1004
-  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1028
+  _globals['_SCHEDULE']._serialized_end=610
+  _globals['_CREATESCHEDULEREQUEST']._serialized_start=612
+  _globals['_CREATESCHEDULEREQUEST']._serialized_end=723
+  _globals['_LISTSCHEDULESREQUEST']._serialized_start=725
+  _globals['_LISTSCHEDULESREQUEST']._serialized_end=782
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=784
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=881
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_start=883
+  _globals['_PAUSESCHEDULEREQUEST']._serialized_end=935
+  _globals['_RUNSCHEDULEREQUEST']._serialized_start=937
+  _globals['_RUNSCHEDULEREQUEST']._serialized_end=971
+  _globals['_RUNSCHEDULERESPONSE']._serialized_start=973
+  _globals['_RUNSCHEDULERESPONSE']._serialized_end=1029
+  _globals['_DELETESCHEDULEREQUEST']._serialized_start=1031
+  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1068
+  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1070
+  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1094
 # @@protoc_insertion_point(module_scope)

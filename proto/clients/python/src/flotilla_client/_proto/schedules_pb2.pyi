@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "topic", "partition", "cron", "zone", "every", "key", "value", "headers", "creator", "paused", "next_times", "last_run", "last_error")
+    __slots__ = ("name", "topic", "partition", "cron", "zone", "every", "key", "value", "headers", "expire_after", "creator", "paused", "next_times", "last_run", "last_error")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class Schedule(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRE_AFTER_FIELD_NUMBER: _ClassVar[int]
     CREATOR_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     NEXT_TIMES_FIELD_NUMBER: _ClassVar[int]
@@ -33,20 +34,23 @@ class Schedule(_message.Message):
     key: bytes
     value: bytes
     headers: _containers.RepeatedCompositeFieldContainer[_records_pb2.Header]
+    expire_after: _duration_pb2.Duration
     creator: str
     paused: bool
     next_times: _containers.RepeatedCompositeFieldContainer[_timestamp_pb2.Timestamp]
     last_run: _timestamp_pb2.Timestamp
     last_error: str
-    def __init__(self, name: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., cron: _Optional[str] = ..., zone: _Optional[str] = ..., every: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[_records_pb2.Header, _Mapping]]] = ..., creator: _Optional[str] = ..., paused: bool = ..., next_times: _Optional[_Iterable[_Union[_timestamp_pb2.Timestamp, _Mapping]]] = ..., last_run: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_error: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., cron: _Optional[str] = ..., zone: _Optional[str] = ..., every: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[_records_pb2.Header, _Mapping]]] = ..., expire_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., creator: _Optional[str] = ..., paused: bool = ..., next_times: _Optional[_Iterable[_Union[_timestamp_pb2.Timestamp, _Mapping]]] = ..., last_run: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_error: _Optional[str] = ...) -> None: ...
 
 class CreateScheduleRequest(_message.Message):
-    __slots__ = ("schedule", "validate_only")
+    __slots__ = ("schedule", "validate_only", "replace")
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     schedule: Schedule
     validate_only: bool
-    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., validate_only: bool = ...) -> None: ...
+    replace: bool
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., validate_only: bool = ..., replace: bool = ...) -> None: ...
 
 class ListSchedulesRequest(_message.Message):
     __slots__ = ("topic", "page_token")

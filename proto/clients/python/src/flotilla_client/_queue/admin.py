@@ -42,6 +42,7 @@ async def configure(session: Session, topics: list[str], name: str, options: Que
     if (limit := options.get("max_in_flight_per_tenant")) is not None:
         group.max_in_flight_per_tenant = _check.integer("max_in_flight_per_tenant", limit, 1, 10_000)
     mask.paths.extend(field for field in ("priority_by", "fair_by", "max_in_flight_per_tenant") if field in options)
+    _add_settings(group, mask, options.get("settings", {}))
     request = groups_pb2.UpdateGroupRequest(group=group, update_mask=mask)
     updated = await session.transport.call_any("Groups/UpdateGroup", request, groups_pb2.Group)
     for warning in updated.warnings:
@@ -122,6 +123,17 @@ def _apply(policy: pb.QueuePolicy, options: Mapping[str, Any]) -> None:
                 policy.dead_letter_copy_value = _check.flag(option, value)
 
 
+def _add_settings(group: groups_pb2.Group, mask: FieldMask, settings: Mapping[str, str | None]) -> None:
+    if not isinstance(settings, Mapping):
+        raise _check.wrong_type("settings", settings, 'a mapping such as {"hold_retention": "false"}')
+    own_arguments = set(mask.paths) - {"queue_policy"}
+    for name, value in settings.items():
+        if _check.text("the name of a setting", name) not in own_arguments:
+            mask.paths.append(f"queue_settings.{name}")
+            if value is not None:
+                group.queue_settings[name] = _check.text(f"setting {name}", value)
+
+
 def _from_wire(group: groups_pb2.Group) -> QueueGroup:
     policy = group.queue_policy
     return QueueGroup(
@@ -141,6 +153,7 @@ def _from_wire(group: groups_pb2.Group) -> QueueGroup:
         priority_by=group.priority_by or None,
         fair_by=group.fair_by or None,
         max_in_flight_per_tenant=group.max_in_flight_per_tenant or None,
+        settings=dict(group.queue_settings),
     )
 
 

@@ -2,6 +2,8 @@
 
 It has the rules of the Rust client. The probe is a fresh job, one without a failed attempt, if there is one: the failure of
 another job does not distinguish an outage from a bad job, so it only delays the next probe of that kind.
+
+The leaders apply the same options to each tenant, so a tenant counts only once towards pausing the whole worker.
 """
 
 from typing import Literal
@@ -25,10 +27,17 @@ class Breaker:
         self._pause_max = limit or max(60, self._pause)
         self._close()
 
+    def for_tenants(self) -> ReceiveRequest.TenantBreaker:
+        wire = ReceiveRequest.TenantBreaker(failures=self._threshold)
+        wire.pause.FromMilliseconds(round(1000 * self._pause))
+        wire.pause_max.FromMilliseconds(round(1000 * self._pause_max))
+        return wire
+
     def _close(self) -> None:
         self.state: Literal["closed", "open", "half open"] = "closed"
         self.probe = ReceiveRequest.PROBE_UNSPECIFIED
         self.failures = 0
+        self._failed_tenants: set[int] = set()
         self._failed_probes = self._failed_fresh_probes = 0
         # The end of the pause for fresh jobs, and for all others.
         self.until = self._retries_until = 0.0
@@ -44,7 +53,11 @@ class Breaker:
         if self.state != "open" and self.failures:
             self._close()
 
-    def record_failure(self, now: float, is_fresh: bool) -> None:
+    def record_failure(self, now: float, is_fresh: bool, tenant: int | None = None) -> None:
+        if tenant is not None and self.state == "closed":
+            if tenant in self._failed_tenants:
+                return
+            self._failed_tenants.add(tenant)
         self.failures += 1
         if self.state == "half open":
             self._failed_probes += 1

@@ -1,6 +1,7 @@
 """Connects the streams of a worker or receiver to the application: credit, waiting jobs and lease extension."""
 
 import asyncio
+import bisect
 import math
 import threading
 import uuid
@@ -13,7 +14,7 @@ from .._errors import FlotillaError
 from .._modes import IO, Signal
 from .._options import LeaseOptions
 from .._proto.queue_pb2 import ReceiveRequest
-from .._runtime import Tasks
+from .._runtime import Tasks, log
 from .._session import CLOSE_TIMEOUT, Session
 from .._types import Job, TopicPartition
 from .leases import LEASE_MAX, RELEASE, UNPROCESSED, Lease, Leases
@@ -52,9 +53,11 @@ class Dispatcher(ABC):
         self._report = report
         self._tasks = Tasks(on_error)
         self._streams: list[Stream] = []
+        self._lacks_canary_share = False
         self.progressed = Signal()
         # Guards the following fields.
         self._lock = threading.Lock()
+        # Ordered by priority, and then by arrival.
         self.ready: deque[Lease] = deque()
         # The leases that the application has received, by the identity of their jobs, which can therefore be pickled.
         self._running: dict[int, Lease] = {}
@@ -143,7 +146,8 @@ class Dispatcher(ABC):
             count = await self._session.routes.next_partition_count(topic, count)
 
     def _on_progress(self, delivered: list[Lease]) -> None:
-        self.ready.extend(delivered)
+        if delivered:
+            self._add_ready(delivered)
         if self.is_stopping:
             self._release_prefetched(math.inf)
         else:
@@ -151,6 +155,15 @@ class Dispatcher(ABC):
                 self.available.notify(len(delivered))
             self._grant_credit()
         self.progressed.notify()
+
+    def _add_ready(self, delivered: list[Lease]) -> None:
+        ready = self.ready
+        with self._lock:
+            for lease in delivered:
+                if lease.priority and ready and ready[-1].priority < lease.priority:
+                    bisect.insort(ready, lease, key=lambda other: -other.priority)
+                else:
+                    ready.append(lease)
 
     def _grant_credit(self) -> None:
         """Every partition gets at least one record of credit, because any of them can be the one with records."""
@@ -166,8 +179,8 @@ class Dispatcher(ABC):
     def _release_prefetched(self, now: float) -> None:
         released: set[Leases] = set()
         with self._lock:
-            while self.ready and now >= min(self.ready[0].received + PREFETCH_WAIT_MAX, self.ready[0].extend_at):
-                lease = self.ready.popleft()
+            for lease in [one for one in self.ready if now >= one.received + PREFETCH_WAIT_MAX or now >= one.extend_at]:
+                self.ready.remove(lease)
                 lease.table.settle(lease, UNPROCESSED)
                 released.add(lease.table)
                 self.is_stalled = True
@@ -179,11 +192,19 @@ class Dispatcher(ABC):
                     stream.withdraw_credit()
             self.available.notify(1)
 
+    def _check_canary_share(self) -> None:
+        is_missing = any(stream.lacks_canary_share for stream in self._streams)
+        if is_missing and not self._lacks_canary_share:
+            message = "group %s has no canary share, so this canary is idle; set one with `flotilla group update --canary`"
+            log.warning(message, self._template.group_id)
+        self._lacks_canary_share = is_missing
+
     async def _run_maintenance(self) -> None:
         while True:
             now = _clock.monotonic()
             self._release_prefetched(now)
             self._maintain(now)
+            self._check_canary_share()
             for lease in self._running.copy().values() if self.extends_leases else ():
                 if lease.extend_at <= now < lease.received + LEASE_MAX:
                     lease.table.extend(lease)

@@ -8,7 +8,7 @@ from .._produce.outcomes import HANDLER_SENDS, HandlerSends
 from .._proto.queue_pb2 import SettleRequest
 from .._runtime import log
 from .._types import Job
-from .leases import ACK, RELEASE, Settlement, failure
+from .leases import ACK, Settlement, failure, release
 from .outcomes import Reject, Release, Retry
 
 Handler = Callable[[Job], object]
@@ -19,8 +19,8 @@ async def handle(mode: Mode, handler: Handler, job: Job) -> Settlement:
         with job.process_span():
             try:
                 await _call(mode, handler, job)
-            except Release:
-                return RELEASE
+            except Release as released:
+                return release(released.delay)
     except Reject as reject:
         return failure(SettleRequest.OUTCOME_REJECT, str(reject))
     except Retry as retry:

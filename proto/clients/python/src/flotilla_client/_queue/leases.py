@@ -41,9 +41,11 @@ class Lease:
         "is_revoked",
         "job",
         "outcome",
+        "priority",
         "received",
         "sent_duration",
         "table",
+        "tenant",
     )
 
     def __init__(self, table: "Leases", delivery: pb.Delivery, now: float) -> None:
@@ -56,6 +58,8 @@ class Lease:
         self.job._expires = now + table.group_duration
         self.table = table
         self.id = delivery.delivery_id
+        self.priority = delivery.priority
+        self.tenant = delivery.tenant if delivery.HasField("tenant") else None
         self.received = now
         self.extend_at = now + min(table.group_duration, table.duration) / 3
         self.is_confirmed = not delivery.confirm_start
@@ -216,6 +220,10 @@ def failure(outcome: pb.SettleRequest.Outcome, reason: str, delay: float | None 
 def retry(reason: str, delay: Duration | None) -> Settlement:
     seconds = None if delay is None else _check.seconds("delay", delay, 0, 7 * _check.DAY)
     return failure(pb.SettleRequest.OUTCOME_RETRY, reason, seconds)
+
+
+def release(delay: Duration | None) -> Settlement:
+    return RELEASE if delay is None else failure(RELEASE.outcome, "", _check.seconds("delay", delay, 0, 7 * _check.DAY))
 
 
 def reject(reason: str) -> Settlement:

@@ -20,4 +20,10 @@ class Reject(Exception):
 
 
 class Release(Exception):
-    """Returns the job to the queue without counting an attempt."""
+    """Returns the job to the queue without counting an attempt. A `delay` snoozes it, for at most 7 days."""
+
+    delay: float | None = None
+
+    def __init__(self, *args: object, delay: Duration | None = None) -> None:
+        super().__init__(*args)
+        self.delay = None if delay is None else _check.seconds("delay", delay, 0, 7 * _check.DAY)

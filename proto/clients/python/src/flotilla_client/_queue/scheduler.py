@@ -40,6 +40,8 @@ class Scheduler(Dispatcher):
         self._on_timeout = on_timeout
         # The lock guards the following fields.
         self._breaker = Breaker(options)
+        if (tenant_breaker := self._breaker.for_tenants()).failures:
+            self._template.tenant_breaker.CopyFrom(tenant_breaker)
         # The moving average of the handler's duration, or 0 if it is unknown.
         self._average = 0.0
         self._deadlines: dict[Lease, tuple[float, object]] = {}
@@ -76,7 +78,7 @@ class Scheduler(Dispatcher):
             if outcome is ACK:
                 breaker.record_success()
             elif outcome.outcome == SettleRequest.OUTCOME_RETRY:
-                breaker.record_failure(self._now(), lease.attempt == 1)
+                breaker.record_failure(self._now(), lease.attempt == 1, lease.tenant)
             state, is_claimed = breaker.state, lease.claim()
         if is_claimed:
             lease.table.settle(lease, outcome)

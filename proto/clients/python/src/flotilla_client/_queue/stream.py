@@ -27,6 +27,7 @@ class Stream:
         self.leases = leases
         self.is_open = False
         self.has_ended = False
+        self.lacks_canary_share = False
         # The number of records that the leader may still deliver.
         self.credit = 0
         self.is_withdrawing = False
@@ -93,7 +94,7 @@ class Stream:
         leases = self.leases
         first, self._probe = pb.ReceiveRequest(open=self._template), self._template.probe
         first.open.partitions.add(topic=leases.source.topic, partition=leases.source.partition)
-        first.open.held.extend(lease.id for lease in leases.held.values() if not lease.is_revoked)
+        first.open.held.extend(lease.id for lease in leases.held.values() if lease.outcome or not lease.is_revoked)
         await send(call, first)
         is_responsive = await IO.until(leases.sendable, lambda: self.is_open, ATTEMPT_TIMEOUT)
         while is_responsive:
@@ -146,7 +147,8 @@ class Stream:
         # From now on, follow changes of the filter, and do not replace a deleted group's settings with the defaults.
         template.ClearField("filter")
         has_settings = any(map(state.HasField, ("custom_policy", "filter", "max_rate", "canary_percent")))
-        template.require_group = has_settings or bool(state.priority_by or state.fair_by)
+        template.require_group = has_settings or bool(state.priority_by or state.fair_by or state.queue_settings)
+        self.lacks_canary_share = template.canary and not state.HasField("canary_percent")
         self.leases.group_duration = state.custom_policy.lease_duration.ToMilliseconds() / 1000 or DEFAULT_LEASE
         if not self.is_open:
             self.is_open, self.is_withdrawing = True, False

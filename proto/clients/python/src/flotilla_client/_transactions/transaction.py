@@ -174,7 +174,8 @@ class TransactionCore(ProducerCore):
                 self._spoil(error)
                 # A fenced or unauthorized producer must not use up the attempts of valid jobs.
                 is_attempt = isinstance(error, FlotillaError) and not is_fatal(error) and error.reason != "PERMISSION_DENIED"
-                withdrawal = retry(f"transaction failed: {error}", None) if is_attempt and outcome is not RELEASE else RELEASE
+                is_release = outcome.outcome == RELEASE.outcome
+                withdrawal = retry(f"transaction failed: {error}", None) if is_attempt and not is_release else RELEASE
                 for lease in claimed:
                     lease.table.settle(lease, withdrawal)
                 raise

@@ -22,14 +22,14 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/queue.proto.
  */
 export const file_flotilla_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiLYBAoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAAa5gIKBE9wZW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoAxIvCgpwYXJ0aXRpb25zGAQgAygLMhsuZmxvdGlsbGEudjEuVG9waWNQYXJ0aXRpb24SIwoGY3JlZGl0GAUgASgLMhMuZmxvdGlsbGEudjEuQ3JlZGl0EiMKBmZpbHRlchgGIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIMCgRoZWxkGAcgAygMEhYKDmNvbmZpcm1zX3N0YXJ0GAggASgIEhQKDHJlcG9ydF9ncm91cBgJIAEoCBIVCg1yZXF1aXJlX2dyb3VwGAogASgIEjAKBXByb2JlGAsgASgOMiEuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuUHJvYmUSDgoGY2FuYXJ5GAwgASgIEhMKC3JlcG9ydF9pZGxlGA0gASgIIksKBVByb2JlEhUKEVBST0JFX1VOU1BFQ0lGSUVEEAASFAoQUFJPQkVfRlJFU0hfT05MWRABEhUKEVBST0JFX0ZSRVNIX0ZJUlNUEAJCCQoHcmVxdWVzdCKsBAoPUmVjZWl2ZVJlc3BvbnNlEi0KCmRlbGl2ZXJpZXMYASABKAsyFy5mbG90aWxsYS52MS5EZWxpdmVyaWVzSAASLgoHc2V0dGxlZBgCIAEoCzIbLmZsb3RpbGxhLnYxLlNldHRsZVJlc3BvbnNlSAASLAoKbGVhc2VfbG9zdBgDIAEoCzIWLmZsb3RpbGxhLnYxLkxlYXNlTG9zdEgAEjgKBWdyb3VwGAQgASgLMicuZmxvdGlsbGEudjEuUmVjZWl2ZVJlc3BvbnNlLkdyb3VwU3RhdGVIABIOCgRpZGxlGAUgASgISAAatQIKCkdyb3VwU3RhdGUSDwoHY3JlYXRlZBgBIAEoCBIvCg1jdXN0b21fcG9saWN5GAIgASgLMhguZmxvdGlsbGEudjEuUXVldWVQb2xpY3kSIwoGZmlsdGVyGAMgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEiMKCG1heF9yYXRlGAQgASgLMhEuZmxvdGlsbGEudjEuUmF0ZRIbCg5jYW5hcnlfcGVyY2VudBgFIAEoAUgAiAEBEg4KBmNhbmFyeRgGIAEoCBITCgtyZXBvcnRfaWRsZRgHIAEoCBITCgtwcmlvcml0eV9ieRgIIAEoCRIPCgdmYWlyX2J5GAkgASgJEiAKGG1heF9pbl9mbGlnaHRfcGVyX3RlbmFudBgKIAEoBUIRCg9fY2FuYXJ5X3BlcmNlbnRCCgoIcmVzcG9uc2UiNwoKRGVsaXZlcmllcxIpCgpkZWxpdmVyaWVzGAEgAygLMhUuZmxvdGlsbGEudjEuRGVsaXZlcnkiqwIKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEwoLZGVsaXZlcnlfaWQYBCABKAwSFgoOZGVsaXZlcnlfY291bnQYBSABKAUSFQoNYWNxdWlyZV9jb3VudBgGIAEoBRIxCg1sZWFzZV9leHBpcmVzGAcgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgx0aW1lc3RhbXBfbXMYCCABKAMSIwoGcmVjb3JkGAkgASgLMhMuZmxvdGlsbGEudjEuUmVjb3JkEhYKCXNjaGVtYV9pZBgKIAEoBUgAiAEBEhUKDWNvbmZpcm1fc3RhcnQYCyABKAhCDAoKX3NjaGVtYV9pZCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iWwoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgSEAoId2FybmluZ3MYAyADKAkimgMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQatAEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCEIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJGCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvciI8Cg5TZXR0bGVSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuZmxvdGlsbGEudjEuU2V0dGxlUmVzdWx0IoECCg1DYW5jZWxSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhAKA2tleRgDIAEoDEgAiAEBEiMKBmZpbHRlchgEIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchI2Cglwb3NpdGlvbnMYBSADKAsyIy5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0LlBvc2l0aW9uEhUKDXZhbGlkYXRlX29ubHkYBiABKAgSEgoKcGFnZV90b2tlbhgHIAEoCRotCghQb3NpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDQgYKBF9rZXkiiQEKDkNhbmNlbFJlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoAxIOCgZsZWFzZWQYAiABKAMSFgoOcGVuZGluZ19jb21taXQYAyABKAMSEAoIcmVwbGF5ZWQYBCABKAMSEQoJYXJjaGl2aW5nGAUgASgDEhcKD25leHRfcGFnZV90b2tlbhgGIAEoCSLKBQoKRGVhZExldHRlchINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhAKCGdyb3VwX2lkGAQgASgJEiwKBWNhdXNlGAUgASgOMh0uZmxvdGlsbGEudjEuRGVhZExldHRlci5DYXVzZRIOCgZyZWFzb24YBiABKAkSFgoOZGVsaXZlcnlfY291bnQYByABKAUSMgoOZmlyc3RfZGVsaXZlcnkYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjEKDWRlYWRfbGV0dGVyZWQYCSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHRyYWNlX2lkGAogASgJEiMKBnJlY29yZBgLIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIuCglzdG9yZWRfaW4YDCABKAsyGy5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbhIVCg1zdG9yZWRfb2Zmc2V0GA0gASgDEhkKDHRpbWVzdGFtcF9tcxgOIAEoA0gAiAEBEhoKDWRlbGl2ZXJfYXRfbXMYDyABKANIAYgBARIZCgxleHBpcmVfYXRfbXMYECABKANIAogBARIWCg5jb3JyZWxhdGlvbl9pZBgRIAEoCRIWCglzY2hlbWFfaWQYEiABKAVIA4gBASJ5CgVDYXVzZRIVChFDQVVTRV9VTlNQRUNJRklFRBAAEhgKFENBVVNFX01BWF9ERUxJVkVSSUVTEAESEgoOQ0FVU0VfUkVKRUNURUQQAhIRCg1DQVVTRV9FWFBJUkVEEAMSGAoUQ0FVU0VfSU5WQUxJRF9SRUNPUkQQBEIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCJwChZMaXN0RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEg4KBmZpbHRlchgFIAEoCSJ2ChdMaXN0RGVhZExldHRlcnNSZXNwb25zZRItCgxkZWFkX2xldHRlcnMYASADKAsyFy5mbG90aWxsYS52MS5EZWFkTGV0dGVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF9jb3VudBgDIAEoAyK3AgoYUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxI4CgRtb2RlGAUgASgOMiouZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Lk1vZGUSGgoScmVjb3Jkc19wZXJfc2Vjb25kGAYgASgFEhUKDXZhbGlkYXRlX29ubHkYByABKAgSHwoEcmF0ZRgIIAEoCzIRLmZsb3RpbGxhLnYxLlJhdGUiRAoETW9kZRIUChBNT0RFX1VOU1BFQ0lGSUVEEAASEgoOTU9ERV9SRURFTElWRVIQARISCg5NT0RFX1JFUFVCTElTSBACInkKF1B1cmdlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIIrkBChJEZWFkTGV0dGVyUHJvZ3Jlc3MSDwoHbWF0Y2hlZBgBIAEoAxIMCgRkb25lGAIgASgDEg4KBmZhaWxlZBgDIAEoAxIQCghmaW5pc2hlZBgEIAEoCBI5CghmYWlsdXJlcxgFIAMoCzInLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXJQcm9ncmVzcy5GYWlsdXJlGicKB0ZhaWx1cmUSDQoFY2F1c2UYASABKAkSDQoFY291bnQYAiABKAMiLwoMU3RhdHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJIqoGCg1TdGF0c1Jlc3BvbnNlEj0KCnBhcnRpdGlvbnMYASADKAsyKS5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlBhcnRpdGlvblN0YXRzGqQECg5QYXJ0aXRpb25TdGF0cxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSIQoFZXJyb3IYAyABKAsyEi5mbG90aWxsYS52MS5FcnJvchIRCglhdmFpbGFibGUYBCABKAMSEAoIYWNxdWlyZWQYBSABKAMSDwoHZGVsYXllZBgGIAEoAxIPCgdibG9ja2VkGAcgASgDEhEKCWFyY2hpdmluZxgIIAEoAxItCgpvbGRlc3RfYWdlGAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDnBhc3RfcmV0ZW50aW9uGAogASgDEg8KB2Ryb3BwZWQYCyABKAMSFgoOaW5fdHJhbnNhY3Rpb24YDCABKAMSGAoQdHJhbnNhY3Rpb25hbF9pZBgNIAEoCRIRCgl1bnNjYW5uZWQYDiABKAMSMAoMcGF1c2VkX3VudGlsGA8gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0CgZzdGFibGUYECABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxI0CgZjYW5hcnkYESABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxIWCg5wZW5kaW5nX2NvbW1pdBgSIAEoAxIgChhwZW5kaW5nX3RyYW5zYWN0aW9uYWxfaWQYEyABKAkasgEKCVNpZGVTdGF0cxIPCgd3b3JrZXJzGAEgASgDEhQKDGFja25vd2xlZGdlZBgCIAEoAxIPCgdyZXRyaWVkGAMgASgDEhAKCHJlamVjdGVkGAQgASgDEhAKCHJlbGVhc2VkGAUgASgDEhUKDWxlYXNlX2V4cGlyZWQYBiABKAMSMgoPcHJvY2Vzc2luZ190aW1lGAcgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uMosICgVRdWV1ZRJICgdSZWNlaXZlEhsuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QaHC5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UoATABEjsKBFB1bGwSGC5mbG90aWxsYS52MS5QdWxsUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlB1bGxSZXNwb25zZRJBCgZTZXR0bGUSGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0GhsuZmxvdGlsbGEudjEuU2V0dGxlUmVzcG9uc2USXAoPTGlzdERlYWRMZXR0ZXJzEiMuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBokLmZsb3RpbGxhLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl0KEVJlcGxheURlYWRMZXR0ZXJzEiUuZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESWwoQUHVyZ2VEZWFkTGV0dGVycxIkLmZsb3RpbGxhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESPgoFU3RhdHMSGS5mbG90aWxsYS52MS5TdGF0c1JlcXVlc3QaGi5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlEkEKBkNhbmNlbBIaLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QaGy5mbG90aWxsYS52MS5DYW5jZWxSZXNwb25zZRJLCg5DcmVhdGVTY2hlZHVsZRIiLmZsb3RpbGxhLnYxLkNyZWF0ZVNjaGVkdWxlUmVxdWVzdBoVLmZsb3RpbGxhLnYxLlNjaGVkdWxlElYKDUxpc3RTY2hlZHVsZXMSIS5mbG90aWxsYS52MS5MaXN0U2NoZWR1bGVzUmVxdWVzdBoiLmZsb3RpbGxhLnYxLkxpc3RTY2hlZHVsZXNSZXNwb25zZRJJCg1QYXVzZVNjaGVkdWxlEiEuZmxvdGlsbGEudjEuUGF1c2VTY2hlZHVsZVJlcXVlc3QaFS5mbG90aWxsYS52MS5TY2hlZHVsZRJQCgtSdW5TY2hlZHVsZRIfLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJ1blNjaGVkdWxlUmVzcG9uc2USWQoORGVsZXRlU2NoZWR1bGUSIi5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlcXVlc3QaIy5mbG90aWxsYS52MS5EZWxldGVTY2hlZHVsZVJlc3BvbnNlQikKC2Zsb3RpbGxhLnYxWgwuL2Zsb3RpbGxhcGKqAgtGbG90aWxsYS5WMWIGcHJvdG8z", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_flotilla_v1_schedules, file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9xdWV1ZS5wcm90bxILZmxvdGlsbGEudjEi7wMKC1F1ZXVlUG9saWN5EjEKDmxlYXNlX2R1cmF0aW9uGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDm1heF9kZWxpdmVyaWVzGAIgASgFEhUKDW1heF9pbl9mbGlnaHQYAyABKAUSLQoFb3JkZXIYBCABKA4yHi5mbG90aWxsYS52MS5RdWV1ZVBvbGljeS5PcmRlchIxCgdiYWNrb2ZmGAUgASgLMiAuZmxvdGlsbGEudjEuUXVldWVQb2xpY3kuQmFja29mZhIZChFkZWFkX2xldHRlcl90b3BpYxgGIAEoCRIjChZkZWFkX2xldHRlcl9jb3B5X3ZhbHVlGAcgASgISACIAQEagQEKB0JhY2tvZmYSKgoHaW5pdGlhbBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgNtYXgYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKbXVsdGlwbGllchgDIAEoARIOCgZqaXR0ZXIYBCABKAEiPQoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABIOCgpPUkRFUl9OT05FEAESDQoJT1JERVJfS0VZEAJCGQoXX2RlYWRfbGV0dGVyX2NvcHlfdmFsdWUiQgoEUmF0ZRIPCgdyZWNvcmRzGAEgASgDEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKWBgoOUmVjZWl2ZVJlcXVlc3QSMAoEb3BlbhgBIAEoCzIgLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXF1ZXN0Lk9wZW5IABIlCgZjcmVkaXQYAiABKAsyEy5mbG90aWxsYS52MS5DcmVkaXRIABIsCgZzZXR0bGUYAyABKAsyGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0SAAaqQMKBE9wZW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoAxIvCgpwYXJ0aXRpb25zGAQgAygLMhsuZmxvdGlsbGEudjEuVG9waWNQYXJ0aXRpb24SIwoGY3JlZGl0GAUgASgLMhMuZmxvdGlsbGEudjEuQ3JlZGl0EiMKBmZpbHRlchgGIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIMCgRoZWxkGAcgAygMEhYKDmNvbmZpcm1zX3N0YXJ0GAggASgIEhQKDHJlcG9ydF9ncm91cBgJIAEoCBIVCg1yZXF1aXJlX2dyb3VwGAogASgIEjAKBXByb2JlGAsgASgOMiEuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuUHJvYmUSDgoGY2FuYXJ5GAwgASgIEhMKC3JlcG9ydF9pZGxlGA0gASgIEkEKDnRlbmFudF9icmVha2VyGA4gASgLMikuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QuVGVuYW50QnJlYWtlchp5Cg1UZW5hbnRCcmVha2VyEhAKCGZhaWx1cmVzGAEgASgFEigKBXBhdXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCXBhdXNlX21heBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJLCgVQcm9iZRIVChFQUk9CRV9VTlNQRUNJRklFRBAAEhQKEFBST0JFX0ZSRVNIX09OTFkQARIVChFQUk9CRV9GUkVTSF9GSVJTVBACQgkKB3JlcXVlc3QitgUKD1JlY2VpdmVSZXNwb25zZRItCgpkZWxpdmVyaWVzGAEgASgLMhcuZmxvdGlsbGEudjEuRGVsaXZlcmllc0gAEi4KB3NldHRsZWQYAiABKAsyGy5mbG90aWxsYS52MS5TZXR0bGVSZXNwb25zZUgAEiwKCmxlYXNlX2xvc3QYAyABKAsyFi5mbG90aWxsYS52MS5MZWFzZUxvc3RIABI4CgVncm91cBgEIAEoCzInLmZsb3RpbGxhLnYxLlJlY2VpdmVSZXNwb25zZS5Hcm91cFN0YXRlSAASDgoEaWRsZRgFIAEoCEgAGr8DCgpHcm91cFN0YXRlEg8KB2NyZWF0ZWQYASABKAgSLwoNY3VzdG9tX3BvbGljeRgCIAEoCzIYLmZsb3RpbGxhLnYxLlF1ZXVlUG9saWN5EiMKBmZpbHRlchgDIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchIjCghtYXhfcmF0ZRgEIAEoCzIRLmZsb3RpbGxhLnYxLlJhdGUSGwoOY2FuYXJ5X3BlcmNlbnQYBSABKAFIAIgBARIOCgZjYW5hcnkYBiABKAgSEwoLcmVwb3J0X2lkbGUYByABKAgSEwoLcHJpb3JpdHlfYnkYCCABKAkSDwoHZmFpcl9ieRgJIAEoCRIgChhtYXhfaW5fZmxpZ2h0X3Blcl90ZW5hbnQYCiABKAUSUgoOcXVldWVfc2V0dGluZ3MYCyADKAsyOi5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UuR3JvdXBTdGF0ZS5RdWV1ZVNldHRpbmdzRW50cnkaNAoSUXVldWVTZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEQoPX2NhbmFyeV9wZXJjZW50QgoKCHJlc3BvbnNlIjcKCkRlbGl2ZXJpZXMSKQoKZGVsaXZlcmllcxgBIAMoCzIVLmZsb3RpbGxhLnYxLkRlbGl2ZXJ5Iu8CCghEZWxpdmVyeRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhMKC2RlbGl2ZXJ5X2lkGAQgASgMEhYKDmRlbGl2ZXJ5X2NvdW50GAUgASgFEhUKDWFjcXVpcmVfY291bnQYBiABKAUSMQoNbGVhc2VfZXhwaXJlcxgHIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMdGltZXN0YW1wX21zGAggASgDEiMKBnJlY29yZBgJIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIWCglzY2hlbWFfaWQYCiABKAVIAIgBARIVCg1jb25maXJtX3N0YXJ0GAsgASgIEhUKCHByaW9yaXR5GAwgASgFSAGIAQESEwoGdGVuYW50GA0gASgGSAKIAQFCDAoKX3NjaGVtYV9pZEILCglfcHJpb3JpdHlCCQoHX3RlbmFudCIhCglMZWFzZUxvc3QSFAoMZGVsaXZlcnlfaWRzGAEgAygMIrMBCgtQdWxsUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRITCgttYXhfcmVjb3JkcxgDIAEoBRITCgttYXhfd2FpdF9tcxgEIAEoBRI2Cg5sZWFzZV9kdXJhdGlvbhgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBmNhbmFyeRgGIAEoCEIRCg9fbGVhc2VfZHVyYXRpb24iWwoMUHVsbFJlc3BvbnNlEikKCmRlbGl2ZXJpZXMYASADKAsyFS5mbG90aWxsYS52MS5EZWxpdmVyeRIOCgZjYW5hcnkYAiABKAgSEAoId2FybmluZ3MYAyADKAkimgMKDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSOgoLc2V0dGxlbWVudHMYAiADKAsyJS5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0LlNldHRsZW1lbnQatAEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAwSMwoHb3V0Y29tZRgCIAEoDjIiLmZsb3RpbGxhLnYxLlNldHRsZVJlcXVlc3QuT3V0Y29tZRItCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAiAEBEg4KBnJlYXNvbhgEIAEoCRITCgt1bnByb2Nlc3NlZBgFIAEoCEIICgZfZGVsYXkigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEg8KC09VVENPTUVfQUNLEAESEwoPT1VUQ09NRV9SRUxFQVNFEAISEQoNT1VUQ09NRV9SRVRSWRADEhIKDk9VVENPTUVfUkVKRUNUEAQSEgoOT1VUQ09NRV9FWFRFTkQQBSJGCgxTZXR0bGVSZXN1bHQSEwoLZGVsaXZlcnlfaWQYASABKAwSIQoFZXJyb3IYAiABKAsyEi5mbG90aWxsYS52MS5FcnJvciI8Cg5TZXR0bGVSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkuZmxvdGlsbGEudjEuU2V0dGxlUmVzdWx0IpUCCg1DYW5jZWxSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhAKA2tleRgDIAEoDEgAiAEBEiMKBmZpbHRlchgEIAEoCzITLmZsb3RpbGxhLnYxLkZpbHRlchI2Cglwb3NpdGlvbnMYBSADKAsyIy5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0LlBvc2l0aW9uEhUKDXZhbGlkYXRlX29ubHkYBiABKAgSEgoKcGFnZV90b2tlbhgHIAEoCRISCgptZXNzYWdlX2lkGAggASgJGi0KCFBvc2l0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRIOCgZvZmZzZXQYAiABKANCBgoEX2tleSKgAQoOQ2FuY2VsUmVzcG9uc2USEQoJY2FuY2VsbGVkGAEgASgDEg4KBmxlYXNlZBgCIAEoAxIWCg5wZW5kaW5nX2NvbW1pdBgDIAEoAxIQCghyZXBsYXllZBgEIAEoAxIRCglhcmNoaXZpbmcYBSABKAMSFwoPbmV4dF9wYWdlX3Rva2VuGAYgASgJEhUKDWNvdmVyc19sZWFzZWQYByABKAgimAEKC0pvYlNlbGVjdG9yEhAKA2tleRgBIAEoDEgAiAEBEhIKCm1lc3NhZ2VfaWQYAiABKAkSIwoGZmlsdGVyGAMgASgLMhMuZmxvdGlsbGEudjEuRmlsdGVyEjYKCXBvc2l0aW9ucxgEIAMoCzIjLmZsb3RpbGxhLnYxLkNhbmNlbFJlcXVlc3QuUG9zaXRpb25CBgoEX2tleSKVBQoDSm9iEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSJQoFc3RhdGUYBCABKA4yFi5mbG90aWxsYS52MS5Kb2IuU3RhdGUSEAoIYXR0ZW1wdHMYBSABKAUSEgoKbGFzdF9lcnJvchgGIAEoCRIOCgZ3b3JrZXIYByABKAkSJwoDZHVlGAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIxCg1sZWFzZV9leHBpcmVzGAkgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIYChBjYW5jZWxfcmVxdWVzdGVkGAogASgIEhAKA2tleRgLIAEoDEgAiAEBEhIKCm1lc3NhZ2VfaWQYDCABKAkSEAoIdHJhY2VfaWQYDSABKAkSLAoIZW5xdWV1ZWQYDiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIpoCCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEhEKDVNUQVRFX1dBSVRJTkcQARIRCg1TVEFURV9ERUxBWUVEEAISEQoNU1RBVEVfUlVOTklORxADEhIKDlNUQVRFX1JFVFJZSU5HEAQSDgoKU1RBVEVfREVBRBAFEhMKD1NUQVRFX0NBTkNFTExFRBAGEhIKDlNUQVRFX0ZJTklTSEVEEAcSEQoNU1RBVEVfRVhQSVJFRBAIEhEKDVNUQVRFX1NLSVBQRUQQCRIRCg1TVEFURV9TRVRUTEVEEAoSFQoRU1RBVEVfVU5DT01NSVRURUQQCxIRCg1TVEFURV9ERUxFVEVEEAwSEQoNU1RBVEVfVU5LTk9XThANQgYKBF9rZXkiUwoNR2V0Sm9iUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSDgoGb2Zmc2V0GAQgASgDIq0BCg9MaXN0Sm9ic1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5mbG90aWxsYS52MS5Kb2JTZWxlY3RvchImCgZzdGF0ZXMYBCADKA4yFi5mbG90aWxsYS52MS5Kb2IuU3RhdGUSEQoJcGFnZV9zaXplGAUgASgFEhIKCnBhZ2VfdG9rZW4YBiABKAkiSwoQTGlzdEpvYnNSZXNwb25zZRIeCgRqb2JzGAEgAygLMhAuZmxvdGlsbGEudjEuSm9iEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSLeAQoRUmVzY2hlZHVsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSKgoIc2VsZWN0b3IYAyABKAsyGC5mbG90aWxsYS52MS5Kb2JTZWxlY3RvchInCgNkdWUYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEigKBWRlbGF5GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhUKDXZhbGlkYXRlX29ubHkYBiABKAgSEgoKcGFnZV90b2tlbhgHIAEoCSJSChJSZXNjaGVkdWxlUmVzcG9uc2USEwoLcmVzY2hlZHVsZWQYASABKAMSDgoGbGVhc2VkGAIgASgDEhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSLKBQoKRGVhZExldHRlchINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhAKCGdyb3VwX2lkGAQgASgJEiwKBWNhdXNlGAUgASgOMh0uZmxvdGlsbGEudjEuRGVhZExldHRlci5DYXVzZRIOCgZyZWFzb24YBiABKAkSFgoOZGVsaXZlcnlfY291bnQYByABKAUSMgoOZmlyc3RfZGVsaXZlcnkYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjEKDWRlYWRfbGV0dGVyZWQYCSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHRyYWNlX2lkGAogASgJEiMKBnJlY29yZBgLIAEoCzITLmZsb3RpbGxhLnYxLlJlY29yZBIuCglzdG9yZWRfaW4YDCABKAsyGy5mbG90aWxsYS52MS5Ub3BpY1BhcnRpdGlvbhIVCg1zdG9yZWRfb2Zmc2V0GA0gASgDEhkKDHRpbWVzdGFtcF9tcxgOIAEoA0gAiAEBEhoKDWRlbGl2ZXJfYXRfbXMYDyABKANIAYgBARIZCgxleHBpcmVfYXRfbXMYECABKANIAogBARIWCg5jb3JyZWxhdGlvbl9pZBgRIAEoCRIWCglzY2hlbWFfaWQYEiABKAVIA4gBASJ5CgVDYXVzZRIVChFDQVVTRV9VTlNQRUNJRklFRBAAEhgKFENBVVNFX01BWF9ERUxJVkVSSUVTEAESEgoOQ0FVU0VfUkVKRUNURUQQAhIRCg1DQVVTRV9FWFBJUkVEEAMSGAoUQ0FVU0VfSU5WQUxJRF9SRUNPUkQQBEIPCg1fdGltZXN0YW1wX21zQhAKDl9kZWxpdmVyX2F0X21zQg8KDV9leHBpcmVfYXRfbXNCDAoKX3NjaGVtYV9pZCJwChZMaXN0RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEg4KBmZpbHRlchgFIAEoCSJ2ChdMaXN0RGVhZExldHRlcnNSZXNwb25zZRItCgxkZWFkX2xldHRlcnMYASADKAsyFy5mbG90aWxsYS52MS5EZWFkTGV0dGVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF9jb3VudBgDIAEoAyK3AgoYUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxI4CgRtb2RlGAUgASgOMiouZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Lk1vZGUSGgoScmVjb3Jkc19wZXJfc2Vjb25kGAYgASgFEhUKDXZhbGlkYXRlX29ubHkYByABKAgSHwoEcmF0ZRgIIAEoCzIRLmZsb3RpbGxhLnYxLlJhdGUiRAoETW9kZRIUChBNT0RFX1VOU1BFQ0lGSUVEEAASEgoOTU9ERV9SRURFTElWRVIQARISCg5NT0RFX1JFUFVCTElTSBACInkKF1B1cmdlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg4KBmZpbHRlchgDIAEoCRIWCg5zdG9yZWRfb2Zmc2V0cxgEIAMoAxIVCg12YWxpZGF0ZV9vbmx5GAUgASgIIrkBChJEZWFkTGV0dGVyUHJvZ3Jlc3MSDwoHbWF0Y2hlZBgBIAEoAxIMCgRkb25lGAIgASgDEg4KBmZhaWxlZBgDIAEoAxIQCghmaW5pc2hlZBgEIAEoCBI5CghmYWlsdXJlcxgFIAMoCzInLmZsb3RpbGxhLnYxLkRlYWRMZXR0ZXJQcm9ncmVzcy5GYWlsdXJlGicKB0ZhaWx1cmUSDQoFY2F1c2UYASABKAkSDQoFY291bnQYAiABKAMiLwoMU3RhdHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJIqoGCg1TdGF0c1Jlc3BvbnNlEj0KCnBhcnRpdGlvbnMYASADKAsyKS5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlBhcnRpdGlvblN0YXRzGqQECg5QYXJ0aXRpb25TdGF0cxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSIQoFZXJyb3IYAyABKAsyEi5mbG90aWxsYS52MS5FcnJvchIRCglhdmFpbGFibGUYBCABKAMSEAoIYWNxdWlyZWQYBSABKAMSDwoHZGVsYXllZBgGIAEoAxIPCgdibG9ja2VkGAcgASgDEhEKCWFyY2hpdmluZxgIIAEoAxItCgpvbGRlc3RfYWdlGAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhYKDnBhc3RfcmV0ZW50aW9uGAogASgDEg8KB2Ryb3BwZWQYCyABKAMSFgoOaW5fdHJhbnNhY3Rpb24YDCABKAMSGAoQdHJhbnNhY3Rpb25hbF9pZBgNIAEoCRIRCgl1bnNjYW5uZWQYDiABKAMSMAoMcGF1c2VkX3VudGlsGA8gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBI0CgZzdGFibGUYECABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxI0CgZjYW5hcnkYESABKAsyJC5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlLlNpZGVTdGF0cxIWCg5wZW5kaW5nX2NvbW1pdBgSIAEoAxIgChhwZW5kaW5nX3RyYW5zYWN0aW9uYWxfaWQYEyABKAkasgEKCVNpZGVTdGF0cxIPCgd3b3JrZXJzGAEgASgDEhQKDGFja25vd2xlZGdlZBgCIAEoAxIPCgdyZXRyaWVkGAMgASgDEhAKCHJlamVjdGVkGAQgASgDEhAKCHJlbGVhc2VkGAUgASgDEhUKDWxlYXNlX2V4cGlyZWQYBiABKAMSMgoPcHJvY2Vzc2luZ190aW1lGAcgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uMtsJCgVRdWV1ZRJICgdSZWNlaXZlEhsuZmxvdGlsbGEudjEuUmVjZWl2ZVJlcXVlc3QaHC5mbG90aWxsYS52MS5SZWNlaXZlUmVzcG9uc2UoATABEjsKBFB1bGwSGC5mbG90aWxsYS52MS5QdWxsUmVxdWVzdBoZLmZsb3RpbGxhLnYxLlB1bGxSZXNwb25zZRJBCgZTZXR0bGUSGi5mbG90aWxsYS52MS5TZXR0bGVSZXF1ZXN0GhsuZmxvdGlsbGEudjEuU2V0dGxlUmVzcG9uc2USXAoPTGlzdERlYWRMZXR0ZXJzEiMuZmxvdGlsbGEudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBokLmZsb3RpbGxhLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEl0KEVJlcGxheURlYWRMZXR0ZXJzEiUuZmxvdGlsbGEudjEuUmVwbGF5RGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESWwoQUHVyZ2VEZWFkTGV0dGVycxIkLmZsb3RpbGxhLnYxLlB1cmdlRGVhZExldHRlcnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuRGVhZExldHRlclByb2dyZXNzMAESPgoFU3RhdHMSGS5mbG90aWxsYS52MS5TdGF0c1JlcXVlc3QaGi5mbG90aWxsYS52MS5TdGF0c1Jlc3BvbnNlEjYKBkdldEpvYhIaLmZsb3RpbGxhLnYxLkdldEpvYlJlcXVlc3QaEC5mbG90aWxsYS52MS5Kb2ISRwoITGlzdEpvYnMSHC5mbG90aWxsYS52MS5MaXN0Sm9ic1JlcXVlc3QaHS5mbG90aWxsYS52MS5MaXN0Sm9ic1Jlc3BvbnNlEk0KClJlc2NoZWR1bGUSHi5mbG90aWxsYS52MS5SZXNjaGVkdWxlUmVxdWVzdBofLmZsb3RpbGxhLnYxLlJlc2NoZWR1bGVSZXNwb25zZRJBCgZDYW5jZWwSGi5mbG90aWxsYS52MS5DYW5jZWxSZXF1ZXN0GhsuZmxvdGlsbGEudjEuQ2FuY2VsUmVzcG9uc2USSwoOQ3JlYXRlU2NoZWR1bGUSIi5mbG90aWxsYS52MS5DcmVhdGVTY2hlZHVsZVJlcXVlc3QaFS5mbG90aWxsYS52MS5TY2hlZHVsZRJWCg1MaXN0U2NoZWR1bGVzEiEuZmxvdGlsbGEudjEuTGlzdFNjaGVkdWxlc1JlcXVlc3QaIi5mbG90aWxsYS52MS5MaXN0U2NoZWR1bGVzUmVzcG9uc2USSQoNUGF1c2VTY2hlZHVsZRIhLmZsb3RpbGxhLnYxLlBhdXNlU2NoZWR1bGVSZXF1ZXN0GhUuZmxvdGlsbGEudjEuU2NoZWR1bGUSUAoLUnVuU2NoZWR1bGUSHy5mbG90aWxsYS52MS5SdW5TY2hlZHVsZVJlcXVlc3QaIC5mbG90aWxsYS52MS5SdW5TY2hlZHVsZVJlc3BvbnNlElkKDkRlbGV0ZVNjaGVkdWxlEiIuZmxvdGlsbGEudjEuRGVsZXRlU2NoZWR1bGVSZXF1ZXN0GiMuZmxvdGlsbGEudjEuRGVsZXRlU2NoZWR1bGVSZXNwb25zZUIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_flotilla_v1_errors, file_flotilla_v1_log, file_flotilla_v1_records, file_flotilla_v1_schedules, file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * The lease, retry, ordering and dead-letter settings of a queue group.
  *
  * A record moves through the states
- * `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Deliveries are tracked
- * in the leader's memory, and settlements are replicated through Raft.
+ * `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Leases and settlements
+ * are replicated through Raft.
  *
  * A settlement in a transaction moves the record from ACQUIRED to TX_PENDING, where its lease does
  * not expire. A commit applies the settlement. An abort ends the delivery as a failed attempt, or
@@ -315,6 +315,14 @@ export type ReceiveRequest_Open = Message<"flotilla.v1.ReceiveRequest.Open"> & {
    * @generated from field: bool report_idle = 13;
    */
   reportIdle: boolean;
+
+  /**
+   * In a group with fair_by, the leader stops delivering a tenant's records to this worker after
+   * consecutive failures. Delivery.tenant is set if it does so.
+   *
+   * @generated from field: flotilla.v1.ReceiveRequest.TenantBreaker tenant_breaker = 14;
+   */
+  tenantBreaker?: ReceiveRequest_TenantBreaker | undefined;
 };
 
 /**
@@ -325,8 +333,43 @@ export const ReceiveRequest_OpenSchema: GenMessage<ReceiveRequest_Open> = /*@__P
   messageDesc(file_flotilla_v1_queue, 2, 0);
 
 /**
+ * A circuit breaker for each tenant and partition. After a pause, one record is the probe.
+ *
+ * @generated from message flotilla.v1.ReceiveRequest.TenantBreaker
+ */
+export type ReceiveRequest_TenantBreaker = Message<"flotilla.v1.ReceiveRequest.TenantBreaker"> & {
+  /**
+   * The number of consecutive failures that opens it. 0 disables it.
+   *
+   * @generated from field: int32 failures = 1;
+   */
+  failures: number;
+
+  /**
+   * The first pause, which each failed probe doubles. Defaults to 1 second; at most 1 hour.
+   *
+   * @generated from field: google.protobuf.Duration pause = 2;
+   */
+  pause?: Duration | undefined;
+
+  /**
+   * The longest pause. Defaults to 1 minute; at most 1 hour.
+   *
+   * @generated from field: google.protobuf.Duration pause_max = 3;
+   */
+  pauseMax?: Duration | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.ReceiveRequest.TenantBreaker.
+ * Use `create(ReceiveRequest_TenantBreakerSchema)` to create a new message.
+ */
+export const ReceiveRequest_TenantBreakerSchema: GenMessage<ReceiveRequest_TenantBreaker> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 2, 1);
+
+/**
  * Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
- * at a time, avoiding the oldest, which may be a poison record.
+ * at a time from the next priority and tenant, avoiding the oldest, which may be a poison record.
  *
  * @generated from enum flotilla.v1.ReceiveRequest.Probe
  */
@@ -481,6 +524,11 @@ export type ReceiveResponse_GroupState = Message<"flotilla.v1.ReceiveResponse.Gr
    * @generated from field: int32 max_in_flight_per_tenant = 10;
    */
   maxInFlightPerTenant: number;
+
+  /**
+   * @generated from field: map<string, string> queue_settings = 11;
+   */
+  queueSettings: { [key: string]: string };
 };
 
 /**
@@ -575,6 +623,21 @@ export type Delivery = Message<"flotilla.v1.Delivery"> & {
    * @generated from field: bool confirm_start = 11;
    */
   confirmStart: boolean;
+
+  /**
+   * From 0 to 9, if the group has priority_by. Start prefetched records with a higher one first.
+   *
+   * @generated from field: optional int32 priority = 12;
+   */
+  priority?: number | undefined;
+
+  /**
+   * A hash of the record's tenant, if Open.tenant_breaker applies to it. A breaker for the whole
+   * worker should then count each tenant only once in a series of failures.
+   *
+   * @generated from field: optional fixed64 tenant = 13;
+   */
+  tenant?: bigint | undefined;
 };
 
 /**
@@ -714,7 +777,8 @@ export type SettleRequest_Settlement = Message<"flotilla.v1.SettleRequest.Settle
   outcome: SettleRequest_Outcome;
 
   /**
-   * For RELEASE and RETRY, overrides the backoff. For EXTEND, the new lease duration.
+   * For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
+   * snoozes the record: it never uses an attempt, however often it is repeated.
    *
    * @generated from field: optional google.protobuf.Duration delay = 3;
    */
@@ -856,8 +920,8 @@ export type CancelRequest = Message<"flotilla.v1.CancelRequest"> & {
   topic: string;
 
   /**
-   * Set exactly one of key, filter and positions. Only the records that were committed before the
-   * first call are affected.
+   * Set exactly one of key, filter, positions and message_id. Only the records that were stored
+   * before the first call are affected.
    *
    * @generated from field: optional bytes key = 3;
    */
@@ -886,6 +950,13 @@ export type CancelRequest = Message<"flotilla.v1.CancelRequest"> & {
    * @generated from field: string page_token = 7;
    */
   pageToken: string;
+
+  /**
+   * Requires feature level 16.
+   *
+   * @generated from field: string message_id = 8;
+   */
+  messageId: string;
 };
 
 /**
@@ -932,21 +1003,22 @@ export type CancelResponse = Message<"flotilla.v1.CancelResponse"> & {
   cancelled: bigint;
 
   /**
-   * Not cancelled, because a worker holds them.
+   * A worker holds them and may still acknowledge them. From feature level 16, any other outcome
+   * cancels them.
    *
    * @generated from field: int64 leased = 2;
    */
   leased: bigint;
 
   /**
-   * Not cancelled, because an open transaction has a settlement for them.
+   * Like `leased`, but an open transaction has a settlement for them.
    *
    * @generated from field: int64 pending_commit = 3;
    */
   pendingCommit: bigint;
 
   /**
-   * Not cancelled, because they are replayed dead letters.
+   * Replayed dead letters, which cannot be cancelled below feature level 16.
    *
    * @generated from field: int64 replayed = 4;
    */
@@ -965,6 +1037,13 @@ export type CancelResponse = Message<"flotilla.v1.CancelResponse"> & {
    * @generated from field: string next_page_token = 6;
    */
   nextPageToken: string;
+
+  /**
+   * True if the records in `leased` and `pending_commit` are not delivered again.
+   *
+   * @generated from field: bool covers_leased = 7;
+   */
+  coversLeased: boolean;
 };
 
 /**
@@ -973,6 +1052,443 @@ export type CancelResponse = Message<"flotilla.v1.CancelResponse"> & {
  */
 export const CancelResponseSchema: GenMessage<CancelResponse> = /*@__PURE__*/
   messageDesc(file_flotilla_v1_queue, 13);
+
+/**
+ * Selects jobs. Set at most one field. All except `positions` make the leaders scan the topic.
+ *
+ * @generated from message flotilla.v1.JobSelector
+ */
+export type JobSelector = Message<"flotilla.v1.JobSelector"> & {
+  /**
+   * @generated from field: optional bytes key = 1;
+   */
+  key?: Uint8Array | undefined;
+
+  /**
+   * @generated from field: string message_id = 2;
+   */
+  messageId: string;
+
+  /**
+   * @generated from field: flotilla.v1.Filter filter = 3;
+   */
+  filter?: Filter | undefined;
+
+  /**
+   * At most 10,000.
+   *
+   * @generated from field: repeated flotilla.v1.CancelRequest.Position positions = 4;
+   */
+  positions: CancelRequest_Position[];
+};
+
+/**
+ * Describes the message flotilla.v1.JobSelector.
+ * Use `create(JobSelectorSchema)` to create a new message.
+ */
+export const JobSelectorSchema: GenMessage<JobSelector> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 14);
+
+/**
+ * A record and its state in one queue group. To get its value, read its position.
+ *
+ * @generated from message flotilla.v1.Job
+ */
+export type Job = Message<"flotilla.v1.Job"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: int32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: int64 offset = 3;
+   */
+  offset: bigint;
+
+  /**
+   * @generated from field: flotilla.v1.Job.State state = 4;
+   */
+  state: Job_State;
+
+  /**
+   * The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs,
+   * like the next two fields.
+   *
+   * @generated from field: int32 attempts = 5;
+   */
+  attempts: number;
+
+  /**
+   * The first 256 bytes of the reason of the last failed attempt.
+   *
+   * @generated from field: string last_error = 6;
+   */
+  lastError: string;
+
+  /**
+   * The member ID or the address of the worker that holds it, or else of the last one that failed.
+   *
+   * @generated from field: string worker = 7;
+   */
+  worker: string;
+
+  /**
+   * When a waiting, delayed or retrying job became or becomes due.
+   *
+   * @generated from field: google.protobuf.Timestamp due = 8;
+   */
+  due?: Timestamp | undefined;
+
+  /**
+   * Set while it is running.
+   *
+   * @generated from field: google.protobuf.Timestamp lease_expires = 9;
+   */
+  leaseExpires?: Timestamp | undefined;
+
+  /**
+   * It was cancelled while running, so this attempt is its last.
+   *
+   * @generated from field: bool cancel_requested = 10;
+   */
+  cancelRequested: boolean;
+
+  /**
+   * The first 1,024 bytes of its key.
+   *
+   * @generated from field: optional bytes key = 11;
+   */
+  key?: Uint8Array | undefined;
+
+  /**
+   * @generated from field: string message_id = 12;
+   */
+  messageId: string;
+
+  /**
+   * The trace in which it was produced.
+   *
+   * @generated from field: string trace_id = 13;
+   */
+  traceId: string;
+
+  /**
+   * When it was stored.
+   *
+   * @generated from field: google.protobuf.Timestamp enqueued = 14;
+   */
+  enqueued?: Timestamp | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.Job.
+ * Use `create(JobSchema)` to create a new message.
+ */
+export const JobSchema: GenMessage<Job> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 15);
+
+/**
+ * @generated from enum flotilla.v1.Job.State
+ */
+export enum Job_State {
+  /**
+   * @generated from enum value: STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It is due, and waits for a worker or for an earlier job with the same key.
+   *
+   * @generated from enum value: STATE_WAITING = 1;
+   */
+  WAITING = 1,
+
+  /**
+   * Its producer has delayed it, or it was snoozed or rescheduled.
+   *
+   * @generated from enum value: STATE_DELAYED = 2;
+   */
+  DELAYED = 2,
+
+  /**
+   * A worker holds it.
+   *
+   * @generated from enum value: STATE_RUNNING = 3;
+   */
+  RUNNING = 3,
+
+  /**
+   * It has failed, and waits for its next attempt.
+   *
+   * @generated from enum value: STATE_RETRYING = 4;
+   */
+  RETRYING = 4,
+
+  /**
+   * It was rejected, or has used all its attempts.
+   *
+   * @generated from enum value: STATE_DEAD = 5;
+   */
+  DEAD = 5,
+
+  /**
+   * @generated from enum value: STATE_CANCELLED = 6;
+   */
+  CANCELLED = 6,
+
+  /**
+   * A worker has acknowledged it.
+   *
+   * @generated from enum value: STATE_FINISHED = 7;
+   */
+  FINISHED = 7,
+
+  /**
+   * Its expiry time passed before it was processed.
+   *
+   * @generated from enum value: STATE_EXPIRED = 8;
+   */
+  EXPIRED = 8,
+
+  /**
+   * The group's filter excludes it, or the group started or was moved after it.
+   *
+   * @generated from enum value: STATE_SKIPPED = 9;
+   */
+  SKIPPED = 9,
+
+  /**
+   * It is not delivered again, but the partition no longer knows why.
+   *
+   * @generated from enum value: STATE_SETTLED = 10;
+   */
+  SETTLED = 10,
+
+  /**
+   * Its producer's transaction is open.
+   *
+   * @generated from enum value: STATE_UNCOMMITTED = 11;
+   */
+  UNCOMMITTED = 11,
+
+  /**
+   * Retention or a trim has deleted it.
+   *
+   * @generated from enum value: STATE_DELETED = 12;
+   */
+  DELETED = 12,
+
+  /**
+   * There is no record at this position.
+   *
+   * @generated from enum value: STATE_UNKNOWN = 13;
+   */
+  UNKNOWN = 13,
+}
+
+/**
+ * Describes the enum flotilla.v1.Job.State.
+ */
+export const Job_StateSchema: GenEnum<Job_State> = /*@__PURE__*/
+  enumDesc(file_flotilla_v1_queue, 15, 0);
+
+/**
+ * @generated from message flotilla.v1.GetJobRequest
+ */
+export type GetJobRequest = Message<"flotilla.v1.GetJobRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: int64 offset = 4;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message flotilla.v1.GetJobRequest.
+ * Use `create(GetJobRequestSchema)` to create a new message.
+ */
+export const GetJobRequestSchema: GenMessage<GetJobRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 16);
+
+/**
+ * @generated from message flotilla.v1.ListJobsRequest
+ */
+export type ListJobsRequest = Message<"flotilla.v1.ListJobsRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * If unset, all jobs are selected.
+   *
+   * @generated from field: flotilla.v1.JobSelector selector = 3;
+   */
+  selector?: JobSelector | undefined;
+
+  /**
+   * If empty, jobs in all states are listed.
+   *
+   * @generated from field: repeated flotilla.v1.Job.State states = 4;
+   */
+  states: Job_State[];
+
+  /**
+   * Defaults to 100; at most 1,000.
+   *
+   * @generated from field: int32 page_size = 5;
+   */
+  pageSize: number;
+
+  /**
+   * @generated from field: string page_token = 6;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListJobsRequest.
+ * Use `create(ListJobsRequestSchema)` to create a new message.
+ */
+export const ListJobsRequestSchema: GenMessage<ListJobsRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 17);
+
+/**
+ * @generated from message flotilla.v1.ListJobsResponse
+ */
+export type ListJobsResponse = Message<"flotilla.v1.ListJobsResponse"> & {
+  /**
+   * The jobs of each partition are in log order, also across pages.
+   *
+   * @generated from field: repeated flotilla.v1.Job jobs = 1;
+   */
+  jobs: Job[];
+
+  /**
+   * Empty once all partitions have been searched.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.ListJobsResponse.
+ * Use `create(ListJobsResponseSchema)` to create a new message.
+ */
+export const ListJobsResponseSchema: GenMessage<ListJobsResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 18);
+
+/**
+ * @generated from message flotilla.v1.RescheduleRequest
+ */
+export type RescheduleRequest = Message<"flotilla.v1.RescheduleRequest"> & {
+  /**
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Required.
+   *
+   * @generated from field: flotilla.v1.JobSelector selector = 3;
+   */
+  selector?: JobSelector | undefined;
+
+  /**
+   * Set one of `due` and `delay`, at most 366 days ahead. It replaces the producer's delivery time
+   * and any backoff, but not the expiry time. A time in the past makes the jobs due now.
+   *
+   * @generated from field: google.protobuf.Timestamp due = 4;
+   */
+  due?: Timestamp | undefined;
+
+  /**
+   * @generated from field: google.protobuf.Duration delay = 5;
+   */
+  delay?: Duration | undefined;
+
+  /**
+   * If true, only count the jobs.
+   *
+   * @generated from field: bool validate_only = 6;
+   */
+  validateOnly: boolean;
+
+  /**
+   * @generated from field: string page_token = 7;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.RescheduleRequest.
+ * Use `create(RescheduleRequestSchema)` to create a new message.
+ */
+export const RescheduleRequestSchema: GenMessage<RescheduleRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 19);
+
+/**
+ * The unsettled jobs that this call has matched.
+ *
+ * @generated from message flotilla.v1.RescheduleResponse
+ */
+export type RescheduleResponse = Message<"flotilla.v1.RescheduleResponse"> & {
+  /**
+   * @generated from field: int64 rescheduled = 1;
+   */
+  rescheduled: bigint;
+
+  /**
+   * Not changed, because a worker holds them.
+   *
+   * @generated from field: int64 leased = 2;
+   */
+  leased: bigint;
+
+  /**
+   * Empty once all partitions have been searched.
+   *
+   * @generated from field: string next_page_token = 3;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.RescheduleResponse.
+ * Use `create(RescheduleResponseSchema)` to create a new message.
+ */
+export const RescheduleResponseSchema: GenMessage<RescheduleResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_queue, 20);
 
 /**
  * @generated from message flotilla.v1.DeadLetter
@@ -1085,7 +1601,7 @@ export type DeadLetter = Message<"flotilla.v1.DeadLetter"> & {
  * Use `create(DeadLetterSchema)` to create a new message.
  */
 export const DeadLetterSchema: GenMessage<DeadLetter> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 14);
+  messageDesc(file_flotilla_v1_queue, 21);
 
 /**
  * @generated from enum flotilla.v1.DeadLetter.Cause
@@ -1121,7 +1637,7 @@ export enum DeadLetter_Cause {
  * Describes the enum flotilla.v1.DeadLetter.Cause.
  */
 export const DeadLetter_CauseSchema: GenEnum<DeadLetter_Cause> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 14, 0);
+  enumDesc(file_flotilla_v1_queue, 21, 0);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersRequest
@@ -1160,7 +1676,7 @@ export type ListDeadLettersRequest = Message<"flotilla.v1.ListDeadLettersRequest
  * Use `create(ListDeadLettersRequestSchema)` to create a new message.
  */
 export const ListDeadLettersRequestSchema: GenMessage<ListDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 15);
+  messageDesc(file_flotilla_v1_queue, 22);
 
 /**
  * @generated from message flotilla.v1.ListDeadLettersResponse
@@ -1187,7 +1703,7 @@ export type ListDeadLettersResponse = Message<"flotilla.v1.ListDeadLettersRespon
  * Use `create(ListDeadLettersResponseSchema)` to create a new message.
  */
 export const ListDeadLettersResponseSchema: GenMessage<ListDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 16);
+  messageDesc(file_flotilla_v1_queue, 23);
 
 /**
  * @generated from message flotilla.v1.ReplayDeadLettersRequest
@@ -1244,7 +1760,7 @@ export type ReplayDeadLettersRequest = Message<"flotilla.v1.ReplayDeadLettersReq
  * Use `create(ReplayDeadLettersRequestSchema)` to create a new message.
  */
 export const ReplayDeadLettersRequestSchema: GenMessage<ReplayDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 17);
+  messageDesc(file_flotilla_v1_queue, 24);
 
 /**
  * @generated from enum flotilla.v1.ReplayDeadLettersRequest.Mode
@@ -1276,7 +1792,7 @@ export enum ReplayDeadLettersRequest_Mode {
  * Describes the enum flotilla.v1.ReplayDeadLettersRequest.Mode.
  */
 export const ReplayDeadLettersRequest_ModeSchema: GenEnum<ReplayDeadLettersRequest_Mode> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_queue, 17, 0);
+  enumDesc(file_flotilla_v1_queue, 24, 0);
 
 /**
  * @generated from message flotilla.v1.PurgeDeadLettersRequest
@@ -1313,7 +1829,7 @@ export type PurgeDeadLettersRequest = Message<"flotilla.v1.PurgeDeadLettersReque
  * Use `create(PurgeDeadLettersRequestSchema)` to create a new message.
  */
 export const PurgeDeadLettersRequestSchema: GenMessage<PurgeDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 18);
+  messageDesc(file_flotilla_v1_queue, 25);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress
@@ -1352,7 +1868,7 @@ export type DeadLetterProgress = Message<"flotilla.v1.DeadLetterProgress"> & {
  * Use `create(DeadLetterProgressSchema)` to create a new message.
  */
 export const DeadLetterProgressSchema: GenMessage<DeadLetterProgress> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19);
+  messageDesc(file_flotilla_v1_queue, 26);
 
 /**
  * @generated from message flotilla.v1.DeadLetterProgress.Failure
@@ -1376,7 +1892,7 @@ export type DeadLetterProgress_Failure = Message<"flotilla.v1.DeadLetterProgress
  * Use `create(DeadLetterProgress_FailureSchema)` to create a new message.
  */
 export const DeadLetterProgress_FailureSchema: GenMessage<DeadLetterProgress_Failure> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 19, 0);
+  messageDesc(file_flotilla_v1_queue, 26, 0);
 
 /**
  * @generated from message flotilla.v1.StatsRequest
@@ -1400,7 +1916,7 @@ export type StatsRequest = Message<"flotilla.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 20);
+  messageDesc(file_flotilla_v1_queue, 27);
 
 /**
  * @generated from message flotilla.v1.StatsResponse
@@ -1420,7 +1936,7 @@ export type StatsResponse = Message<"flotilla.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 21);
+  messageDesc(file_flotilla_v1_queue, 28);
 
 /**
  * @generated from message flotilla.v1.StatsResponse.PartitionStats
@@ -1479,7 +1995,7 @@ export type StatsResponse_PartitionStats = Message<"flotilla.v1.StatsResponse.Pa
   archiving: bigint;
 
   /**
-   * The time since the first unsettled record was appended. Unset if all records are settled.
+   * The longest time for which an unsettled record has been due. Unset if all are settled.
    *
    * @generated from field: google.protobuf.Duration oldest_age = 9;
    */
@@ -1562,7 +2078,7 @@ export type StatsResponse_PartitionStats = Message<"flotilla.v1.StatsResponse.Pa
  * Use `create(StatsResponse_PartitionStatsSchema)` to create a new message.
  */
 export const StatsResponse_PartitionStatsSchema: GenMessage<StatsResponse_PartitionStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 21, 0);
+  messageDesc(file_flotilla_v1_queue, 28, 0);
 
 /**
  * The results of the stable or the canary workers. The counts restart when the canary share is
@@ -1616,7 +2132,7 @@ export type StatsResponse_SideStats = Message<"flotilla.v1.StatsResponse.SideSta
  * Use `create(StatsResponse_SideStatsSchema)` to create a new message.
  */
 export const StatsResponse_SideStatsSchema: GenMessage<StatsResponse_SideStats> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_queue, 21, 1);
+  messageDesc(file_flotilla_v1_queue, 28, 1);
 
 /**
  * @generated from service flotilla.v1.Queue
@@ -1696,9 +2212,40 @@ export const Queue: GenService<{
     output: typeof StatsResponseSchema;
   },
   /**
-   * Cancels records that no worker holds: the group settles them without a delivery or a dead
-   * letter. Repeat the call with each next_page_token. This call and the following ones require
-   * feature level 15.
+   * Returns the state of the job at a position, without a scan. Requires feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Queue.GetJob
+   */
+  getJob: {
+    methodKind: "unary";
+    input: typeof GetJobRequestSchema;
+    output: typeof JobSchema;
+  },
+  /**
+   * Lists jobs with their states. Each call reads a bounded part of the topic, so a page may be
+   * empty although there is a next one. Requires feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Queue.ListJobs
+   */
+  listJobs: {
+    methodKind: "unary";
+    input: typeof ListJobsRequestSchema;
+    output: typeof ListJobsResponseSchema;
+  },
+  /**
+   * Changes the due time of jobs that no worker holds. Repeat the call with each next_page_token.
+   * Requires feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Queue.Reschedule
+   */
+  reschedule: {
+    methodKind: "unary";
+    input: typeof RescheduleRequestSchema;
+    output: typeof RescheduleResponseSchema;
+  },
+  /**
+   * Prevents all future deliveries of records, without a dead letter. Repeat the call with each
+   * next_page_token. This call and the following ones require feature level 15.
    *
    * @generated from rpc flotilla.v1.Queue.Cancel
    */

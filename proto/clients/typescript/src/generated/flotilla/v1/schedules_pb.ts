@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/schedules.proto.
  */
 export const file_flotilla_v1_schedules: GenFile = /*@__PURE__*/
-  fileDesc("ChtmbG90aWxsYS92MS9zY2hlZHVsZXMucHJvdG8SC2Zsb3RpbGxhLnYxIoQDCghTY2hlZHVsZRIMCgRuYW1lGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoBUgAiAEBEgwKBGNyb24YBCABKAkSDAoEem9uZRgFIAEoCRIoCgVldmVyeRgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIQCgNrZXkYByABKAxIAYgBARISCgV2YWx1ZRgIIAEoDEgCiAEBEiQKB2hlYWRlcnMYCSADKAsyEy5mbG90aWxsYS52MS5IZWFkZXISDwoHY3JlYXRvchgKIAEoCRIOCgZwYXVzZWQYCyABKAgSLgoKbmV4dF90aW1lcxgMIAMoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoIbGFzdF9ydW4YDSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhIKCmxhc3RfZXJyb3IYDiABKAlCDAoKX3BhcnRpdGlvbkIGCgRfa2V5QggKBl92YWx1ZSJXChVDcmVhdGVTY2hlZHVsZVJlcXVlc3QSJwoIc2NoZWR1bGUYASABKAsyFS5mbG90aWxsYS52MS5TY2hlZHVsZRIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIjkKFExpc3RTY2hlZHVsZXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAkiWgoVTGlzdFNjaGVkdWxlc1Jlc3BvbnNlEigKCXNjaGVkdWxlcxgBIAMoCzIVLmZsb3RpbGxhLnYxLlNjaGVkdWxlEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0ChRQYXVzZVNjaGVkdWxlUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnBhdXNlZBgCIAEoCCIiChJSdW5TY2hlZHVsZVJlcXVlc3QSDAoEbmFtZRgBIAEoCSI4ChNSdW5TY2hlZHVsZVJlc3BvbnNlEhEKCXBhcnRpdGlvbhgBIAEoBRIOCgZvZmZzZXQYAiABKAMiJQoVRGVsZXRlU2NoZWR1bGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiGAoWRGVsZXRlU2NoZWR1bGVSZXNwb25zZUIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_flotilla_v1_records, file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("ChtmbG90aWxsYS92MS9zY2hlZHVsZXMucHJvdG8SC2Zsb3RpbGxhLnYxIrUDCghTY2hlZHVsZRIMCgRuYW1lGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoBUgAiAEBEgwKBGNyb24YBCABKAkSDAoEem9uZRgFIAEoCRIoCgVldmVyeRgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIQCgNrZXkYByABKAxIAYgBARISCgV2YWx1ZRgIIAEoDEgCiAEBEiQKB2hlYWRlcnMYCSADKAsyEy5mbG90aWxsYS52MS5IZWFkZXISLwoMZXhwaXJlX2FmdGVyGA8gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg8KB2NyZWF0b3IYCiABKAkSDgoGcGF1c2VkGAsgASgIEi4KCm5leHRfdGltZXMYDCADKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKCGxhc3RfcnVuGA0gASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBISCgpsYXN0X2Vycm9yGA4gASgJQgwKCl9wYXJ0aXRpb25CBgoEX2tleUIICgZfdmFsdWUiaAoVQ3JlYXRlU2NoZWR1bGVSZXF1ZXN0EicKCHNjaGVkdWxlGAEgASgLMhUuZmxvdGlsbGEudjEuU2NoZWR1bGUSFQoNdmFsaWRhdGVfb25seRgCIAEoCBIPCgdyZXBsYWNlGAMgASgIIjkKFExpc3RTY2hlZHVsZXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAkiWgoVTGlzdFNjaGVkdWxlc1Jlc3BvbnNlEigKCXNjaGVkdWxlcxgBIAMoCzIVLmZsb3RpbGxhLnYxLlNjaGVkdWxlEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0ChRQYXVzZVNjaGVkdWxlUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnBhdXNlZBgCIAEoCCIiChJSdW5TY2hlZHVsZVJlcXVlc3QSDAoEbmFtZRgBIAEoCSI4ChNSdW5TY2hlZHVsZVJlc3BvbnNlEhEKCXBhcnRpdGlvbhgBIAEoBRIOCgZvZmZzZXQYAiABKAMiJQoVRGVsZXRlU2NoZWR1bGVSZXF1ZXN0EgwKBG5hbWUYASABKAkiGAoWRGVsZXRlU2NoZWR1bGVSZXNwb25zZUIpCgtmbG90aWxsYS52MVoMLi9mbG90aWxsYXBiqgILRmxvdGlsbGEuVjFiBnByb3RvMw", [file_flotilla_v1_records, file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * Produces a record to a topic whenever it is due. After an outage, one record replaces all missed
@@ -38,7 +38,8 @@ export type Schedule = Message<"flotilla.v1.Schedule"> & {
   topic: string;
 
   /**
-   * Defaults to the partition of the key, or else of the name. It never changes.
+   * Defaults to the partition of the key, or else of the name. A schedule with a key then follows
+   * that key when partitions are added.
    *
    * @generated from field: optional int32 partition = 3;
    */
@@ -82,6 +83,14 @@ export type Schedule = Message<"flotilla.v1.Schedule"> & {
    * @generated from field: repeated flotilla.v1.Header headers = 9;
    */
   headers: Header[];
+
+  /**
+   * If set, each record expires this long after it was produced, so that runs do not pile up without
+   * workers. From 1 second to 366 days. Requires feature level 16.
+   *
+   * @generated from field: google.protobuf.Duration expire_after = 15;
+   */
+  expireAfter?: Duration | undefined;
 
   /**
    * The principal whose permissions and quota apply to each run.
@@ -139,6 +148,15 @@ export type CreateScheduleRequest = Message<"flotilla.v1.CreateScheduleRequest">
    * @generated from field: bool validate_only = 2;
    */
   validateOnly: boolean;
+
+  /**
+   * If true, an existing schedule of this name is updated, and then runs as the caller. It keeps its
+   * pause, and its next time unless the rule changes. Requires feature level 16. If false, the call
+   * fails with ALREADY_EXISTS.
+   *
+   * @generated from field: bool replace = 3;
+   */
+  replace: boolean;
 };
 
 /**
