@@ -221,8 +221,10 @@ def test_the_breaker_counts_each_tenant_once(results: list[Any], state: str) -> 
 
 @each_api
 def test_the_leader_pauses_a_failing_tenant_instead_of_the_worker(node: FakeNode, api: Api) -> None:
-    node.enqueue(b"a", b"b", b"c", tenant=0)
+    tenants = {b"a": 0, b"b": 0, b"c": 0, b"d": 1}
+    node.jobs.append({"deliveries": [{"delivery_id": id, "tenant": tenant} for id, tenant in tenants.items()]})
     with working(api, lambda _: fc.Retry(), breaker_failures=2, breaker_pause=5):
-        wait_for(lambda: node.outcomes(b"c"))
+        wait_for(lambda: node.outcomes(b"d"))
+    assert [node.outcomes(id) for id in tenants] == [["RETRY"], ["RETRY"], ["UNPROCESSED"], ["RETRY"]]
     sent = node.requests["Open"][0].tenant_breaker
-    assert (node.outcomes(b"c"), sent.failures, sent.pause.seconds, sent.pause_max.seconds) == (["RETRY"], 2, 5, 60)
+    assert (sent.failures, sent.pause.seconds, sent.pause_max.seconds) == (2, 5, 60)

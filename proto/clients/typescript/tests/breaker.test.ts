@@ -111,6 +111,20 @@ test("the breaker counts each tenant once in a series of failures", () => {
   }
 });
 
+test("only a tenant's own consecutive failures release its prefetched jobs", () => {
+  const breaker = new Breaker({ failures: 2 });
+  const steps = [
+    [0n, true, false],
+    [1n, false, false],
+    [0n, true, true],
+    [0n, false, false],
+    [0n, true, false],
+  ] as const;
+  for (const [tenant, hasFailed, releases] of steps) {
+    assert.equal(breaker.recordTenantResult(tenant, hasFailed), releases);
+  }
+});
+
 test("jobs start by priority, and one failing tenant does not pause the worker", async (t) => {
   const fields = (index: number) => ({ offset: BigInt(index), priority: [0, 4, 9, 4, 9][index], tenant: 0n });
   const { client, warnings } = await endlessQueue(t, fields);

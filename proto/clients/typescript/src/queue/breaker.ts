@@ -10,6 +10,8 @@ import * as check from "../check.js";
 import { ReceiveRequest_Probe as Probe } from "../generated/flotilla/v1/queue_pb.js";
 import type { BreakerOptions } from "../options.js";
 
+const TENANTS_MAX = 256;
+
 const RULES: check.Rules<BreakerOptions> = {
   failures: check.integer(1, 1_000_000),
   pauseMs: check.milliseconds(1, check.HOUR_MS),
@@ -29,6 +31,8 @@ export class Breaker {
   /** Since the last success. */
   failures = 0;
   readonly #failedTenants = new Set<bigint>();
+  /** The consecutive failures of each tenant. The one that failed longest ago is first. */
+  readonly #tenantFailures = new Map<bigint, number>();
   readonly #threshold: number;
   readonly #pauseMs: number;
   readonly #pauseMaxMs: number;
@@ -69,6 +73,17 @@ export class Breaker {
     const isEarly = this.state === "open" && this.#freshUntil < this.#retriesUntil;
     this.probe = isEarly ? Probe.FRESH_ONLY : Probe.FRESH_FIRST;
     this.state = "half-open";
+  }
+
+  /** Returns whether to release the tenant's prefetched jobs, which the leaders can no longer withhold. */
+  recordTenantResult(tenant: bigint, hasFailed: boolean): boolean {
+    const counts = this.#tenantFailures;
+    const failures = (counts.get(tenant) ?? 0) + 1;
+    counts.delete(tenant);
+    if (!hasFailed) return false;
+    const [oldest = tenant] = counts.set(tenant, failures).keys();
+    if (counts.size > TENANTS_MAX) counts.delete(oldest);
+    return failures >= this.#threshold;
   }
 
   recordSuccess(): void {

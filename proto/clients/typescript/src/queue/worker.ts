@@ -244,6 +244,7 @@ export class Worker {
       // This comes first, so that the settlement does not free credit for a breaker that has opened.
       this.#observe(task, settlement);
       this.#finish(task, settlement, now() - startedAt);
+      this.#observeTenant(task, settlement);
     }
     queueMicrotask(() => this.#startHandlers());
   }
@@ -282,6 +283,16 @@ export class Worker {
         : "a job succeeded, resuming";
     this.session.warn(`worker of group ${this.#settings.group}: ${event}`);
     this.#applyBreaker();
+  }
+
+  #observeTenant({ tenant }: Task, { outcome }: Settlement): void {
+    if (tenant === undefined || (outcome !== ACK && outcome !== RETRY)) return;
+    if (!this.#breaker.recordTenantResult(tenant, outcome === RETRY)) return;
+    for (const task of this.#tasks.values()) {
+      if (task.tenant !== tenant || !task.state.claim()) continue;
+      this.#waiting.delete(task);
+      this.#post({ kind: "settle", lease: task.lease, settlement: { outcome: RELEASE, unprocessed: true } });
+    }
   }
 
   #applyBreaker(): void {

@@ -13,6 +13,7 @@ from .._options import WorkerOptions
 from .._proto.queue_pb2 import ReceiveRequest
 
 _PAUSE_LIMIT = 3600
+_TENANTS_MAX = 256
 
 
 class Breaker:
@@ -25,6 +26,8 @@ class Breaker:
         else:
             self._pause = _check.seconds("breaker_pause", pause, high=limit or _PAUSE_LIMIT)
         self._pause_max = limit or max(60, self._pause)
+        # The consecutive failures of each tenant. The one that failed longest ago is first.
+        self._tenant_failures: dict[int, int] = {}
         self._close()
 
     def for_tenants(self) -> ReceiveRequest.TenantBreaker:
@@ -32,6 +35,16 @@ class Breaker:
         wire.pause.FromMilliseconds(round(1000 * self._pause))
         wire.pause_max.FromMilliseconds(round(1000 * self._pause_max))
         return wire
+
+    def record_tenant_result(self, tenant: int, has_failed: bool) -> bool:
+        """Returns whether to release the tenant's prefetched jobs, which the leaders can no longer withhold."""
+        counts = self._tenant_failures
+        failures = counts.pop(tenant, 0) + 1
+        if has_failed:
+            counts[tenant] = failures
+        if len(counts) > _TENANTS_MAX:
+            del counts[next(iter(counts))]
+        return has_failed and 0 < self._threshold <= failures
 
     def _close(self) -> None:
         self.state: Literal["closed", "open", "half open"] = "closed"

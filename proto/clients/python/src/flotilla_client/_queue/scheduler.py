@@ -82,6 +82,8 @@ class Scheduler(Dispatcher):
             state, is_claimed = breaker.state, lease.claim()
         if is_claimed:
             lease.table.settle(lease, outcome)
+        if lease.tenant is not None and outcome.outcome in (ACK.outcome, SettleRequest.OUTCOME_RETRY):
+            self._observe_tenant(lease.tenant, has_failed=outcome is not ACK)
         if state != before:
             group = self._template.group_id
             if state == "open":
@@ -91,6 +93,13 @@ class Scheduler(Dispatcher):
                 log.warning("group %s: a job succeeded, resuming", group)
             post(self._apply_breaker)
         return True
+
+    def _observe_tenant(self, tenant: int, has_failed: bool) -> None:
+        with self._lock:
+            if self._breaker.record_tenant_result(tenant, has_failed):
+                for lease in [one for one in self.ready if one.tenant == tenant]:
+                    self.ready.remove(lease)
+                    lease.table.settle(lease, UNPROCESSED)
 
     def _can_start(self) -> bool:
         state = self._breaker.state
