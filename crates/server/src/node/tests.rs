@@ -21,6 +21,7 @@ mod addresses;
 mod cluster_id;
 mod console;
 mod consume;
+mod deliveries;
 mod entrances;
 mod exposed;
 mod groups;

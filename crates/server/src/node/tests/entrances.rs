@@ -3,7 +3,7 @@
 //! Clients use the first node. Each cell has its own topic, which that node leads in a direct row, and another node in a
 //! forwarded one. The budgets are small, so that a record of 5 MiB stands for the largest.
 
-mod kafka;
+pub(super) mod kafka;
 mod read;
 mod write;
 
@@ -79,18 +79,12 @@ struct Cell<'a> {
 async fn every_entrance_has_every_guarantee() {
     use Guarantee::*;
     let home = tempfile::tempdir().unwrap();
-    let mut others = start(home.path()).await;
+    let mut others = start(home.path(), shrink_budgets).await;
     let (node, mut failed) = (others.remove(0), Vec::new());
     for guarantee in [Validation, Deduplication, LargestRecord, Memory, TraceContext, Reconnect, Isolation] {
         let cells = prepare(&node, guarantee).await;
         if guarantee == Isolation {
-            let has_voters = async || {
-                node.broker
-                    .health(&administrator())
-                    .await
-                    .is_ok_and(|health| health.status == flotilla_broker::health::Status::Healthy)
-            };
-            until("three voters", has_voters).await;
+            await_voters(&node).await;
             join_all(others.drain(..).map(Node::stop)).await;
             // A request that a leader accepts before it notices has an unknown outcome, and times out.
             let has_leader = || {
@@ -139,7 +133,13 @@ async fn every_entrance_has_every_guarantee() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-async fn start(home: &std::path::Path) -> Vec<Node> {
+fn shrink_budgets(config: &mut Config) {
+    let broker = &mut config.broker;
+    (broker.read_bytes, broker.produce_in_flight_bytes) = (ByteSize(32 << 20), ByteSize(8 << 20));
+    broker.produce_in_flight_shard_bytes = ByteSize(8 << 20);
+}
+
+pub(super) async fn start(home: &std::path::Path, change: fn(&mut Config)) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["1", "2", "3"] {
         let (mut config, startup) = match nodes.first() {
@@ -148,14 +148,23 @@ async fn start(home: &std::path::Path) -> Vec<Node> {
         };
         "127.0.0.1:0".clone_into(&mut config.listen.kafka);
         let broker = &mut config.broker;
-        (broker.read_bytes, broker.produce_in_flight_bytes) = (ByteSize(32 << 20), ByteSize(8 << 20));
-        broker.produce_in_flight_shard_bytes = ByteSize(8 << 20);
         (broker.plan_interval, broker.balancer.enabled, broker.groups.coordinators) =
             (Duration::from_millis(100), false, 1);
+        change(&mut config);
         nodes.push(join::start_ready(&config, startup).await);
     }
     until("Kafka", async || nodes.iter().all(|node| node.broker.kafka_ready().is_ok())).await;
     nodes
+}
+
+pub(super) async fn await_voters(node: &Node) {
+    let has_voters = async || {
+        node.broker
+            .health(&administrator())
+            .await
+            .is_ok_and(|health| health.status == flotilla_broker::health::Status::Healthy)
+    };
+    until("three voters", has_voters).await;
 }
 
 async fn prepare(node: &Node, guarantee: Guarantee) -> Vec<Cell<'_>> {
@@ -332,7 +341,7 @@ fn assert_unavailable(error: &str) {
 }
 
 /// Requests forwarding, which the first node needs only in forwarded rows.
-fn forwarding<T>(message: T, is_forwarded: bool) -> tonic::Request<T> {
+pub(super) fn forwarding<T>(message: T, is_forwarded: bool) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     if is_forwarded {
         request.metadata_mut().insert(flotilla_proto::forwarding::HEADER, "true".parse().unwrap());
@@ -341,15 +350,15 @@ fn forwarding<T>(message: T, is_forwarded: bool) -> tonic::Request<T> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn grpc_error(status: tonic::Status) -> String {
+pub(super) fn grpc_error(status: tonic::Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-fn item_error(error: Option<&v1::Error>) -> Result<(), String> {
+pub(super) fn item_error(error: Option<&v1::Error>) -> Result<(), String> {
     error.map_or(Ok(()), |error| Err(format!("{:?}: {}", error.reason(), error.message)))
 }
 
-async fn http(node: &Node, line: &str, headers: &[&str]) -> Result<serde_json::Value, String> {
+pub(super) async fn http(node: &Node, line: &str, headers: &[&str]) -> Result<serde_json::Value, String> {
     let (status, body) = web::rest(node, line, headers).await;
     if status < 400 { Ok(body) } else { Err(format!("HTTP {status}: {body}")) }
 }

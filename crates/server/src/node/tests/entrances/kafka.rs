@@ -4,18 +4,28 @@ use super::read::{MAX_BYTES, Received, WAIT_MS};
 use super::{Input, Node};
 use flotilla_types::record::kafka::{Builder, testing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
+async fn call(node: &Node, api: (u8, u8), fields: &[&[u8]]) -> Vec<u8> {
+    let mut stream = TcpStream::connect(node.addresses.kafka.unwrap()).await.unwrap();
+    exchange(&mut stream, api, fields).await.unwrap()
+}
+
 /// Returns the response after its correlation ID.
-async fn call(node: &Node, (key, version): (u8, u8), fields: &[&[u8]]) -> Vec<u8> {
-    let mut stream = tokio::net::TcpStream::connect(node.addresses.kafka.unwrap()).await.unwrap();
+pub(in crate::node::tests) async fn exchange(
+    stream: &mut TcpStream,
+    (key, version): (u8, u8),
+    fields: &[&[u8]],
+) -> std::io::Result<Vec<u8>> {
     let frame = [&[0, key, 0, version, 0, 0, 0, 7, 0, 0][..], &fields.concat()].concat();
-    stream.write_u32(frame.len() as u32).await.unwrap();
-    stream.write_all(&frame).await.unwrap();
-    let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
-    stream.read_exact(&mut response).await.unwrap();
-    response.split_off(4)
+    stream.set_nodelay(true)?;
+    stream.write_u32(frame.len() as u32).await?;
+    stream.write_all(&frame).await?;
+    let mut response = vec![0; stream.read_u32().await? as usize];
+    stream.read_exact(&mut response).await?;
+    Ok(response.split_off(4))
 }
 
 /// Starts the list of topics, in a request and in its response.
@@ -23,7 +33,7 @@ fn partition(topic: &str) -> Vec<u8> {
     [&[0, 0, 0, 1, 0, topic.len() as u8], topic.as_bytes(), &[0, 0, 0, 1, 0, 0, 0, 0]].concat()
 }
 
-fn check(from_error_code: &[u8]) -> Result<(), String> {
+pub(in crate::node::tests) fn check(from_error_code: &[u8]) -> Result<(), String> {
     match i16::from_be_bytes([from_error_code[0], from_error_code[1]]) {
         0 => Ok(()),
         code => Err(format!("Kafka error {code}")),
@@ -59,15 +69,23 @@ pub(super) async fn fetch(node: &Node, topic: &str, offset: i64) -> Result<Recei
     )
 }
 
+pub(in crate::node::tests) fn compact(text: &str) -> Vec<u8> {
+    [&[text.len() as u8 + 1], text.as_bytes()].concat()
+}
+
+pub(in crate::node::tests) async fn topic_id(node: &Node, topic: &str) -> Vec<u8> {
+    let name = compact(topic);
+    let metadata = call(node, (3, 11), &[&[0, 2], &[0; 16], &name, &[0; 4]]).await;
+    metadata[metadata.windows(name.len()).position(|found| found == name).unwrap() + name.len()..][..16]
+        .to_vec()
+}
+
 /// These versions have compact lengths, and end each structure with a zero.
 pub(super) async fn share_fetch(node: &Node, topic: &str) -> Result<Received, String> {
-    let name = [&[topic.len() as u8 + 1], topic.as_bytes()].concat();
-    let metadata = call(node, (3, 11), &[&[0, 2], &[0; 16], &name, &[0; 4]]).await;
-    let id =
-        &metadata[metadata.windows(name.len()).position(|found| found == name).unwrap() + name.len()..][..16];
+    let (name, id) = (compact(topic), topic_id(node, topic).await);
     let limits = [0, WAIT_MS, 1, MAX_BYTES as i32, 10, 10].map(i32::to_be_bytes).concat();
     let response =
-        call(node, (78, 1), &[&[0], &name, b"\x02m", &limits, &[2], id, &[2, 0, 0, 0, 0, 1, 0, 0, 1, 0]])
+        call(node, (78, 1), &[&[0], &name, b"\x02m", &limits, &[2], &id, &[2, 0, 0, 0, 0, 1, 0, 0, 1, 0]])
             .await;
     check(&response[5..])?;
     records(&response[34..])

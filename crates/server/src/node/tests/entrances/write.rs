@@ -154,7 +154,7 @@ pub(in crate::node::tests) fn schedule(topic: &str, value: &str, headers: Vec<v1
 pub(in crate::node::tests) async fn run_schedule(node: &Node, schedule: v1::Schedule) -> Result<(), String> {
     let (mut client, name) = (QueueClient::new(channel(node).await), schedule.name.clone());
     client
-        .create_schedule(v1::CreateScheduleRequest { schedule: Some(schedule), validate_only: false })
+        .create_schedule(v1::CreateScheduleRequest { schedule: Some(schedule), ..Default::default() })
         .await
         .map_err(grpc_error)?;
     client.run_schedule(v1::RunScheduleRequest { name }).await.map(drop).map_err(grpc_error)
