@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::losses::{self, Outage};
 use crate::network::{Net, Running, Wire};
-use crate::params::{Params, WITH_ARCHIVE, WITH_COMPACTION};
+use crate::params::{Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_JOBS};
 use crate::peers;
 use crate::redundancy::RecentTargets;
 use crate::registration::{self, Origin, Status};
@@ -354,7 +354,7 @@ impl Cluster {
             forward: wire,
             clock,
             random,
-            bucket: (params.seed >= WITH_ARCHIVE).then_some(bucket),
+            bucket: (WITH_ARCHIVE..WITH_JOBS).contains(&params.seed).then_some(bucket),
         };
         setup.start().await.map_err(|error| error.to_string())
     }
@@ -567,7 +567,7 @@ fn config(params: &Params) -> Config {
     if params.seed >= WITH_COMPACTION {
         config.compaction = crate::compaction::config(params.seed);
     }
-    if params.seed >= WITH_ARCHIVE {
+    if (WITH_ARCHIVE..WITH_JOBS).contains(&params.seed) {
         config.archive = crate::archive::config(params.seed);
     }
     config

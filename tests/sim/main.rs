@@ -31,6 +31,7 @@ mod entropy;
 mod exactly_once;
 mod filters;
 mod flips;
+mod jobs;
 mod kafka;
 mod leases;
 mod ledger;

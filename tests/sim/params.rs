@@ -26,6 +26,8 @@ pub const WITH_ARCHIVE: u64 = WITH_LINKS + WITH_WORKERS;
 pub const WITH_DAMAGED_ARCHIVE: u64 = WITH_ARCHIVE + WITH_WORKERS;
 /// Added to a seed, it adds the clients of [`crate::subscribers`].
 pub const WITH_SUBSCRIBERS: u64 = WITH_DAMAGED_ARCHIVE + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::jobs`].
+pub const WITH_JOBS: u64 = WITH_SUBSCRIBERS + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -139,6 +141,9 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_JOBS {
+            return params.with_jobs();
+        }
         if seed >= WITH_SUBSCRIBERS {
             return Self { retention_bytes: None, transactors: 0, members: 0, readers: 1, ..params };
         }
@@ -162,6 +167,30 @@ impl Params {
         }
         let params = if seed >= WITH_NODE_CHANGES { params.with_node_changes() } else { params };
         if seed % WITH_NODE_CHANGES >= WITH_WORKERS { params.with_workers() } else { params }
+    }
+
+    /// Whether the nemesis draws this kind of fault.
+    pub fn has_fault(&self, kind: &str) -> bool {
+        let kinds = nemesis::kinds();
+        self.faults.iter().any(|fault| kinds[*fault] == kind)
+    }
+
+    /// The same with more changes of leader. Clocks jump only in every fourth seed, because fewer rules hold after that.
+    fn with_jobs(self) -> Self {
+        let (mut dice, kinds) = (Dice::new(self.seed ^ 0x10b5_5eed), nemesis::kinds());
+        let mut faults: Vec<usize> = (0..4).map(|_| dice.one_of(&self.faults)).collect();
+        faults.retain(|kind| kinds[*kind] != "clock jump");
+        let mut added = vec!["hand over", "kill leader"];
+        added.extend(self.seed.is_multiple_of(4).then_some("clock jump"));
+        faults.extend((0..kinds.len()).filter(|kind| added.contains(&kinds[*kind])));
+        Self {
+            faults,
+            fault_gap_ms: (500, 4000),
+            workers: dice.between(2, 3) as u32,
+            pause: Duration::from_millis(1200),
+            healed_for: Duration::from_secs(5),
+            ..self.with_workers()
+        }
     }
 
     /// The same with changes of the nodes. A seed either loses disks or has shards with fewer than three replicas: see

@@ -1,8 +1,8 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
 use crate::params::{
-    WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES,
-    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
+    WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_JOBS, WITH_KAFKA, WITH_LINKS,
+    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
 };
 use crate::selection::Selection;
 use crate::trace;
@@ -64,8 +64,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, repeated.len(), &differ, &probes)
 }
 
-/// Of twelve seeds, one each has a forced recovery, processors, Kafka clients, compaction, changing settings, a cut link, an
-/// archive and a damaged archive. The others combine workers and node changes.
+/// Random seeds, from each family in turn.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -88,6 +87,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_ARCHIVE,
         WITH_DAMAGED_ARCHIVE,
         WITH_SUBSCRIBERS,
+        WITH_JOBS,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

@@ -1,17 +1,18 @@
 //! The fixed seeds of the tests. New seeds may find an old bug, so they belong in a search (`--seeds`).
 
 use crate::params::{
-    WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_KAFKA, WITH_LINKS, WITH_NODE_CHANGES,
-    WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
+    WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_JOBS, WITH_KAFKA, WITH_LINKS,
+    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
 };
-use crate::{archive, compaction, rounds, settings};
+use crate::{archive, compaction, jobs, rounds, settings};
 
 /// The seeds that have found a bug. Every tier runs them.
 const REGRESSIONS: [u64; 7] =
     [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211, 100_000_000_026];
 
 /// Each family of seeds: its base, the number of its seeds in [`Selection::all`], and how many of those run twice.
-const FAMILIES: [(u64, u64, u64); 12] = [
+const FAMILIES: [(u64, u64, u64); 13] = [
+    (WITH_JOBS, 8, 1),
     (WITH_SUBSCRIBERS, 6, 1),
     (WITH_DAMAGED_ARCHIVE, 4, 1),
     (WITH_ARCHIVE, 4, 1),
@@ -52,7 +53,8 @@ impl Selection {
         Self {
             seeds,
             repeated: with_regressions(FAMILIES.map(|(base, _, repeated)| (base, repeated))),
-            probes: [archive::PROBES, compaction::PROBES, rounds::PROBES, settings::PROBES].concat(),
+            probes: [archive::PROBES, compaction::PROBES, jobs::PROBES, rounds::PROBES, settings::PROBES]
+                .concat(),
         }
     }
 }

@@ -27,9 +27,16 @@ struct Connected {
     /// The stream ends with this life of its node.
     broker: Weak<Broker>,
     receiver: Arc<Receiver>,
+    /// When the worker first listened since it last received records.
+    waiting_since: Option<u64>,
 }
 
 impl Stream {
+    /// When the next records were requested. A delivery that is being committed continues between two calls of `next`.
+    pub fn requested_at(&self, now: u64) -> u64 {
+        self.0.as_ref().and_then(|connected| connected.waiting_since).unwrap_or(now)
+    }
+
     /// What the leader of a partition tells the worker. Opens the stream first if there is none.
     pub async fn next(
         &mut self,
@@ -37,8 +44,13 @@ impl Stream {
         (topic, partition): (&TopicName, PartitionId),
         open: Open,
     ) -> Option<Event> {
-        let told = match self.0.clone() {
-            Some(connected) => listen(caller, connected).await,
+        let told = match &mut self.0 {
+            Some(connected) => {
+                connected.waiting_since.get_or_insert(caller.cluster.trace.at());
+                let event = listen(caller, connected.clone()).await;
+                connected.waiting_since.take_if(|_| matches!(event, Ok(Some(Event::Records(_)))));
+                event
+            }
             None => {
                 let leader = caller.leader(topic, partition).await;
                 connect(caller, leader, open).await.map(|connected| {
@@ -60,7 +72,9 @@ async fn connect(caller: &Caller, node: NodeId, open: Open) -> Result<Connected,
     let connected = caller.ask(node, PATIENCE, move |broker| async move {
         let (of, context) = (Arc::downgrade(&broker), context());
         match tokio::time::timeout(OPEN, broker.receive(&context, open)).await {
-            Ok(Ok(receiver)) => Ok(Connected { node, broker: of, receiver: Arc::new(receiver) }),
+            Ok(Ok(receiver)) => {
+                Ok(Connected { node, broker: of, receiver: Arc::new(receiver), waiting_since: None })
+            }
             Ok(Err(error)) => Err(error.describe()),
             Err(_) => Err(Failure::new(Reason::RequestTimedOut, "the stream is not open yet")),
         }
@@ -71,7 +85,7 @@ async fn connect(caller: &Caller, node: NodeId, open: Open) -> Result<Connected,
 }
 
 async fn listen(caller: &Caller, stream: Connected) -> Result<Option<Event>, Unanswered> {
-    let Connected { node, broker: of, receiver } = stream;
+    let Connected { node, broker: of, receiver, .. } = stream;
     let told = caller.ask(node, PATIENCE, move |broker| async move {
         if !of.ptr_eq(&Arc::downgrade(&broker)) {
             return Err(Failure::new(Reason::LeaderNotAvailable, "the stream ended with its node's process"));

@@ -91,6 +91,7 @@ pub fn counters() -> BTreeMap<&'static str, u64> {
         .iter()
         .chain(crate::archive::PROBES)
         .chain(crate::compaction::PROBES)
+        .chain(crate::jobs::PROBES)
         .chain(crate::rounds::PROBES)
         .chain(crate::settings::PROBES)
         .map(|name| (*name, 0))

@@ -69,7 +69,13 @@ pub async fn make_group(admin: &Caller, group: &GroupId, topic: &TopicName, chan
         backoff: Backoff { initial_ms: 200, max_ms: 1000, ..Backoff::default() },
         ..Policy::default()
     };
-    let update = UpdateQueue { group: group.clone(), topics: vec![topic.clone()], changes, policy };
+    create_group(admin, UpdateQueue { group: group.clone(), topics: vec![topic.clone()], changes, policy })
+        .await;
+}
+
+/// Retries until the group exists.
+pub async fn create_group(admin: &Caller, update: UpdateQueue) {
+    let group = &update.group;
     loop {
         let update = update.clone();
         let made = admin.ask_any(|broker| async move {
@@ -144,7 +150,7 @@ impl Worker {
     }
 
     async fn take(&mut self) {
-        let asked = self.caller.cluster.trace.at();
+        let asked = self.state.stream.requested_at(self.caller.cluster.trace.at());
         let event = match self.partition {
             Some(partition) => {
                 let member = format!("worker-{}-{}", self.caller.process, self.state.life);
