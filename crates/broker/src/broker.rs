@@ -102,7 +102,7 @@ pub struct Broker {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) queues: Arc<QueueManager>,
     shares: Arc<ShareGroups>,
-    scheduler: Arc<Scheduler>,
+    pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) repairer: Arc<Repairer>,
     pub(crate) chunks: Arc<ChunkReplicator>,
     pub(crate) compactor: Arc<Compactor>,

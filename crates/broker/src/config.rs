@@ -218,8 +218,7 @@ const RECONNECT_GRACE_MAX: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueuesConfig {
-    /// A new leader waits this long for workers to name the records that they have, before it hands out those that no
-    /// worker has named. Default 2s: clients find a new leader sooner.
+    /// A new leader adds this to the leases of its predecessor. Default 2s: clients find a new leader sooner.
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
     /// Memory for the delayed and blocked records that all queue groups of this node track. Default 1GiB.

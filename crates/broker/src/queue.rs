@@ -35,7 +35,7 @@ mod maintenance;
 mod manager;
 mod names;
 mod obstacle;
-pub(crate) mod offer;
+mod offer;
 mod outbox;
 mod outcomes;
 mod partition;
@@ -90,6 +90,7 @@ pub use warnings::Warning;
 
 pub(crate) use manager::{Local, QueueManager};
 pub(crate) use names::{LETTERS_GROUP, check_group, topic_of as dead_letter_topic};
+pub(crate) use request::ReleaseUnsent;
 
 use crate::forward::Handler;
 
@@ -98,7 +99,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<pull::Take>(),
     Handler::of::<pull::Wait>(),
     Handler::of::<priorities::GetPriorities>(),
-    Handler::of::<offer::ReleaseUnsent>(),
+    Handler::of::<ReleaseUnsent>(),
     Handler::of::<sync::SyncGroup>(),
     Handler::of::<list::GetUsed>(),
     Handler::of::<jobs::FindJobs>(),

@@ -459,7 +459,8 @@ async fn a_collector_that_hangs_costs_spans_and_nothing_else() {
     assert!(Exporter::start("localhost", "test").unwrap_err().message().contains("http://host:4317"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+// On one thread, the first record is not sent before the second has joined its batch.
+#[tokio::test]
 async fn a_span_has_the_correlation_id_that_all_its_records_share() {
     for (ids, of_batch) in [(["a", "a"], "a"), (["a", "b"], "absent")] {
         let mock = Mock::start(1, 1);

@@ -7,5 +7,6 @@ mod model;
 mod retention;
 mod settings;
 mod stories;
+mod tracking;
 mod transactions;
 mod world;

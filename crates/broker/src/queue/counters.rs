@@ -1,7 +1,6 @@
 //! The metric series with the outcomes of each queue group. They exist while this node serves the group.
 
 use super::LETTERS_GROUP;
-use super::partition::QueuePartition;
 use crate::telemetry::metrics::{GroupOutcomeLabels, Metrics};
 use flotilla_types::GroupId;
 use parking_lot::Mutex;
@@ -9,7 +8,7 @@ use prometheus_client::metrics::counter::Counter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const OUTCOMES: [&str; 8] =
+pub(super) const OUTCOMES: [&str; 8] =
     ["ack", "retry", "reject", "release", "lease_expired", "dead_letter", "discarded", "cancelled"];
 /// Further groups share the series whose label is empty.
 const GROUPS_MAX: usize = 1_000;
@@ -39,14 +38,6 @@ impl Counters {
             for labels in labels(&name) {
                 metrics.queue_group_outcomes.remove(&labels);
             }
-        }
-    }
-}
-
-impl QueuePartition {
-    pub(super) fn count(&self, outcome: &str, jobs: u64) {
-        if let Some(index) = OUTCOMES.iter().position(|known| *known == outcome) {
-            self.env.counters[index].inc_by(jobs);
         }
     }
 }

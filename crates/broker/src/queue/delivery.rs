@@ -6,12 +6,13 @@ use super::batch::{DecodedBatch, LogRecord};
 use super::error::Error;
 use super::offer::{Offer, Sampled};
 use super::partition::{QueuePartition, Version};
+use super::release::released;
 use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use crate::fetch;
 use crate::memory::{IfFull, TOTAL_WAIT_MAX};
-use flotilla_machine::queue::{Cause, DEAD_MAX, End, Queue, Settlement};
+use flotilla_machine::queue::{Cause, DEAD_MAX, Queue};
 use flotilla_types::trace::correlation_of;
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
@@ -104,8 +105,7 @@ impl QueueManager {
             queue.reach(last).await?;
         }
         let (deliveries, sampled) = self.deliveries(queue, (&picked.records, expires), request).await?;
-        // The commit of the leases confirms the leadership.
-        if deliveries.is_empty() || queue.is_tracked() {
+        if deliveries.is_empty() {
             self.check_led(queue)?;
         } else {
             self.confirm_led(queue).await?;
@@ -307,9 +307,4 @@ impl QueuePartition {
         }
         self.propose(doubtful.into_iter().map(released).collect()).await.map(|_| ())
     }
-}
-
-/// A settlement that makes a record available again without counting a failed attempt.
-pub(super) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
-    Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
 }

@@ -135,7 +135,7 @@ impl QueueManager {
         read_queue(shard, group, |queue| {
             table
                 .leased
-                .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)))
+                .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)));
         })?;
         let inputs = Inputs { undecided, aborted, table, now, log_time };
         let has_backlog = read_queue(shard, group, |queue| queue.start() < undecided.0)?;

@@ -6,20 +6,22 @@ use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::outbox::received;
 use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
-use super::settle::checked_lease;
 use super::table::{Holder, Lease, NO_STREAM};
 use bytes::Bytes;
-use flotilla_machine::queue::{End, LEASE_EXPIRED, Lease as StoredLease, Record, Refusal, Settlement};
+use flotilla_machine::queue::{
+    End, LEASE_EXPIRED, LEASE_MAX_MS, LEASE_MIN_MS, Lease as StoredLease, Record, Refusal, Settlement,
+};
 use flotilla_types::{LogIndex, Monotonic, Mutant, Offset, planted};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
 impl QueuePartition {
-    /// Adds the replicated leases to a new table. The grace period covers the difference between the leaders' clocks, and
-    /// lets a worker extend a lease that ended during the election.
-    pub(super) fn inherit_leases(&self) -> Result<(), Error> {
-        let (now, monotonic) = (self.now(), self.env.clock.monotonic());
+    /// Adds the replicated leases to a new table. This node's clock may be ahead of the grantor's by `skew`. The grace
+    /// period lets a worker extend a lease that ended during the election.
+    pub(super) fn inherit_leases(&self, skew: Duration) -> Result<(), Error> {
+        let (now, monotonic) =
+            (self.now().saturating_sub_unsigned(skew.as_millis() as u64), self.env.clock.monotonic());
         let mut table = self.table.lock();
         self.read_state(|state| {
             for (offset, stored) in state.leases(state.start()).filter(|_| !planted(Mutant::LeasesForgotten))
@@ -43,6 +45,22 @@ impl QueuePartition {
                 );
             }
         })
+    }
+
+    /// Replicates the leases that were granted before feature level 16.
+    pub(super) async fn replicate_leases(self: &Arc<Self>) {
+        let _delivering = self.delivery_lock.lock().await;
+        let responses = {
+            // The lock orders them before any later extension.
+            let (now, table) = (self.env.clock.monotonic(), self.table.lock());
+            let grant = |offset| {
+                table.lease(offset).and_then(|(lease, since)| {
+                    self.grant((offset, since), lease, lease.until.since(now)).ok()?
+                })
+            };
+            self.enqueue(table.leased().filter_map(grant).collect())
+        };
+        join_all(responses).await;
     }
 
     /// The records and delivery ids that a worker has received from earlier leaders.
@@ -81,8 +99,18 @@ impl QueuePartition {
                 if is_settled { Refusal::Settled { offset } } else { Refusal::Stale { offset } }.into()
             );
         }
-        let Lease { holder, delivered_at, .. } =
-            self.table.lock().lease(offset).map_or(claimed, |(lease, _)| lease);
+        let lease = self.table.lock().lease(offset).map_or(claimed, |(lease, _)| lease);
+        self.grant((offset, since), lease, duration)
+    }
+
+    /// The settlement that replicates a lease of the table, unless the group is not tracked.
+    fn grant(
+        &self,
+        (offset, since): (Offset, LogIndex),
+        lease: Lease,
+        duration: Duration,
+    ) -> Result<Option<Settlement>, Error> {
+        let (Lease { holder, delivered_at, is_unconfirmed, .. }, now) = (lease, self.now());
         self.read_state(|state| {
             state.tracking()?;
             let duration_ms = duration.as_millis() as u64;
@@ -93,7 +121,7 @@ impl QueuePartition {
                 delivered_at,
                 until: now.saturating_add_unsigned(duration_ms),
                 duration_ms,
-                is_unconfirmed: false,
+                is_unconfirmed,
             };
             Some(Settlement::Lease { records: vec![(offset, since)], lease: Arc::new(lease) })
         })
@@ -140,7 +168,7 @@ impl QueuePartition {
                     self.table.lock().lose(holder, offset, since);
                 }
                 Err(error) => {
-                    tracing::debug!(group = %self.group, %offset, %error, "cannot expire a lease yet")
+                    tracing::debug!(group = %self.group, %offset, %error, "cannot expire a lease yet");
                 }
             }
         }
@@ -187,5 +215,14 @@ impl QueuePartition {
         })?;
         // It was delivered, so its backoff is over by any clock.
         Ok(record.is_some_and(|record| table.restore(offset, &Record { ready_at: 0, ..record }, lease)))
+    }
+}
+
+/// Validates the lease duration that a worker requests.
+pub(super) fn checked_lease(field: &'static str, lease: Option<Duration>) -> Result<Option<Duration>, Error> {
+    let range = Duration::from_millis(LEASE_MIN_MS)..=Duration::from_millis(LEASE_MAX_MS);
+    match lease {
+        Some(lease) if !range.contains(&lease) => Err(Error::invalid(field, lease, "100 ms to 12 h")),
+        lease => Ok(lease),
     }
 }

@@ -11,8 +11,7 @@ use flotilla_filter::Filter;
 use flotilla_machine::queue::{Command, Definition, Outcome, Refusal, Settings};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::Shard;
-use flotilla_types::FeatureLevel;
-use flotilla_types::{GroupId, ShardId};
+use flotilla_types::{FeatureLevel, GroupId, ShardId};
 use std::sync::Arc;
 
 impl QueueManager {
@@ -52,7 +51,7 @@ impl QueueManager {
             found.end().await;
         }
         let queue = QueuePartition::new(group.clone(), place, led, self.environment(group))?;
-        queue.inherit_leases()?;
+        queue.inherit_leases(self.config.max_clock_skew)?;
         queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
         self.local.served.lock().insert(key, Arc::clone(&queue));
         self.local.maintenance.notify_one();

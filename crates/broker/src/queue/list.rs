@@ -12,11 +12,9 @@ use crate::core::of_queues;
 use crate::forward::{Wire, declare_request};
 use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
-use flotilla_machine::partitions::Partition;
-use flotilla_machine::queue::Policy;
-use flotilla_machine::queue::Settings;
+use flotilla_machine::queue::{Policy, Settings};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -67,7 +65,7 @@ pub struct QueuePage {
     pub groups: Vec<ListedQueue>,
     /// For the next page; empty = this was the last.
     pub next_page_token: String,
-    /// The topics whose groups may be missing, because the controller or a partition's leader did not respond.
+    /// The topics whose groups may be missing, because neither the controller nor a partition's leader responded.
     pub(crate) unchecked: BTreeSet<TopicName>,
 }
 
@@ -90,7 +88,8 @@ impl QueueManager {
         let (after, limit) = (list.after()?, list.size());
         self.require_id_levels(after.as_ref().map(GroupId::level))?;
         let timeout = context.remaining(self.clock.monotonic(), self.groups.report_timeout());
-        let (found, unchecked) = if self.has_queue_records() {
+        // Without a controller, the local records may include a deleted group.
+        let (found, unchecked) = if self.has_queue_records() && self.refresh_queue_records().await {
             self.list_records(after, limit, timeout).await?
         } else {
             self.list_in_partitions(after, limit, timeout).await
@@ -132,7 +131,7 @@ impl QueueManager {
         limit: u32,
         timeout: Duration,
     ) -> Result<Listing, Error> {
-        let (is_fresh, now) = (self.refresh_queue_records().await, self.clock.wall());
+        let now = self.clock.wall();
         let mut found = BTreeMap::new();
         self.read_controller(|state| {
             let records = state.queue_groups().all().range((after.map_or(Unbounded, Excluded), Unbounded));
@@ -161,7 +160,7 @@ impl QueueManager {
                 found.entry(group).and_modify(|listed| listed.is_used = true);
             }
         }
-        Ok((found, if is_fresh { BTreeSet::new() } else { self.routes().topics.keys().cloned().collect() }))
+        Ok((found, BTreeSet::new()))
     }
 
     async fn lag_of(&self, context: &Context, group: &ListedQueue) -> Result<Option<u64>, Error> {

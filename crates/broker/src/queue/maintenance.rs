@@ -1,9 +1,9 @@
 //! Periodic maintenance of the queue groups that a node serves: lease expiry, dead-lettering and depth metrics.
 
 use super::QueueManager;
-use super::delivery::released;
 use super::names::{LABEL, LETTERS_GROUP};
 use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
+use super::release::released;
 use crate::core::{ForcedTrim, of_queues};
 use crate::telemetry::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_types::{LogIndex, Offset};

@@ -2,18 +2,18 @@
 //! they never are, so that a job that no worker holds does not wait for a lease.
 
 use super::QueueManager;
-use super::delivery::released;
 use super::error::Error;
 use super::outbox::{SettleResult, received};
 use super::partition::QueuePartition;
-use super::request::Delivery;
+use super::release::released;
+use super::request::{Delivery, ReleaseUnsent};
 use super::routing::PartitionLeader;
 use super::table::{Assignment, Holder};
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::queue::{Lease, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
-use flotilla_types::{GroupId, LogIndex, Offset, ShardId, TimestampMs};
+use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -63,13 +63,7 @@ pub(super) struct Offer {
 }
 
 declare_request! {
-    /// Releases the leases of a holder: all of them, or these records if they were leased at this time.
-    struct ReleaseUnsent {
-        group: GroupId,
-        shard: ShardId,
-        holder: Holder,
-        only: Option<(TimestampMs, Vec<(Offset, LogIndex)>)>,
-    }
+    type ReleaseUnsent;
     wire: Wire::queue("ReleaseUnsent", "Done"),
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
     retry: |_| Retry::Safe,
@@ -125,9 +119,6 @@ impl Offer {
 
     /// Proposes the leases, in the same log entries as the settlements of other workers.
     pub fn propose(&mut self, worker: &Worker) {
-        if self.queue.paused_until().is_some() {
-            self.fill(Vec::new(), Vec::new());
-        }
         if self.unsent.is_empty() || !self.queue.is_tracked() {
             return;
         }
@@ -173,11 +164,29 @@ impl Offer {
         {
             return Err(Error::Moved);
         }
+        if self.is_outdated() {
+            return Ok(Vec::new());
+        }
         self.unsent.clear();
         manager.metrics.queue_deliveries.inc_by(self.deliveries.len() as u64);
         manager.traffic.record_delivery(self.deliveries.iter().map(|delivery| delivery.record.len()).sum());
         manager.trace_deliveries(&self.queue, &self.sampled);
         Ok(std::mem::take(&mut self.deliveries))
+    }
+
+    /// Whether a lease has ended, or a cancellation or a pause has arrived, while the offer waited for its worker.
+    fn is_outdated(&self) -> bool {
+        let now = self.queue.now();
+        let is_outdated = self.queue.read_state(|state| {
+            let has_changed = |unsent: &Assignment| {
+                state.is_settled(unsent.offset)
+                    || state
+                        .record(unsent.offset)
+                        .is_some_and(|record| record.since != unsent.since || record.is_cancelled())
+            };
+            state.paused_until(now).is_some() || self.unsent.values().any(has_changed)
+        });
+        is_outdated.unwrap_or(true)
     }
 
     fn put_back(&mut self) {
@@ -214,10 +223,19 @@ impl Drop for Offer {
 
 impl QueueManager {
     pub(super) async fn release_unsent(self: Arc<Self>, request: ReleaseUnsent) {
+        self.try_release(&request).await;
+        if request.only.is_none() {
+            // The first request may have overtaken the one that leases the records.
+            tokio::time::sleep(self.peers.timeout).await;
+            self.try_release(&request).await;
+        }
+    }
+
+    async fn try_release(&self, request: &ReleaseUnsent) {
         for _ in 0..RELEASE_ATTEMPTS {
             match self.call(request.clone()).await {
-                Err(error) if error.is_redirect() || error.describe().outcome_unknown => {
-                    tokio::time::sleep(RELEASE_BACKOFF).await
+                Err(error) if error.describe().action != Action::Fail || error.describe().outcome_unknown => {
+                    tokio::time::sleep(RELEASE_BACKOFF).await;
                 }
                 _ => return,
             }

@@ -1,13 +1,13 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
+use super::counters::{GroupCounters, OUTCOMES};
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
 use super::limiter::Permits;
-use super::offer::ReleaseUnsent;
 use super::outbox::Outbox;
 use super::outcomes::SideStats;
-use super::request::Side;
+use super::request::{ReleaseUnsent, Side};
 use super::table::{Table, Takeover};
 use crate::core::Background;
 use crate::fetch::Isolation;
@@ -15,8 +15,7 @@ use crate::forward::RequestError;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::partitions::Partition;
-use flotilla_machine::queue::{Command, Outcome, Queue, Record, Refusal, Settled, Settlement};
-use flotilla_machine::queue::{End, is_crash};
+use flotilla_machine::queue::{Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
@@ -50,7 +49,7 @@ pub(super) struct Environment {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub metrics: Metrics,
-    pub counters: super::counters::GroupCounters,
+    pub counters: GroupCounters,
     pub background: Background,
     /// The timeout of a proposal.
     pub timeout: Duration,
@@ -323,6 +322,13 @@ impl QueuePartition {
         found.flatten().ok_or_else(|| Refusal::UnknownGroup(self.group.clone()).into())
     }
 
+    /// Adds to the group's metric for one of [`OUTCOMES`].
+    pub(super) fn count(&self, outcome: &str, jobs: u64) {
+        if let Some(index) = OUTCOMES.iter().position(|known| *known == outcome) {
+            self.env.counters[index].inc_by(jobs);
+        }
+    }
+
     /// Whether the group's leases are replicated.
     pub(super) fn is_tracked(&self) -> bool {
         self.read_state(|state| state.tracking().is_some()).unwrap_or(false)
@@ -390,7 +396,7 @@ impl QueuePartition {
                 match how {
                     End::Acknowledged => table.record_result((*offset, *since), false, now),
                     End::Failed { reason, .. } if !is_crash(reason) => {
-                        table.record_result((*offset, *since), true, now)
+                        table.record_result((*offset, *since), true, now);
                     }
                     _ => {}
                 }
@@ -398,13 +404,17 @@ impl QueuePartition {
             match (settlement, settled) {
                 // It may have been evicted until its previous due time.
                 (Settlement::Reschedule { offset, .. }, Ok(_)) if table.known(*offset).is_none() => {
-                    table.rescan(*offset)
+                    table.rescan(*offset);
                 }
                 (
                     Settlement::End { offset, .. } | Settlement::Reschedule { offset, .. },
                     Ok(Settled::Available(record)),
                 ) => {
                     table.returned(*offset, &in_cluster_time(record.clone(), ahead), now);
+                    // A cancellation may have followed while the table still had the lease.
+                    if self.read_state(|state| state.is_settled(*offset)) == Ok(true) {
+                        table.settled(*offset, now);
+                    }
                 }
                 // The guard excludes a record that has been reopened since.
                 (

@@ -6,7 +6,7 @@
 
 use super::history::TOO_MANY_RELEASES;
 use super::partition::QueuePartition;
-use flotilla_machine::queue::End;
+use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{LogIndex, Offset};
 
 /// Releases of a record after which it is available at once. Later ones are delayed by the group's backoff.
@@ -31,4 +31,9 @@ impl QueuePartition {
         let delivered_at = lease.map_or_else(|| self.env.clock.wall(), |(lease, _)| lease.delivered_at);
         End::Failed { delay_ms, reason: TOO_MANY_RELEASES.to_owned(), delivered_at }
     }
+}
+
+/// A settlement that makes a record available again without counting a failed attempt.
+pub(super) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
+    Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
 }

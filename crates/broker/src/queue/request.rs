@@ -3,7 +3,7 @@
 use crate::forward::as_text;
 use bytes::Bytes;
 use flotilla_filter::Filter;
-use flotilla_types::{GroupId, MemberId, Offset, PartitionId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, LogIndex, MemberId, Offset, PartitionId, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -158,6 +158,16 @@ pub struct Settlement {
     /// Of a release: the record was only prefetched or displayed, so the limit of releases does not apply.
     #[serde(default)]
     pub unprocessed: bool,
+}
+
+/// Releases the leases of a holder that never reached it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReleaseUnsent {
+    pub group: GroupId,
+    pub shard: ShardId,
+    pub holder: u64,
+    /// Only these deliveries, in log order, and only if they started at this time.
+    pub only: Option<(TimestampMs, Vec<(Offset, LogIndex)>)>,
 }
 
 /// Longest reason that is kept, in bytes.

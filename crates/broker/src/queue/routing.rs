@@ -1,10 +1,8 @@
 //! Where queue requests go: to the leader of a partition.
 
 use super::{Error, QueueManager};
-use crate::forward::LeaderRequest;
-use crate::forward::{Component, Leader, Peers, RequestError};
-use flotilla_types::TopicName;
-use flotilla_types::{Action, Failure, NodeId, Reason, ShardId};
+use crate::forward::{Component, Leader, LeaderRequest, Peers, RequestError};
+use flotilla_types::{Action, Failure, NodeId, Reason, ShardId, TopicName};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 

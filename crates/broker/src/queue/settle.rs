@@ -7,10 +7,7 @@ use super::partition::QueuePartition;
 use super::request::{Outcome, Settlement};
 use super::routing::PartitionLeader;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
-use flotilla_machine::queue::is_crash;
-use flotilla_machine::queue::{
-    Cause, DELAY_MAX_MS, End, LEASE_MAX_MS, LEASE_MIN_MS, Refusal, Settlement as Decision,
-};
+use flotilla_machine::queue::{Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
 use flotilla_types::{Failure, GroupId, Monotonic, ShardId, TransactionalId};
@@ -64,9 +61,10 @@ impl QueueManager {
         let mut decided = queue.settle(decisions).await.into_iter();
         let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
         let has_moved = |result: &Result<_, Error>| {
-            result
-                .as_ref()
-                .is_err_and(|error| *error == Error::Moved || (is_repeatable && !queue.can_serve()))
+            result.as_ref().is_err_and(|error| {
+                *error == Error::Moved
+                    || (is_repeatable && (!queue.can_serve() || error.describe().outcome_unknown))
+            })
         };
         if decided.len() > 0 && decided.as_slice().iter().all(has_moved) {
             return Err(Error::Moved);
@@ -219,14 +217,5 @@ pub(super) fn checked_id(group: &GroupId, settlement: &Settlement) -> Result<Del
             Err(Error::invalid("delivery_id", "from another group", expected))
         }
         Some(id) => Ok(id),
-    }
-}
-
-/// A lease that a worker asks for.
-pub(super) fn checked_lease(field: &'static str, lease: Option<Duration>) -> Result<Option<Duration>, Error> {
-    let range = Duration::from_millis(LEASE_MIN_MS)..=Duration::from_millis(LEASE_MAX_MS);
-    match lease {
-        Some(lease) if !range.contains(&lease) => Err(Error::invalid(field, lease, "100 ms to 12 h")),
-        lease => Ok(lease),
     }
 }

@@ -12,10 +12,10 @@ use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
 use flotilla_machine::queue::settings_digest;
 use flotilla_raft::Shard;
-use flotilla_types::FeatureLevel;
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
+    Failure, FeatureLevel, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName,
+    TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

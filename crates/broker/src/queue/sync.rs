@@ -119,6 +119,7 @@ impl QueueManager {
             return self.register(group, place.topic_id, &copy).await;
         };
         let is_current = read_queue(&shard, group, |queue| has_definition(queue, &record.definition));
+        let is_migrated = read_queue(&shard, group, |queue| queue.tracking().is_none()) == Some(true);
         if is_current != Some(true) {
             let start = match start_after.filter(|_| is_current.is_none()) {
                 Some(time) => self.offset_after(&shard, time).await?,
@@ -130,6 +131,9 @@ impl QueueManager {
                 .await?;
         }
         drop(syncing);
+        if let Some(queue) = self.local.current(id, group).filter(|_| is_migrated) {
+            queue.replicate_leases().await;
+        }
         self.adopt_definition(id, group).await
     }
 

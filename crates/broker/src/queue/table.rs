@@ -13,17 +13,17 @@ mod pick;
 mod ranking;
 mod spill;
 mod split;
+mod tenants;
 
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
 
-use super::request::Side;
-use super::request::StreamOptions;
+use super::request::{Side, StreamOptions};
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use split::{Lane, Split};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Identifies a lease holder: the hash of a worker's member id, or a random number.
 pub(super) type Holder = u64;
@@ -173,6 +173,8 @@ pub(super) struct Table {
     /// The leased record of each key.
     out: BTreeMap<u64, Offset>,
     streams: BTreeMap<Holder, Stream>,
+    /// The breakers of the last streams that were closed, because a worker reopens its stream to withdraw credit.
+    closed_breakers: VecDeque<(Holder, breakers::Breakers)>,
     /// Fresh records that were delivered as probes.
     probes: usize,
     /// How often workers have released each unsettled record.
@@ -211,6 +213,7 @@ impl Table {
             keys: BTreeMap::new(),
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
+            closed_breakers: VecDeque::new(),
             probes: 0,
             releases: BTreeMap::new(),
             spilled: BTreeMap::new(),

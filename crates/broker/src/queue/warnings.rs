@@ -4,8 +4,7 @@
 use super::names::topic_of;
 use super::stats::PartitionStats;
 use crate::routes::Routes;
-use flotilla_machine::queue::Policy;
-use flotilla_machine::queue::Settings;
+use flotilla_machine::queue::{Policy, Settings};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{GroupId, TopicName, duration};

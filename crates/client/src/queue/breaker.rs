@@ -13,11 +13,13 @@
 use flotilla_proto::convert::duration_to_wire;
 use flotilla_proto::v1::receive_request::{Probe, TenantBreaker};
 use flotilla_types::Monotonic;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The API's limit on the pauses of a tenant.
 const TENANT_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// The number of tenants whose failures are counted.
+const TENANTS_MAX: usize = 256;
 
 /// Options of the circuit breaker, which pauses handlers after consecutive failures.
 ///
@@ -161,6 +163,25 @@ impl Breaker {
     }
 }
 
+/// The consecutive failures of each tenant, the most recent first. Leaders pause a failing tenant, but only the worker can
+/// protect the records that it has prefetched.
+#[derive(Debug, Default)]
+pub(crate) struct TenantFailures(VecDeque<(u64, u32)>);
+
+impl TenantFailures {
+    /// Returns the tenant's consecutive failures after this result.
+    pub(crate) fn record(&mut self, tenant: u64, has_failed: bool) -> u32 {
+        let earlier = self.0.iter().position(|(of, _)| *of == tenant).and_then(|at| self.0.remove(at));
+        if !has_failed {
+            return 0;
+        }
+        let failures = earlier.map_or(1, |(_, failures)| failures.saturating_add(1));
+        self.0.push_front((tenant, failures));
+        self.0.truncate(TENANTS_MAX);
+        failures
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,6 +269,16 @@ mod tests {
             }
             assert_eq!(breaker.state(), expected, "{events}");
         }
+    }
+
+    #[test]
+    fn only_its_own_success_resets_the_failures_of_a_tenant() {
+        let mut tenants = TenantFailures::default();
+        let results = [(1, true), (2, false), (1, true), (2, true), (1, false), (1, true)];
+        assert_eq!(
+            results.map(|(tenant, has_failed)| tenants.record(tenant, has_failed)),
+            [1, 0, 2, 1, 0, 1]
+        );
     }
 
     #[test]

@@ -309,6 +309,17 @@ impl Leases {
         }
     }
 
+    /// Releases the prefetched records of a tenant.
+    pub(crate) fn release_tenant(&mut self, tenant: u64, now: Monotonic) {
+        let released: VecDeque<_>;
+        (released, self.waiting) = std::mem::take(&mut self.waiting)
+            .into_iter()
+            .partition(|(_, arrival)| arrival.tenant == Some(tenant));
+        for (_, arrival) in released {
+            self.release(&arrival.id, now);
+        }
+    }
+
     fn release(&mut self, id: &Bytes, now: Monotonic) {
         let Some(held) = self.held.get_mut(id) else { return };
         held.stage = Stage::Settling;

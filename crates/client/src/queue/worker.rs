@@ -1,6 +1,6 @@
 //! Runs a handler for each record, and settles the record as the handler ends.
 
-use super::breaker::{Breaker, BreakerState};
+use super::breaker::{Breaker, BreakerState, TenantFailures};
 use super::consumer::QueueConsumer;
 use super::ending::{Ending, HandlerError};
 use super::lease::Lease;
@@ -53,6 +53,7 @@ impl QueueConsumer {
         let tasks = Group::default();
         let (endings, mut ended) = mpsc::channel(shared.options.concurrency);
         let mut breaker = Breaker::new(shared.options.breaker);
+        let mut tenants = TenantFailures::default();
         let mut stop = std::pin::pin!(stop);
         let outcome = loop {
             let rest = breaker.rest(shared.now());
@@ -60,6 +61,7 @@ impl QueueConsumer {
                 biased;
                 () = &mut stop => break Ok(()),
                 Some((ending, is_fresh, tenant)) = ended.recv() => {
+                    observe_tenant(&shared, &mut tenants, tenant, ending.outcome);
                     observe(&shared, &mut breaker, ending, is_fresh, tenant);
                     obey(&shared, &breaker);
                 }
@@ -107,6 +109,15 @@ fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: boo
         }),
         BreakerState::Closed => shared.notify(Notice::Resumed),
         BreakerState::HalfOpen => {}
+    }
+}
+
+fn observe_tenant(shared: &Shared, tenants: &mut TenantFailures, tenant: Option<u64>, outcome: Outcome) {
+    if let Some(tenant) = tenant.filter(|_| matches!(outcome, Outcome::Ack | Outcome::Retry))
+        && (1..=tenants.record(tenant, outcome == Outcome::Retry)).contains(&shared.options.breaker.failures)
+    {
+        let now = shared.now();
+        shared.change(|inside| inside.leases.release_tenant(tenant, now));
     }
 }
 

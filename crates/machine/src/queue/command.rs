@@ -275,7 +275,7 @@ impl Command {
             }
             Self::Configure { group, policy, now } => put!(out, kind::CONFIGURE, group, policy, now),
             Self::Define { group, definition, start, now } => {
-                put!(out, kind::DEFINE, group, definition, start, now)
+                put!(out, kind::DEFINE, group, definition, start, now);
             }
             Self::Stage(stage) => put!(out, kind::STAGE, stage),
             Self::Delete { group, now } => put!(out, kind::DELETE, group, now),

@@ -7,14 +7,12 @@ mod schedules;
 pub(super) mod wire;
 
 use super::transport::frames;
-use crate::grpc::Api;
 use crate::grpc::call::Changes;
-use crate::grpc::size;
+use crate::grpc::{Api, size};
 use crate::shutdown::Phase;
-use flotilla_broker::Context;
-use flotilla_broker::admin;
 use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement, check_settlement_count};
 use flotilla_broker::schedules::ScheduleChange;
+use flotilla_broker::{Context, admin};
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;

@@ -120,6 +120,11 @@ async fn callers_see_what_a_rule_allows_and_nothing_of_the_rest() {
     let node = Node::start(config()).await;
     let broker = &node.broker;
     let name = |name: &str| TopicName::new(name).unwrap();
+    // Rules may be missing here yet, and an empty list would be taken for the truth.
+    let early = refusal(broker.list_groups(&billing(), ListGroups::default()).await);
+    assert_eq!(early.reason, Reason::LeaderNotAvailable);
+    let early = refusal(broker.list_partitions(&billing(), ListPartitions::default()).await);
+    assert_eq!(early.reason, Reason::LeaderNotAvailable);
     for topic in ["bills", "orders", "secret"] {
         node.topic(topic, 1, Default::default()).await;
         let offset = offset_commit(topic, 0, 0);
@@ -128,11 +133,6 @@ async fn callers_see_what_a_rule_allows_and_nothing_of_the_rest() {
         let commit = CommitOffsets { group, member, number: 0, transaction, offsets: vec![offset] };
         assert_eq!(broker.commit_offsets(&context(), commit).await.unwrap(), []);
     }
-    // Rules may be missing here yet, and an empty list would be taken for the truth.
-    let early = refusal(broker.list_groups(&billing(), ListGroups::default()).await);
-    assert_eq!(early.reason, Reason::LeaderNotAvailable);
-    let early = refusal(broker.list_partitions(&billing(), ListPartitions::default()).await);
-    assert_eq!(early.reason, Reason::LeaderNotAvailable);
     caught_up(broker).await;
     // What exists and what does not are refused alike.
     let there = refusal(broker.get_topic(&billing(), &name("secret")).await);

@@ -13,8 +13,7 @@ use crate::queue::{
     LetterSelection, ListJobs, ListLetters, Open, PartitionStats, Pull, QueueGroup, QueuePage, Receiver,
     ReplayTo, ReschedulePage, Room, Setting, Settlement, UpdateQueue,
 };
-use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
-use flotilla_types::{Offset, PartitionId};
+use flotilla_types::{Failure, GroupId, Offset, Operation, PartitionId, Rate, Resource, TopicName};
 
 impl Broker {
     /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,

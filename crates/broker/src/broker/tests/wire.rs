@@ -361,7 +361,7 @@ impl Samples {
     fn queues(&mut self) {
         use queue::dead_letters::list::GetLetters;
         use queue::dead_letters::settle::{Finish, Reopen};
-        use queue::groups::{Configure, DeleteQueue};
+        use queue::legacy::changes::{Configure, DeleteQueue};
         use queue::policy::GetPolicy;
         use queue::read::ReadRecords;
         use queue::{append_once, list, pull, settle, stats};
@@ -373,8 +373,28 @@ impl Samples {
             bytes: 4096,
             lease: of(secs(30)),
             side: queue::Side::Stable,
+            holder: None,
+            worker: String::new(),
+            min_priority: 0,
         };
-        self.add("Queue.Take", take, [delivery()]);
+        self.add("Queue.Take", take.clone(), [delivery()]);
+        let mut ranked = delivery();
+        (ranked["priority"], ranked["tenant"]) = (json!(9), json!(77));
+        self.add(
+            "Queue.Take.Ranked",
+            pull::Take { holder: Some(7), worker: "w".to_owned(), min_priority: 5, ..take },
+            [ranked],
+        );
+        self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
+        self.add("Queue.Sync", queue::sync::SyncGroup { group: group(), shard }, ());
+        let only = of(json!([1001, [[3, 0]]]));
+        self.add("Queue.ReleaseUnsent", queue::ReleaseUnsent { group: group(), shard, holder: 7, only }, ());
+        let priorities = json!({"group": "g", "shards": [shard], "side": "Stable", "holder": 7});
+        self.add("Queue.Priorities", of::<queue::priorities::GetPriorities>(priorities), [[1024, 9]]);
+        let find = json!({"group": "g", "shard": shard, "target": "All", "states": ["Dead"], "range": [0, 9], "limit": 5});
+        self.add("Queue.Jobs", of::<queue::jobs::FindJobs>(find), json!([[queue::Job::default()], [4, 9]]));
+        let record = json!({"group": "g", "revision": 40, "definition": policy(), "topics": [[7, 1001]], "detaching": [8]});
+        self.add("SetQueueGroup", of::<queue::registry::SetQueueGroup>(record), true);
         self.add(
             "Queue.Wait",
             pull::Wait { group: group(), shards: vec![shard], max_wait: secs(5), side: queue::Side::Stable },
@@ -389,10 +409,14 @@ impl Samples {
         self.add("Queue.Settle", settle, [None, Some(failure())]);
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
-        self.add("Queue.List", list::ListQueues { after: of("f"), limit: 10, shard: None }, &listed);
+        self.add(
+            "Queue.List",
+            queue::legacy::lookup::ListQueues { after: of("f"), limit: 10, shard: None },
+            &listed,
+        );
         self.add(
             "Queue.List.Shard",
-            list::ListQueues { after: None, limit: 10, shard: Some(shard) },
+            queue::legacy::lookup::ListQueues { after: None, limit: 10, shard: Some(shard) },
             &listed,
         );
         self.add("Queue.Configure", Configure { group: group(), shard, policy: of(policy()) }, ());
@@ -414,17 +438,21 @@ impl Samples {
         let page = json!({"letters": [dead_letter()], "next": 5, "total": 2, "end": 9});
         self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
-        self.add("Queue.Pause", queue::pause::Pause { group: group(), shard, until: Some(1002) }, ());
+        self.add(
+            "Queue.Pause",
+            queue::legacy::changes::Pause { group: group(), shard, until: Some(1002) },
+            (),
+        );
         let changes = of(json!([{"Filter": "true"}]));
         self.add(
             "Queue.UpdateSettings",
-            queue::settings::UpdateSettings { group: group(), shard, changes },
+            queue::legacy::changes::UpdateSettings { group: group(), shard, changes },
             (),
         );
         let changes = of(json!([{"MaxRate": "10/m"}, {"Canary": 500}]));
         self.add(
             "Queue.UpdateSettings.Rollout",
-            queue::settings::UpdateSettings { group: group(), shard, changes },
+            queue::legacy::changes::UpdateSettings { group: group(), shard, changes },
             (),
         );
         let (side, rate) = (queue::Side::Canary, of("10/m"));
@@ -673,7 +701,7 @@ impl Samples {
     }
 
     fn jobs(&mut self) {
-        use crate::schedules::{ChangeSchedule, CreateSchedule};
+        use crate::schedules::{ChangeSchedule, CreateSchedule, PutSchedule};
         let counts = json!({"cancelled": 1, "leased": 2, "pending_commit": 3, "replayed": 4, "archiving": 5});
         for (name, target) in
             [("Key", json!("a2V5")), ("Filter", json!("has(key)")), ("Offsets", json!([4, 7]))]
@@ -681,7 +709,7 @@ impl Samples {
             let cancel = json!({"group": "g", "shard": 1024, "target": {name: target}, "range": [1, 8], "validate_only": true});
             self.add(
                 &format!("Queue.Cancel.{name}"),
-                of::<queue::cancel::CancelRecords>(cancel),
+                of::<queue::jobs::ChangeJobs>(cancel),
                 json!([counts, [5, 8]]),
             );
         }
@@ -696,6 +724,20 @@ impl Samples {
             let create = CreateSchedule { spec: of(spec), topic: of(7), creator: of("billing"), request: 3 };
             self.add(&format!("CreateSchedule.{name}"), create, &done);
         }
+        let spec = of(json!({
+            "name": "tick", "topic": "jobs", "partition": 1, "recurrence": {"Every": secs(5)}, "key": [1], "value": null,
+            "headers": [["a", [2]]], "expire_after": secs(60),
+        }));
+        let options = of(json!({"expire_after": secs(60), "follows_key": true, "is_debian_cron": true}));
+        let put = PutSchedule {
+            spec,
+            topic: of(7),
+            creator: of("billing"),
+            options,
+            request: 3,
+            replaces: Some(2),
+        };
+        self.add("PutSchedule", put, &done);
         self.add(
             "ChangeSchedule",
             ChangeSchedule { name: of("tick"), created: of(12), change: of("Pause") },

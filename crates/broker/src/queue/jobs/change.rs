@@ -215,7 +215,7 @@ impl QueuePartition {
                     }));
                 }
                 Err(Error::Rules(refusal)) => {
-                    counts.leased += u64::from(matches!(*refusal, Refusal::Stale { .. }))
+                    counts.leased += u64::from(matches!(*refusal, Refusal::Stale { .. }));
                 }
                 Err(error) => return Err(error),
             }

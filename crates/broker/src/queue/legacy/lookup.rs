@@ -73,7 +73,10 @@ impl QueueManager {
 
     /// Finds the group's policy in other partitions, for a partition that does not have the group yet. Returns `None`
     /// if no partition has it. Fails if the name belongs to a consumer group.
-    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
+    pub(in crate::queue) async fn policy_elsewhere(
+        &self,
+        group: &GroupId,
+    ) -> Result<Option<PolicyDto>, Error> {
         if let Some(queue) = self.local.find_any(group) {
             // Drop the leader hint: it would refer to a different partition than the caller's.
             let unconfirmed =

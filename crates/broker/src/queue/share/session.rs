@@ -17,8 +17,7 @@ use crate::queue::pull::SETTLEMENTS_MAX;
 use crate::queue::receive::{Event, Receiver, Room};
 use crate::queue::request::{Delivery, Outcome, Settlement, StreamOptions};
 use bytes::Bytes;
-use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED};
-use flotilla_machine::queue::{Policy, Refusal};
+use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED, Policy, Refusal};
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, MemberId, Offset, Operation, PartitionId, Reason, Resource, ShardId, TopicId, TopicName,
@@ -124,15 +123,10 @@ impl ShareSession {
     pub async fn forget(&mut self, is_selected: &(dyn Fn(&SharePartition) -> bool + Sync)) {
         let mut settlements = Vec::new();
         for (_, state) in self.partitions.extract_if(.., |partition, _| is_selected(partition)) {
-            let served =
-                state.shard.and_then(|shard| self.manager.local.current(shard, self.receiver.group()));
             state.shard.into_iter().for_each(|shard| self.receiver.remove(shard));
-            // The client also forgets a partition that has moved, while it still processes the records.
-            let Some(queue) = served else { continue };
-            let uses_attempt = queue.table.lock().settings().close_uses_attempt == Some(true);
-            let end =
-                |id| if uses_attempt { crash(id, CONSUMER_CLOSED) } else { settlement(id, Outcome::Release) };
-            settlements.extend(state.delivered.into_values().map(end));
+            if let Some(queue) = state.led(&self.manager, self.receiver.group()) {
+                settlements.extend(state.delivered.into_values().map(|id| on_close(&queue, id)));
+            }
         }
         settle(&self.manager, self.receiver.group(), settlements).await;
     }
@@ -154,6 +148,10 @@ impl ShareSession {
             }
             let none = BTreeMap::new();
             let delivered = self.partitions.get(&partition).map_or(&none, |state| &state.delivered);
+            let led = self
+                .partitions
+                .get(&partition)
+                .and_then(|state| state.led(&self.manager, self.receiver.group()));
             let is_permitted = result.is_ok();
             for batch in batches.iter().filter(|_| is_permitted) {
                 if let Some(offset) = batch.first_unknown(delivered) {
@@ -162,7 +160,11 @@ impl ShareSession {
                 for (offset, id) in delivered.range(batch.first..=batch.last) {
                     let outcome = batch.outcome(*offset).unwrap_or(Outcome::Acknowledge);
                     settled.push((partition.clone(), *offset, outcome));
-                    settlements.push(settlement(id.clone(), outcome));
+                    settlements.push(match &led {
+                        // The client releases records in the request that closes its session.
+                        Some(queue) if outcome == Outcome::Release => on_close(queue, id.clone()),
+                        _ => settlement(id.clone(), outcome),
+                    });
                 }
             }
             results.insert(partition, result);
@@ -344,12 +346,19 @@ impl ShareSession {
 impl Drop for ShareSession {
     fn drop(&mut self) {
         let lost = |id| crash(id, CONNECTION_LOST);
-        let settlements: Vec<_> =
-            self.partitions.values().flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
+        let led = self.partitions.values().filter(|state| state.led(&self.manager, self.group()).is_some());
+        let settlements: Vec<_> = led.flat_map(|state| state.delivered.values().cloned()).map(lost).collect();
         if !settlements.is_empty() && !self.manager.is_draining() {
             let (manager, group) = (Arc::clone(&self.manager), self.group().clone());
             self.manager.background.spawn(async move { settle(&manager, &group, settlements).await });
         }
+    }
+}
+
+impl State {
+    /// `None` if the partition has moved. A client then leaves this node while it still processes the records.
+    fn led(&self, manager: &QueueManager, group: &GroupId) -> Option<Arc<QueuePartition>> {
+        manager.local.current(self.shard?, group)
     }
 }
 
@@ -391,6 +400,11 @@ fn may_be_held(failure: &Failure) -> bool {
 /// Kafka's acknowledgements have no reason.
 const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
     Settlement { id, outcome, delay: None, reason: String::new(), unprocessed: false }
+}
+
+fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {
+    let uses_attempt = queue.table.lock().settings().close_uses_attempt == Some(true);
+    if uses_attempt { crash(id, CONSUMER_CLOSED) } else { settlement(id, Outcome::Release) }
 }
 
 fn crash(id: Bytes, reason: &str) -> Settlement {

@@ -8,8 +8,7 @@ use crate::queue::obstacle::Obstacle;
 use crate::queue::request::Side;
 use flotilla_machine::queue::Queue;
 use flotilla_types::{LogIndex, Monotonic, Offset};
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of records that are considered for one delivery, including expired ones.
 pub(super) const PICKED_MAX: usize = 2_000;

@@ -2,8 +2,7 @@
 //! follow one order, that of [`Table::candidates`].
 
 use super::order::PICKED_MAX;
-use super::{Class, NO_STREAM};
-use super::{Entry, Holder, Lease, State, Table};
+use super::{Class, Entry, Holder, Lease, NO_STREAM, State, Table};
 use crate::queue::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};

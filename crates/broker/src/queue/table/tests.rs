@@ -29,7 +29,7 @@ fn acquire(holder: Holder, records: usize, is_idle: bool) -> Acquire {
         holder,
         records,
         is_idle,
-        is_stream: true,
+        min_priority: 0,
         lease_until: at(30),
         options: StreamOptions::default(),
     }
@@ -135,24 +135,102 @@ fn a_key_goes_on_once_its_first_record_is_settled() {
 }
 
 #[test]
-fn what_failed_often_goes_out_alone_and_other_workers_go_on() {
-    let mut table = plain(4);
-    table.learn(Offset(4), RecordFields::default(), &failed(9, 3, NOW), NOW);
-    (5..9).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
-    assert_eq!(take(&mut table, acquire(1, 10, true)), [4], "alone, and before all others");
-    assert_eq!(table.holdings(1), (1, true));
-    table.returned(Offset(4), &failed(10, 4, NOW), NOW);
-    assert_eq!(take(&mut table, acquire(2, 1, false)), [0_u64; 0], "it has to settle first what it has");
-    assert_eq!(take(&mut table, acquire(3, 2, false)), [0, 1], "and only one worker has to");
-    assert!(table.must_drain(2, Side::Stable) && !table.must_drain(3, Side::Stable));
-    table.join(2, 8, Side::Stable);
+fn only_crashes_isolate_a_record() {
+    for (max_deliveries, failures, crashes, is_alone) in [
+        (5, 4, 0, false),
+        (5, 2, 2, false),
+        (5, 3, 3, true),
+        (5, 4, 1, true),
+        (2, 1, 1, true),
+        (2, 1, 0, false),
+    ] {
+        let mut table = table(Policy { max_deliveries, ..Policy::default() });
+        let details = Some(flotilla_machine::queue::Details { crashes, ..Default::default() }.into());
+        table.learn(Offset(0), RecordFields::default(), &Record { details, ..failed(9, failures, NOW) }, NOW);
+        table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW);
+        take(&mut table, acquire(1, 10, true));
+        assert_eq!(
+            table.holdings(1),
+            (if is_alone { 1 } else { 2 }, is_alone),
+            "{max_deliveries} {failures} {crashes}"
+        );
+    }
+}
+
+#[test]
+fn one_worker_with_quick_jobs_drains_for_an_isolated_record() {
+    let mut table = plain(6);
+    table.returned(Offset(0), &failed(10, 4, NOW), NOW);
+    assert_eq!(take(&mut table, acquire(3, 2, false)), [1, 2], "a busy worker skips it");
+    let drains = |table: &mut Table, holder, now| {
+        let is_quick = table.is_quick(holder, now);
+        table.must_drain(holder, Side::Stable, is_quick, now)
+    };
+    assert!(drains(&mut table, 2, NOW) && !drains(&mut table, 3, NOW));
+    table.join(2, 8, StreamOptions::default(), NOW);
     table.leave(2, 7);
-    assert!(table.must_drain(2, Side::Stable), "that was its stream before this one");
+    assert!(!drains(&mut table, 3, NOW), "that was an earlier stream");
     table.leave(2, 8);
-    assert!(table.must_drain(3, Side::Stable));
-    assert_eq!(take(&mut table, acquire(4, 10, true)), [4]);
-    assert_eq!(take(&mut table, acquire(5, 10, true)), [2, 3, 5, 6, 7, 8]);
-    assert!(goes_alone(1, 2) && !goes_alone(0, 1) && !goes_alone(2, 5), "also a last attempt");
+    assert!(drains(&mut table, 3, NOW));
+    assert!(!drains(&mut table, 3, NOW + 5_000), "a long job idles no slots");
+    assert!(drains(&mut table, 3, NOW + 300_000), "the record does not starve");
+    assert_eq!(take(&mut table, acquire(4, 10, true)), [0]);
+    assert_eq!(take(&mut table, acquire(5, 10, true)), [3, 4, 5]);
+}
+
+#[test]
+fn probes_isolation_and_breakers_follow_the_ranking() {
+    let ranked = |records: &[(u64, u8, u32)]| {
+        let mut table = table(Policy::default())
+            .with_settings(Settings { fair_by: Some(flotilla_types::Selector::Key), ..Settings::default() });
+        for (offset, &(tenant, priority, failures)) in (0..).zip(records) {
+            let fields = RecordFields { class: Class { tenant, priority }, ..RecordFields::default() };
+            table.learn(Offset(offset), fields, &failed(0, failures, NOW), NOW);
+        }
+        table
+    };
+    let probe = StreamOptions { probe: Some(Probe::FreshOnly), ..StreamOptions::default() };
+    assert_eq!(
+        take(
+            &mut ranked(&[(2, 9, 0), (1, 4, 0), (1, 4, 0)]),
+            Acquire { options: probe, ..acquire(1, 1, true) }
+        ),
+        [0]
+    );
+
+    let mut table = ranked(&[(1, 4, 3), (1, 4, 3), (2, 4, 0)]);
+    assert_eq!([1, 2, 3].map(|holder| take(&mut table, acquire(holder, 10, true))), [[0], [2], [1]]);
+
+    let mut table = ranked(&[(1, 9, 0), (1, 9, 0), (1, 9, 0), (1, 9, 0), (1, 9, 0), (2, 4, 0)]);
+    let breaker = crate::queue::TenantBreaker {
+        failures: 2,
+        pause: Duration::from_secs(1),
+        pause_max: Duration::from_secs(9),
+    };
+    let steps: [(i64, bool, &[u64]); 6] = [
+        (0, true, &[0, 1]),
+        (999, false, &[5]),
+        (1_000, true, &[4]),
+        (2_999, false, &[]),
+        (3_000, false, &[2]),
+        (3_000, false, &[3]),
+    ];
+    for (elapsed, fails, expected) in steps {
+        table.leave(1, 1);
+        table.join(1, 1, StreamOptions { tenant_breaker: Some(breaker), ..StreamOptions::default() }, NOW);
+
+        let offsets: Vec<u64> = table
+            .pick(&acquire(1, 2, true), NOW + elapsed)
+            .records
+            .iter()
+            .map(|of| of.offset.get())
+            .collect();
+        assert_eq!(offsets, expected, "after {elapsed} ms");
+        for offset in offsets.into_iter().map(Offset) {
+            table.record_result((offset, LogIndex(0)), fails, NOW + elapsed);
+            table.settled(offset, NOW + elapsed);
+        }
+    }
 }
 
 #[test]
@@ -161,7 +239,7 @@ fn a_probe_takes_a_record_that_has_not_failed() {
     let cases: [(&[u32], Probe, &[u64]); 6] = [
         (&[1, 1, 0], Probe::FreshFirst, &[2, 0]),
         (&[3, 0, 1], Probe::FreshFirst, &[1, 0]),
-        (&[1, 3], Probe::FreshFirst, &[1, 0]),
+        (&[1, 3], Probe::FreshFirst, &[0, 1]),
         (&[1, 3, 0], Probe::FreshOnly, &[2]),
         (&[1, 3], Probe::FreshOnly, &[]),
         (&[0; 9], Probe::FreshOnly, &[8, 3]),
@@ -183,7 +261,14 @@ fn a_probe_takes_a_record_that_has_not_failed() {
 fn records_of_an_earlier_leader_wait_for_their_workers() {
     let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let held = Lease { holder: 1, until: at(30), delivered_at: NOW, is_unconfirmed: false, side: None };
+    let held = Lease {
+        holder: 1,
+        until: at(30),
+        delivered_at: NOW,
+        is_unconfirmed: false,
+        side: None,
+        is_inherited: true,
+    };
     assert!(table.restore(Offset(0), &Record::default(), held), "before the leader has looked at it");
     for offset in 0..5 {
         table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW);
@@ -227,7 +312,7 @@ fn word_of_a_return_that_comes_late_takes_the_record_from_no_worker() {
 #[test]
 fn leases_end_and_workers_are_told() {
     let mut table = plain(3);
-    table.join(1, 1, Side::Stable);
+    table.join(1, 1, StreamOptions::default(), NOW);
     assert_eq!(take(&mut table, acquire(1, 2, true)), [0, 1]);
     assert!(table.extend(Offset(1), LogIndex(0), at(60)));
     assert!(!table.extend(Offset(1), LogIndex(1), at(60)), "not its latest name");
@@ -306,7 +391,7 @@ fn a_record_whose_time_is_over_holds_up_no_other_one() {
     table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW);
     assert_eq!(table.next_ready(), Some(NOW + 1), "it does not wait to be dead");
     table.advance_time(NOW + 1);
-    let expired = |table: &mut Table, now| table.pick(&acquire(1, 1, true), now).expired.len();
+    let expired = |table: &mut Table, now| table.pick(&acquire(1, 0, true), now).expired.len();
     assert_eq!(expired(&mut table, NOW + 1), 1);
     // The partition refuses it: too many dead letters wait to be stored.
     assert_eq!(take(&mut table, acquire(1, 1, true)), [1]);

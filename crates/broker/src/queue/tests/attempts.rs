@@ -58,3 +58,18 @@ async fn a_waiting_record_is_charged_at_most_its_first_attempt() {
         tokio::time::sleep(Duration::from_secs(60)).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_does_not_take_the_last_attempt_of_a_neighbor_that_has_only_failed() {
+    let node = node_with(&["flaky", "poison"]).await;
+    configure(&node.broker, Policy { max_deliveries: 2, ..Policy::default() }).await;
+    let retry =
+        Settlement { delay: Some(Duration::ZERO), ..says(&take(&node.broker, 1).await[0], Outcome::Retry) };
+    assert_eq!(settle(&node.broker, retry).await, None);
+    assert_eq!(offsets(&crash(&node, Worker::Pull).await), [0, 1]);
+    let alone = take(&node.broker, 10).await;
+    assert_eq!((offsets(&alone), alone[0].delivery_count), (vec![0], 2));
+    assert_eq!(settle(&node.broker, says(&alone[0], Outcome::Acknowledge)).await, None);
+    assert_eq!(offsets(&crash(&node, Worker::Pull).await), [1]);
+    assert_eq!(until_letters(&node.broker, 1).await[0].offset, Offset(1));
+}

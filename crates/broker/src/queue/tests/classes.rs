@@ -68,8 +68,8 @@ async fn causes(broker: &Broker) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn higher_priorities_come_first_and_an_invalid_one_counts_as_4() {
     let node =
-        ranked(&["0", "", "9", "high", "4", "10", "5", "-1", "9"].map(|priority| job(priority, ""))).await;
-    assert_eq!(work(&node.broker, 9, 1).await, [2, 8, 6, 1, 3, 4, 5, 7, 0]);
+        ranked(&["0", "", "9", "high", "4", "10", "5", "-1", "09"].map(|priority| job(priority, ""))).await;
+    assert_eq!(work(&node.broker, 9, 1).await, [2, 5, 8, 6, 1, 3, 4, 0, 7]);
 }
 
 #[tokio::test(start_paused = true)]

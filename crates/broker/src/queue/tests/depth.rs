@@ -65,7 +65,7 @@ async fn every_report_of_the_depth_is_what_a_worker_would_get() {
         assert_eq!(gauges, expected, "metrics after {steps:?}");
         let labels = GroupPartitionLabels { group: name, topic: topic_name, partition: 0 };
         let age = broker.metrics().queue_oldest_age_seconds.get_or_create(&labels).get();
-        assert_eq!(age > 10.0, total > 0, "age {age} after {steps:?}");
+        assert_eq!(age > 5.0, total > expected[2], "age {age} after {steps:?}");
         assert_eq!(letters(broker, "").await.unwrap().total, dead_letters, "dead letters after {steps:?}");
 
         let found = summary(broker).await;

@@ -32,9 +32,8 @@ fn only(key: &str) -> Setting {
 }
 
 pub(super) async fn set(broker: &Broker, change: Setting) {
-    let updated = async || {
-        broker.queues.update_queue_settings(&context(), &group(), vec![change.clone()]).await.ok()?
-    };
+    let updated =
+        async || broker.queues.change_queue_settings(&context(), &group(), vec![change.clone()]).await.ok();
     until("an update", updated).await;
 }
 
@@ -203,7 +202,7 @@ async fn a_filter_requires_its_feature_level() {
     for error in [
         broker.update_queue_group(&context(), update).await.unwrap_err(),
         broker.receive(&context(), open).await.unwrap_err(),
-        broker.queues.update_queue_settings(&context(), &group(), vec![only("a")]).await.unwrap_err(),
+        broker.queues.change_queue_settings(&context(), &group(), vec![only("a")]).await.unwrap_err(),
     ] {
         assert_eq!(error.describe().reason, Reason::UnsupportedVersion);
     }

@@ -65,9 +65,13 @@ async fn a_settlement_counts_whatever_became_of_the_leader() {
     cluster.kill(leader);
     let (reason, _) = settle_surely(&others[1], says(&held[0], Outcome::Acknowledge)).await;
     assert_eq!(reason, None);
-    // The other one goes to the next worker once the first one has had time to say that it has it.
+    let free = take(&others[1], 10).await;
+    assert_eq!(offsets(&free), [2]);
+    assert_eq!(settle(&others[1], says(&free[0], Outcome::Acknowledge)).await, None);
+    // The other lease expires no earlier than promised, and that uses an attempt.
     let next = take(&others[1], 10).await;
-    assert_eq!(offsets(&next), [1, 2]);
+    assert_eq!((offsets(&next), next[0].delivery_count), (vec![1], 2));
+    assert!(others[1].core.clock.wall() >= held[1].lease_expires);
     let (reason, _) = settle_surely(&others[0], says(&held[1], Outcome::Acknowledge)).await;
     assert_eq!(reason, Some(Reason::LeaseExpired));
     let (reason, _) = settle_surely(&others[0], says(&next[0], Outcome::Acknowledge)).await;
@@ -203,4 +207,15 @@ async fn every_record_is_settled_once_though_workers_and_a_leader_die() {
     assert!(settled.values().all(|times| *times <= 1), "settled twice: {settled:?}");
     let summary = async || others[0].queue_stats(&context(), &group(), None).await.ok()?.pop()?.summary.ok();
     assert_eq!(until("a leader", summary).await.start, Offset(RECORDS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_whose_response_was_lost_do_not_wait_for_their_lease() {
+    let cluster = start(&["a"]).await;
+    let (_, others) = leader_and_others(&cluster);
+    configure(&others[0], Policy { lease_ms: 3_600_000, ..Policy::default() }).await;
+    cluster.lose_next_answer();
+    others[0].pull(&context(), Pull { max_wait: Duration::ZERO, ..pull(1) }).await.unwrap_err();
+    let next = others[0].pull(&context(), pull(1)).await.unwrap();
+    assert_eq!((offsets(&next), next[0].delivery_count), (vec![0], 1));
 }

@@ -64,13 +64,12 @@ async fn records_of_a_key_follow_each_other_also_over_retries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn from_the_third_failure_on_a_record_goes_out_alone() {
+async fn a_record_is_delivered_alone_after_three_expired_leases() {
     let node = node_with(&["bad", "good", "good"]).await;
     for _ in 0..3 {
         let bad = take(&node.broker, 1).await.remove(0);
         assert_eq!(bad.offset, Offset(0));
-        let retry = Settlement { delay: Some(Duration::ZERO), ..says(&bad, Outcome::Retry) };
-        assert_eq!(settle(&node.broker, retry).await, None);
+        tokio::time::sleep(Duration::from_secs(60)).await;
     }
     assert_eq!(offsets(&take(&node.broker, 10).await), [0]);
     assert_eq!(offsets(&take(&node.broker, 10).await), [1, 2], "other workers go on");

@@ -1,4 +1,4 @@
-//! Every way in which a worker returns a record without a failed attempt is bounded.
+//! Every way in which a worker returns a record without a failed attempt is bounded, except for a snooze.
 
 use super::*;
 use crate::queue::history::TOO_MANY_RELEASES;
@@ -34,7 +34,7 @@ async fn next_record(stream: &Receiver) -> Option<Delivery> {
 
 #[tokio::test(start_paused = true)]
 async fn a_record_that_always_comes_back_lets_others_pass_and_becomes_a_dead_letter() {
-    let delayed = [Duration::ZERO, Duration::from_secs(1)].map(Way::ReleaseWithDelay);
+    let delayed = [Way::ReleaseWithDelay(Duration::ZERO)];
     for way in [Way::Release, Way::Reopen, Way::NoConfirmation].into_iter().chain(delayed) {
         let node = node_with(&["bad", "good"]).await;
         let backoff = Backoff { initial_ms: 1_000, max_ms: 2_000, multiplier: 2.0, jitter: 0.0 };
@@ -76,5 +76,18 @@ async fn viewing_a_record_any_number_of_times_does_not_change_it() {
         assert_eq!((delivery.offset, delivery.delivery_count), (Offset(0), 1));
         let release = Settlement { unprocessed: true, ..says(&delivery, Outcome::Release) };
         assert_eq!(settle(&node.broker, release).await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snooze_has_its_own_delay_and_never_uses_an_attempt() {
+    let node = node_with(&["a"]).await;
+    let mut delivery = take(&node.broker, 1).await.remove(0);
+    for _ in 0..2 * RELEASES_MAX {
+        let snooze = Settlement { delay: Some(Duration::from_secs(2)), ..says(&delivery, Outcome::Release) };
+        assert_eq!(settle(&node.broker, snooze).await, None);
+        let next = take(&node.broker, 1).await.remove(0);
+        assert_eq!((next.delivery_count, (next.lease_expires - delivery.lease_expires) / 1_000), (1, 2));
+        delivery = next;
     }
 }

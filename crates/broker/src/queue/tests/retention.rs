@@ -142,13 +142,19 @@ async fn retention_by_time_waits_for_an_unsettled_record_in_every_state() {
         assert_eq!(log_start(&node, &topic(), 0), 1, "{state}: only the settled record is removed");
         assert_eq!(summary(&node).await.past_retention, 1, "{state}");
         let (status, detail) = queues_check(&node).await;
-        assert!(
-            status == Status::Degraded && detail.contains("group workers keeps 1 record of orders"),
-            "{detail}"
+        let is_late = state != "delayed";
+        assert_eq!(
+            (status == Status::Degraded, detail.contains("group workers keeps 1 record of orders")),
+            (is_late, is_late),
+            "{state}: {detail}"
         );
         let labels =
             GroupPartitionLabels { group: "workers".to_owned(), topic: "orders".to_owned(), partition: 0 };
-        assert_eq!(node.broker.metrics().queue_past_retention.get_or_create(&labels).get(), 1, "{state}");
+        assert_eq!(
+            node.broker.metrics().queue_past_retention.get_or_create(&labels).get(),
+            i64::from(is_late),
+            "{state}"
+        );
 
         let delivery = match leased {
             Some(delivery) => delivery,
