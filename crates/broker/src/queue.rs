@@ -25,6 +25,7 @@ mod explain;
 mod filter;
 pub(crate) mod groups;
 mod history;
+pub(crate) mod isolation;
 pub(crate) mod jobs;
 mod leases;
 pub(crate) mod legacy;
@@ -98,6 +99,7 @@ use crate::forward::Handler;
 pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<pull::Take>(),
     Handler::of::<pull::Wait>(),
+    Handler::of::<isolation::HoldsIsolated>(),
     Handler::of::<priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),
     Handler::of::<sync::SyncGroup>(),

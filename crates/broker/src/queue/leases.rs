@@ -73,7 +73,7 @@ impl QueuePartition {
         held.map(|delivery| (delivery.0, self.delivery_id(delivery).encode())).collect()
     }
 
-    /// Extends a lease in the table. Returns the settlement that must be committed before the worker is told.
+    /// Extends a lease in the table. Returns the settlement that must be committed before the response.
     pub(super) fn extend(
         &self,
         id: &DeliveryId,

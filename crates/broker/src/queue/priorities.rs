@@ -28,7 +28,7 @@ declare_request! {
         let mut found = Vec::new();
         for shard in shards {
             // The delivery reports the error of a partition.
-            if let Ok(queue) = queues.queue_partition(shard, &group, holder.is_none()).await
+            if let Ok(queue) = queues.queue_partition(shard, &group, false).await
                 && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
                 && queues.has_records(&queue, side).await == Ok(true)
             {

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settings, Settlement};
-use flotilla_types::{GroupId, MemberId, Offset, Operation, Resource, ShardId, limits};
+use flotilla_types::{GroupId, MemberId, Monotonic, Offset, Operation, Resource, ShardId, limits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,8 +72,11 @@ pub struct Receiver {
     pub(super) worker: Worker,
     /// The delivery whose leases are being committed. It outlives a caller that stops waiting.
     offer: tokio::sync::Mutex<Option<Offer>>,
-    /// The number of consecutive requests in which another partition had a more urgent job for the worker.
+    /// The number of consecutive requests in which another partition had a more urgent job for the worker, or an isolated one.
     outranked: AtomicU32,
+    /// The worker runs an isolated job of another partition, so it receives none here before this time.
+    isolation_after: Mutex<Monotonic>,
+    opened_at: Monotonic,
     /// Which stream this is.
     number: u64,
     options: StreamOptions,
@@ -156,6 +159,8 @@ impl Receiver {
             },
             offer: tokio::sync::Mutex::default(),
             outranked: AtomicU32::new(0),
+            isolation_after: Mutex::default(),
+            opened_at: manager.clock.monotonic(),
             number,
             options,
             queues: Vec::new(),

@@ -49,7 +49,7 @@ impl QueueManager {
         request: impl Fn(ShardId) -> R,
     ) -> Result<(), Error>
     where
-        R: LeaderRequest<Component = Self, Response = ()>,
+        R: LeaderRequest<Component = Self, Leader = PartitionLeader, Response = ()>,
     {
         let requests: Vec<R> = shards.iter().copied().map(request).collect();
         self.call_each(requests).await.into_iter().collect()
@@ -58,17 +58,33 @@ impl QueueManager {
     /// Sends all requests, even if some fail. Returns one result per request, in order.
     pub(super) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
     where
-        R: LeaderRequest<Component = Self>,
+        R: LeaderRequest<Component = Self, Leader = PartitionLeader>,
     {
         let mut results = Vec::with_capacity(requests.len());
         for chunk in requests.chunks(CONCURRENCY) {
             let mut calls = Vec::with_capacity(chunk.len());
             for request in chunk {
-                calls.push(self.call(request.clone()));
+                calls.push(match self.check_online(request.leader().0) {
+                    Ok(()) => self.call(request.clone()),
+                    Err(error) => Box::pin(std::future::ready(Err(error))),
+                });
             }
             results.extend(join_all(calls).await);
         }
         results
+    }
+
+    /// Fails if a partition cannot elect a leader, so that the caller does not wait for one.
+    fn check_online(&self, shard: ShardId) -> Result<(), Error> {
+        let routes = self.routes();
+        let Some((topic, partition, placed)) = routes.of_shard(shard) else { return Ok(()) };
+        let is_online = |node: NodeId| node == self.info.id || self.is_online(node);
+        let (online, all) =
+            (placed.replicas.iter().filter(|node| is_online(**node)).count(), placed.replicas.len());
+        if 2 * online > all || self.who_leads(placed).is_some_and(is_online) {
+            return Ok(());
+        }
+        Err(Error::Unavailable(format!("{}/{partition} has {online} of {all} replicas online", topic.name)))
     }
 
     /// The partitions of these topics that have a leader, by that leader.

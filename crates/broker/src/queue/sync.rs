@@ -39,7 +39,14 @@ impl QueueManager {
             return Ok(());
         }
         let shards = self.shards_of(self.topic_names(topics).into_iter())?;
-        self.call_all(&shards, |shard| SyncGroup { group: group.clone(), shard }).await
+        self.call_all(&shards, |shard| SyncGroup { group: group.clone(), shard }).await.map_err(|error| {
+            match error {
+                Error::Unavailable(why) => Error::Unavailable(format!(
+                    "{why}; it applies the last change or deletion of group {group} when it returns"
+                )),
+                error => error,
+            }
+        })
     }
 
     /// Covers added partitions, and those that missed a request. It sends nothing while there is no difference.

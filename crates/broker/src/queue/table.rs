@@ -155,6 +155,8 @@ pub(super) struct Table {
     reopened: Option<Offset>,
     /// No leader has scanned this offset or any later one.
     furthest: Offset,
+    /// The offset after the last lease that preceded its scan. The keys of leases are known once the cursor has reached it.
+    claimed_to: Offset,
     entries: BTreeMap<Offset, Entry>,
     lanes: [Lane; 2],
     split: Split,
@@ -199,6 +201,7 @@ impl Table {
             cursor: start,
             reopened: None,
             furthest: takeover.reach,
+            claimed_to: Offset(0),
             entries: BTreeMap::new(),
             lanes: Default::default(),
             split: Split::default(),
@@ -249,6 +252,7 @@ impl Table {
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
             let Some(entry) = self.entries.get(offset) else { continue };
+            table.claimed_to = table.claimed_to.max(offset.next());
             table.blocked += 1;
             table.entries.insert(
                 *offset,
@@ -290,7 +294,9 @@ impl Table {
     /// table scans the whole log, because its last record may be the next one to deliver.
     pub fn scan_from(&mut self, side: Side, wanted: usize) -> Option<Offset> {
         self.reopened = None;
-        let is_needed = self.is_ranked() || (self.has_room() && self.needs_records(side, wanted));
+        let is_needed = self.is_ranked()
+            || self.has_unknown_keys()
+            || (self.has_room() && self.needs_records(side, wanted));
         (is_needed && self.entries.len() < self.records_max).then_some(self.cursor)
     }
 
@@ -342,6 +348,8 @@ impl Table {
                     self.count_lease(counted_for, -1);
                     self.count_lease(fields.class.tenant, 1);
                 }
+                // It blocks an earlier record of its key that was replayed.
+                self.unblock(offset, now);
             }
             return;
         }
@@ -523,6 +531,10 @@ impl Table {
         self.has_room() && (self.cursor < end || self.has_spilled() || !self.lanes.iter().all(Lane::is_empty))
     }
 
+    fn has_unknown_keys(&self) -> bool {
+        self.policy.order_by_key && self.cursor < self.claimed_to
+    }
+
     fn has_room(&self) -> bool {
         self.leases.len() < self.policy.max_in_flight as usize
     }
@@ -581,7 +593,7 @@ impl Table {
         }
     }
 
-    /// Recomputes the state of the first record with the same key, which may no longer be blocked.
+    /// Recomputes the state of the first record with the same key, which this one may block or unblock.
     fn unblock(&mut self, offset: Offset, now: TimestampMs) {
         let key = self.entries.get(&offset).and_then(|entry| entry.fields.key);
         let first = key.and_then(|key| self.keys.get(&key)?.first().copied());

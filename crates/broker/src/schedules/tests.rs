@@ -172,7 +172,7 @@ async fn a_schedule_follows_its_key_but_finishes_a_due_run_in_the_former_partiti
 #[tokio::test(start_paused = true)]
 async fn schedules_from_level_15_keep_their_times_and_follow_their_keys() {
     let mut cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_2)); 3], |config| {
-        config.finalize_delay = SECOND
+        config.finalize_delay = SECOND;
     })
     .await;
     cluster

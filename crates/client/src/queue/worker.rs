@@ -51,7 +51,7 @@ impl QueueConsumer {
         let shared = Arc::clone(&self.handle().shared);
         let (handler, timeout) = (Arc::new(handler), self.handler_timeout);
         let tasks = Group::default();
-        let (endings, mut ended) = mpsc::channel(shared.options.concurrency);
+        let (endings, mut ended) = mpsc::channel::<(Ending, bool, Option<u64>)>(shared.options.concurrency);
         let mut breaker = Breaker::new(shared.options.breaker);
         let mut tenants = TenantFailures::default();
         let mut stop = std::pin::pin!(stop);

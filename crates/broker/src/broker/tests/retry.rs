@@ -274,6 +274,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::sync::SyncGroup>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::ReleaseUnsent>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::jobs::FindJobs>(), &QUEUE_IDEMPOTENT).await;
+    table.one_node::<queue::isolation::HoldsIsolated>(queues).await;
     table.one_node::<queue::list::GetUsed>(queues).await;
     table.one_node::<queue::priorities::GetPriorities>(queues).await;
     table.row(queues, sample::<queue::legacy::changes::Configure>(), &QUEUE).await;

@@ -385,6 +385,11 @@ impl Samples {
             pull::Take { holder: Some(7), worker: "w".to_owned(), min_priority: 5, ..take },
             [ranked],
         );
+        self.add(
+            "Queue.HoldsIsolated",
+            queue::isolation::HoldsIsolated { group: group(), holder: 7, except: shard },
+            true,
+        );
         self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
         self.add("Queue.Sync", queue::sync::SyncGroup { group: group(), shard }, ());
         let only = of(json!([1001, [[3, 0]]]));

@@ -2,6 +2,7 @@
 
 use super::{Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
+use crate::queue::isolation::HoldsIsolated;
 use crate::queue::offer::Offer;
 use crate::queue::partition::QueuePartition;
 use crate::queue::priorities::Priorities;
@@ -16,6 +17,10 @@ use tokio::task::JoinSet;
 /// The first interval at which an outranked stream compares the partitions again, and how often it doubles.
 const OUTRANKED_BACKOFF: Duration = Duration::from_millis(8);
 const DOUBLINGS_MAX: u32 = 5;
+/// For this long, a stream assumes that its worker is about to open streams to all other partitions.
+const STARTUP: Duration = Duration::from_millis(500);
+/// The backoff after an isolated job was withdrawn is random, from this to twice this, so that two streams take turns.
+const ISOLATION_BACKOFF_MS: u64 = 250;
 
 impl Receiver {
     /// The records that are ready now in one of the selected partitions, or those of a call that was dropped.
@@ -45,7 +50,11 @@ impl Receiver {
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
         let outranked = self.outranked.swap(0, Ordering::Relaxed);
-        if queues.is_empty() || is_alone || (held > 0 && self.must_drain()) {
+        let may_isolate = self.manager.clock.monotonic() >= *self.isolation_after.lock();
+        if !may_isolate {
+            self.outranked.store(outranked.saturating_add(1), Ordering::Relaxed);
+        }
+        if queues.is_empty() || is_alone || (held > 0 && may_isolate && self.must_drain()) {
             return Ok(None);
         }
         let first = self.next.fetch_add(1, Ordering::Relaxed) % queues.len();
@@ -65,20 +74,41 @@ impl Receiver {
                 records: room.records.min(RECORDS_MAX),
                 bytes: room.bytes.min(record_budget(room.records)),
                 allow_oversized: true,
-                is_idle: held == 0,
+                is_idle: held == 0 && may_isolate,
                 stream: Some(self.number),
                 lease: None,
                 min_priority,
                 options: self.options,
             };
-            let manager = Arc::clone(&self.manager);
-            let mut offer = self.in_task(async move { manager.offer(&queue, &request).await }).await??;
+            let (manager, source) = (Arc::clone(&self.manager), Arc::clone(&queue));
+            let mut offer = self.in_task(async move { manager.offer(&source, &request).await }).await??;
             if !offer.deliveries.is_empty() {
+                if self.must_withdraw(&queue).await {
+                    return Ok(None);
+                }
                 offer.propose(&self.worker);
                 return Ok(Some(offer));
             }
         }
         Ok(None)
+    }
+
+    /// Whether the partition has offered an isolated job while the worker holds one of another partition.
+    async fn must_withdraw(&self, queue: &QueuePartition) -> bool {
+        let (manager, holder) = (&self.manager, self.worker.holder);
+        let is_isolated = queue.table.lock().holdings(holder).1;
+        if !is_isolated
+            || !manager
+                .holds_isolated(HoldsIsolated { group: self.group.clone(), holder, except: queue.id() })
+                .await
+        {
+            return false;
+        }
+        let backoff =
+            Duration::from_millis(ISOLATION_BACKOFF_MS + manager.random.below(ISOLATION_BACKOFF_MS));
+        *self.isolation_after.lock() = manager.clock.monotonic().plus(backoff);
+        self.outranked.store(1, Ordering::Relaxed);
+        true
     }
 
     fn must_drain(&self) -> bool {
@@ -104,10 +134,11 @@ impl Receiver {
         }
         let own = Leaders::from([(manager.info.id, self.queues.iter().map(|queue| queue.id()).collect())]);
         let has_others = count > self.queues.len();
+        let connected = (manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(holder);
         self.in_task(async move {
             match manager.priorities(&group, own, side, Some(holder)).await {
                 own if has_others && own.best().is_some() => {
-                    manager.priorities(&group, all, side, Some(holder)).await
+                    manager.priorities(&group, all, side, connected).await
                 }
                 own => own,
             }

@@ -25,6 +25,7 @@ impl Table {
         let lease = match self.entries.get(&offset) {
             None => {
                 self.enter(offset, None, record);
+                self.claimed_to = self.claimed_to.max(offset.next());
                 lease
             }
             Some(entry) if entry.since != record.since => return false,

@@ -117,7 +117,12 @@ impl Table {
         now: TimestampMs,
     ) -> impl Iterator<Item = (Offset, &Entry)> {
         let offsets = self.ready(side, self.paused_tenants(holder, now)).chain(self.overdue_for(side, now));
-        offsets.filter_map(move |offset| Some((offset, self.entries.get(&offset)?)))
+        // A replayed record may have the key of a later one that is leased.
+        let may_overlap =
+            move |entry: &Entry| self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0;
+        offsets.filter_map(move |offset| {
+            Some((offset, self.entries.get(&offset).filter(|entry| !may_overlap(entry))?))
+        })
     }
 
     /// Expired records are selected too, but do not count toward the limits.

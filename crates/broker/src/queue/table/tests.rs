@@ -482,3 +482,25 @@ fn chance_breaks_no_order_and_forgets_no_record() {
         }
     }
 }
+
+#[test]
+fn an_inherited_lease_blocks_a_replayed_record_of_its_key() {
+    let mut table = table(Policy { order_by_key: true, ..Policy::default() });
+    let fields = RecordFields { key: Some(7), ..RecordFields::default() };
+    let lease = Lease {
+        holder: 1,
+        until: at(30),
+        delivered_at: NOW,
+        is_unconfirmed: false,
+        side: None,
+        is_inherited: true,
+    };
+    assert!(table.restore(Offset(1), &Record::default(), lease));
+    for (offset, record) in [(Offset(0), failed(9, 0, NOW)), (Offset(1), Record::default())] {
+        assert_eq!(table.scan_from(Side::Stable, 1), Some(offset));
+        table.add_read((offset, offset.next()), |table| table.learn(offset, fields, &record, NOW));
+        assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0]);
+    }
+    table.settled(Offset(1), NOW);
+    assert_eq!(take(&mut table, acquire(2, 10, true)), [0]);
+}

@@ -73,3 +73,22 @@ async fn a_crash_does_not_take_the_last_attempt_of_a_neighbor_that_has_only_fail
     assert_eq!(offsets(&crash(&node, Worker::Pull).await), [1]);
     assert_eq!(until_letters(&node.broker, 1).await[0].offset, Offset(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_runs_the_isolated_jobs_of_two_partitions_in_turn() {
+    let node =
+        backlogs::node_after(Policy { max_deliveries: 2, ..Policy::default() }, &[backlogs::Step::Plain(1)])
+            .await;
+    backlogs::add_partition_with(&node, Vec::new()).await;
+    let mut streams = Vec::new();
+    for partition in [0, 1] {
+        take(&node.broker, 1).await;
+        let request = Open { partitions: vec![(topic(), PartitionId(partition))], ..open("a", Vec::new()) };
+        streams.push(node.broker.receive(&context(), request).await.unwrap());
+    }
+    let Event::Records(first) = streams[0].next(ROOM).await.unwrap() else { panic!("expected records") };
+    tokio::time::timeout(Duration::from_secs(10), streams[1].next(ROOM)).await.unwrap_err();
+    assert_eq!(settle(&node.broker, says(&first[0], Outcome::Acknowledge)).await, None);
+    let Event::Records(second) = streams[1].next(ROOM).await.unwrap() else { panic!("expected records") };
+    assert_eq!((first[0].delivery_count, second[0].delivery_count), (2, 2));
+}

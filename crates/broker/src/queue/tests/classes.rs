@@ -238,3 +238,16 @@ async fn a_fair_group_loads_a_batch_only_a_few_times_even_if_the_cache_cannot_ho
         assert!(loads < most_loads, "{tenants} tenants: {loads}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_stream_of_a_worker_waits_briefly_for_its_more_urgent_partition() {
+    let node = ranked(&[job("1", "")]).await;
+    backlogs::add_partition_with(&node, job("9", "")).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let (stream, room) = (
+        node.broker.receive(&context(), open("a", Vec::new())).await.unwrap(),
+        Room { records: 1, bytes: 1 << 20 },
+    );
+    tokio::time::timeout(Duration::from_millis(400), stream.next(room)).await.unwrap_err();
+    assert!(matches!(stream.next(room).await, Ok(Event::Records(_))), "it has no other stream");
+}

@@ -51,10 +51,12 @@ async fn a_partition_applies_the_changes_and_the_deletion_that_it_missed() {
     for expected in [Some(policy), None] {
         cluster.kill(NodeId(3));
         until("a controller", async || broker.core.freshen().await.ok()).await;
-        match expected {
+        cluster.until("an offline node", |_| !broker.core.is_online(NodeId(3))).await;
+        let error = match expected {
             Some(_) => broker.update_queue_group(&context(), update.clone()).await.unwrap_err(),
             None => broker.delete_queue_group(&context(), &group(), true).await.unwrap_err(),
         };
+        assert!(error.to_string().contains("scratch/0 has 0 of 1 replicas online"), "{error}");
         cluster.restart(NodeId(3), LevelRange::SUPPORTED).await;
         until("the copy", async || broker.queues.policy_of(&group(), shard).await.as_ref() == Ok(&expected))
             .await;
