@@ -58,6 +58,7 @@ async fn round_trip(shard: &Shard) -> Result<LogIndex, ProposeError> {
         return Ok(shard.progress().applied.map_or(LogIndex(0), |id| id.index));
     }
     shard.links.metrics.read_barriers.inc();
+    let _round_trip = shard.acknowledgements.round_trips.enter();
     let (term, number) = (shard.observe().term.0, shard.links.number());
     let confirmed = async {
         // Sends the heartbeats and waits for the applier, but may succeed on a delayed response.

@@ -5,20 +5,26 @@ use crate::spans::Spans;
 use flotilla_types::trace::{Origin, Span, SpanKind};
 use flotilla_types::{Monotonic, NodeId, ShardId, Term};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use tokio::sync::watch;
 
-/// When the current campaign began, and how many votes were requested.
 #[derive(Debug, Default)]
-pub(crate) struct Campaign(Mutex<Option<(Monotonic, u32)>>);
+pub(crate) struct Campaign {
+    /// When the current campaign began, and how many votes were requested.
+    started: Mutex<Option<(Monotonic, u32)>>,
+    /// The nodes that have not granted the vote of the current attempt.
+    pub rejections: watch::Sender<BTreeSet<NodeId>>,
+}
 
 impl Campaign {
     /// A vote is requested from one peer.
     pub fn ask(&self, now: Monotonic) {
-        self.0.lock().get_or_insert((now, 0)).1 += 1;
+        self.started.lock().get_or_insert((now, 0)).1 += 1;
     }
 
     /// A leader is known. This node won if it is the leader.
     pub fn ends(&self, spans: &Spans, shard: ShardId, term: Term, leader: NodeId, cause: Cause) {
-        let Some((since, asked)) = self.0.lock().take() else { return };
+        let Some((since, asked)) = self.started.lock().take() else { return };
         let Some(begun) = spans.tracer.begin_as(None, Origin::Event) else { return };
         let won = leader == spans.node;
         let span =

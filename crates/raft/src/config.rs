@@ -12,12 +12,8 @@ const MESSAGE_MOST_BYTES: usize = 32 << 20;
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// How often a leader sends heartbeats, in milliseconds. Default 300: a third of the shortest election
-    /// timeout.
+    /// How often a leader checks whether its followers need a heartbeat or the commit index, in milliseconds. Default 300.
     pub heartbeat_ms: u64,
-    /// Partitions that send heartbeats in one interval, per Raft thread. Default 32. Not a setting: tests change it.
-    #[serde(skip)]
-    pub heartbeats_per_thread: usize,
     /// Shortest time a follower waits beyond the leader's lease before it campaigns. Default 1000.
     pub election_min_ms: u64,
     /// Longest such time; also the leader's lease. Default 1500: shards of a silent node have new leaders
@@ -28,7 +24,8 @@ pub struct Config {
     pub rest_after_ms: u64,
     /// How often each pair of nodes exchanges a liveness frame. Default 300, as heartbeats.
     pub liveness_ms: u64,
-    /// A peer that was silent for this long counts as dead, and its quiesced shards resume. Default 1200.
+    /// A peer that was silent for this long does not work. Data connections and request threads get four times as long.
+    /// Default 1200.
     pub liveness_timeout_ms: u64,
     /// Most bytes of entries in one message or one read. Default 1 MiB: larger messages would delay other
     /// shards on the same connection. At most 32 MiB.
@@ -64,7 +61,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             heartbeat_ms: 300,
-            heartbeats_per_thread: 32,
+
             election_min_ms: 1000,
             election_max_ms: 1500,
             rest_after_ms: 5000,
@@ -189,6 +186,11 @@ impl Config {
 
     pub(crate) fn liveness_timeout(&self) -> Duration {
         Duration::from_millis(self.liveness_timeout_ms)
+    }
+
+    /// Longer than the liveness timeout, because a single large frame or request can take a while.
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        4 * self.liveness_timeout()
     }
 
     pub(crate) fn call_timeout(&self) -> Duration {

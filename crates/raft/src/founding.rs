@@ -28,7 +28,7 @@ impl Host {
             Duration::ZERO
         } else {
             let spread = config.election_max_ms - config.election_min_ms;
-            Duration::from_millis(config.election_max_ms + self.random.below(spread.max(1)))
+            Duration::from_millis(config.election_max_ms + self.links.random.below(spread.max(1)))
         };
         let delay_after_vote = config.election_max() * TIMEOUTS_AFTER_VOTE;
         let generation = shard.replica_id().generation;

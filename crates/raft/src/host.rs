@@ -4,13 +4,12 @@ use crate::applier::Applier;
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
 use crate::config::Config;
+use crate::election::Election;
 use crate::error::Error;
-use crate::fast_election::{CAMPAIGNS_AT_ONCE, LongerLog};
 use crate::health::Health;
 use crate::inbound::Intake;
 use crate::lease::Acknowledgements;
 use crate::links::Links;
-use crate::liveness::Table;
 use crate::log_store::{Limits, LogStore, blocking};
 use crate::metrics::Metrics;
 use crate::network::{Matched, Network, PeersWithoutShard};
@@ -20,7 +19,7 @@ use crate::replica::{Parts, Replica};
 use crate::shard::Shard;
 use crate::spans::Spans;
 use crate::status::{KnownLeaders, Leadership};
-use crate::transport::{Frame, Inbound, PeerState, Transport};
+use crate::transport::{Frame, Inbound, Lane, PeerState, Transport};
 use crate::types::{Raft, raft_id};
 use crate::wire::FrameKind;
 use flotilla_machine::Kind;
@@ -32,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 pub struct Host {
     pub(crate) links: Arc<Links>,
@@ -40,13 +39,12 @@ pub struct Host {
     pub(crate) intake: Intake,
     pub(crate) apply_gate: Arc<crate::cut::ApplyGate>,
     pub(crate) known: watch::Sender<Arc<KnownLeaders>>,
-    /// Notified when the liveness table has news for the peers.
-    pub(crate) news: Notify,
+    /// Notified when the leaders should review their followers.
+    pub(crate) peers_changed: Arc<Notify>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) random: Arc<dyn Random>,
     pub(crate) stopping: AtomicBool,
-    /// Limits concurrent campaigns of fast elections.
-    pub(crate) campaigns: Semaphore,
+    /// The handover is complete, and all shards have stopped.
+    pub(crate) stopped: AtomicBool,
     /// The disk has no room for records.
     pub(crate) is_full: AtomicBool,
     raft_config: Arc<openraft::Config>,
@@ -79,11 +77,9 @@ impl Host {
         random: Arc<dyn Random>,
     ) -> Result<Arc<Self>, Error> {
         let raft_config = Arc::new(config.openraft()?);
-        let incarnation = random.bits();
         let spans = Spans::new(observer.tracer(), node, clock.clone());
-        let table = Table::new(node, incarnation);
         let own = (node, store.level().clone());
-        let links = Links::new(own, config, transport, clock.clone(), spans, table, random.bits() >> 16);
+        let links = Links::new(own, config, transport, clock.clone(), spans, random);
         let limits = Limits {
             read_max_bytes: links.config.message_max_bytes,
             cache_shard_bytes: links.config.cache_shard_bytes,
@@ -94,11 +90,10 @@ impl Host {
             runtime: Handle::current(),
             intake: Intake::default(),
             known: watch::Sender::new(Arc::default()),
-            news: Notify::new(),
+            peers_changed: Arc::default(),
             clock,
-            random,
             stopping: AtomicBool::new(false),
-            campaigns: Semaphore::new(CAMPAIGNS_AT_ONCE),
+            stopped: AtomicBool::new(false),
             apply_gate: Arc::default(),
             is_full: AtomicBool::new(false),
             raft_config,
@@ -109,7 +104,7 @@ impl Host {
             turn: tokio::sync::Mutex::new(()),
             me: me.clone(),
         });
-        host.start_maintenance();
+        host.start_liveness();
         host.start_ticker();
         Ok(host)
     }
@@ -235,9 +230,15 @@ impl Host {
         };
         let own = raft_id(log.replica_id());
         let applier = Applier::new(replica.clone());
-        let raft = Raft::new(own, self.raft_config.clone(), network, log.clone(), applier)
-            .await
-            .map_err(|error| broken(error.to_string()))?;
+        let raft = Raft::new(
+            own,
+            self.raft_config.clone(),
+            network,
+            log.with_support(self.links.support.clone()),
+            applier,
+        )
+        .await
+        .map_err(|error| broken(error.to_string()))?;
         health.set_running(true);
         let shard = Arc::new_cyclic(|me| Shard {
             replica,
@@ -249,8 +250,10 @@ impl Host {
             barrier: Barrier::default(),
             acknowledgements,
             isolated: AtomicBool::new(false),
-            stretched: AtomicBool::new(false),
-            longer_log: LongerLog::default(),
+            election: Election::default(),
+            watchdog: Mutex::default(),
+            is_contact_queued: AtomicBool::new(false),
+            started_at: self.clock.monotonic(),
             matched,
             peers_without_shard,
             campaign,
@@ -264,6 +267,8 @@ impl Host {
         self.shards.write().insert(id, shard.clone());
         self.links.metrics.shards.inc();
         self.watch(shard.clone());
+        self.links.active.add(&shard);
+        self.request_heartbeat(id);
         let is_founder = generation == Generation::FIRST || planted(Mutant::MovedReplicaInitializes);
         if is_empty
             && is_founder
@@ -346,11 +351,6 @@ impl Host {
         self.known.subscribe()
     }
 
-    /// Whether a liveness frame of the peer came lately.
-    pub fn is_alive(&self, peer: NodeId) -> bool {
-        peer == self.links.node || self.links.table.lock().is_alive(peer)
-    }
-
     /// Sets whether the disk has no room for records. Without room, this node as a follower refuses entries
     /// of partitions that carry a batch, and the leaders go on without it, as without a slow follower. It
     /// still accepts votes, shards without records, entries without a batch (such as trims), and snapshots,
@@ -388,14 +388,15 @@ impl Host {
             }
             let wait = host.links.config.handover_timeout();
             let led: Vec<_> = host.shards().into_iter().filter(|shard| shard.leads()).collect();
-            let handed = join_all(led.iter().map(|shard| shard.hand_over(wait))).await;
+            let handed =
+                join_all(led.iter().map(|shard| shard.hand_over(wait, |node| host.is_working(node)))).await;
             let count = handed.iter().filter(|handed| **handed).count();
             tracing::info!(led = led.len(), handed_over = count, "leadership is handed over");
             let shards = std::mem::take(&mut *host.shards.write());
             join_all(shards.values().map(|shard| shard.stop())).await;
             host.links.metrics.shards.set(0);
-            // Lets the maintenance task end.
-            host.news.notify_one();
+            host.stopped.store(true, Ordering::Release);
+            host.links.support.news.notify_one();
         });
         let _ = stopped.await;
     }
@@ -411,14 +412,18 @@ impl Inbound for Host {
         if !self.adopt_level(frame.level) {
             return;
         }
+        if frame.lane == Lane::Data {
+            self.links.detector.lock().record_data(from, &frame);
+        }
         match FrameKind::from_number(frame.kind) {
             None => {
                 self.links.metrics.frames_malformed.inc();
             }
             Some(FrameKind::Answer) => self.links.answered(from, &frame),
-            Some(FrameKind::Liveness) => host.hear(from, &frame),
-            Some(FrameKind::Quiesce) => host.quiesce_asked(from, &frame),
-            Some(FrameKind::Resume) => host.resume_asked(from, &frame),
+            Some(FrameKind::Liveness) => host.receive_liveness(from, &frame),
+            Some(FrameKind::Probe) => {}
+            Some(FrameKind::Quiesce) => host.receive_quiesce(from, &frame),
+            Some(FrameKind::Resume) => host.receive_resume(from, &frame),
             Some(kind) => host.dispatch(from, kind, frame),
         }
     }
@@ -429,13 +434,6 @@ impl Inbound for Host {
 
     fn peer_changed(&self, peer: NodeId, state: PeerState) {
         let Some(host) = self.me.upgrade() else { return };
-        match state {
-            PeerState::Up => host.peer_up(peer),
-            PeerState::Down => host.peer_down(peer),
-            PeerState::Refused => {
-                host.peer_down(peer);
-                host.peer_gone(peer);
-            }
-        }
+        host.connection_changed(peer, state);
     }
 }

@@ -39,7 +39,7 @@ pub fn frame(bytes: &[u8]) {
         assert!(request.entries.len() <= frame.header.len(), "more entries than bytes");
     }
     let _ = (wire::read_vote(&frame), wire::read_transfer(&frame), wire::read_snapshot(&frame));
-    let _ = (wire::read_answer(&frame), wire::read_liveness(&frame));
+    let _ = (wire::read_answer(&frame), wire::liveness::decode(&frame));
     let _ = (wire::read_quiesce(&frame), wire::read_resume(&frame));
     let header = Bytes::copy_from_slice(header);
     let _ = (decode_vote(header.clone()), decode_log_id(header.clone()));

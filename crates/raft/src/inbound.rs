@@ -11,7 +11,6 @@ use bytes::{Bytes, BytesMut};
 use flotilla_machine::Kind;
 use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, planted};
 use futures::StreamExt;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -74,6 +73,10 @@ impl Intake {
         Unsynced { backlog, bytes }
     }
 
+    pub fn is_full(&self, peer: NodeId) -> bool {
+        self.backlog(peer).bytes.load(Ordering::Acquire) >= BACKLOG_MAX_BYTES
+    }
+
     /// Waits until the peer's backlog is below [`BACKLOG_MAX_BYTES`].
     pub async fn room(&self, peer: NodeId) {
         let backlog = self.backlog(peer);
@@ -128,7 +131,11 @@ impl Host {
             FrameKind::Vote | FrameKind::PreVote => self.vote(from, shard, kind, &frame),
             FrameKind::Snapshot => self.snapshot(from, shard, &frame),
             FrameKind::Transfer => self.transfer(from, shard, &frame),
-            FrameKind::Answer | FrameKind::Liveness | FrameKind::Quiesce | FrameKind::Resume => Ok(()),
+            FrameKind::Answer
+            | FrameKind::Liveness
+            | FrameKind::Quiesce
+            | FrameKind::Resume
+            | FrameKind::Probe => Ok(()),
         };
         if let Err(refusal) = taken {
             match refusal {
@@ -154,7 +161,7 @@ impl Host {
 
     fn append(self: &Arc<Self>, from: NodeId, shard: &Arc<Shard>, frame: &Frame) -> Result<(), Refusal> {
         // Checked before anything is decoded or written. After a pause the sender begins another stream from
-        // what this replica has; heartbeats carry no batch and keep the two in touch meanwhile.
+        // what this replica has.
         if !frame.payloads.is_empty()
             && shard.replica.kind == Kind::Partition
             && self.is_full.load(Ordering::Acquire)
@@ -254,26 +261,23 @@ impl Host {
 
     fn vote(&self, from: NodeId, shard: Arc<Shard>, kind: FrameKind, frame: &Frame) -> Result<(), Refusal> {
         let (mut request, is_transfer) = wire::read_vote(frame).map_err(|_| Refusal::Malformed)?;
-        // A quiesced replica has not heard from its leader for long, and would vote for any candidate. But
-        // the leader is alive: ask it to resume and send heartbeats, and let the candidate try again.
-        if shard.is_quiesced() && !is_transfer {
-            let leader = shard.observe().leader;
-            if let Some(leader) = leader.filter(|leader| *leader != from && self.is_alive(*leader)) {
-                shard.resume_as_follower("another replica campaigns", self.links.config.election_max());
-                if leader != self.links.node {
-                    self.ask_to_resume(leader, shard.id());
-                }
-                return Err(Refusal::Quiesced);
+        // openraft has no lease for an idle shard, and would vote for any candidate.
+        if !is_transfer {
+            if shard.leads()
+                && !shard.isolated.load(Ordering::Acquire)
+                && !shard.acknowledgements.is_revoked(shard.vote().leader_id.term)
+            {
+                shard.recheck_follower(from);
+                return Err(Refusal::HasLeader);
             }
-            shard.resume("another replica campaigns");
-        }
-        if kind == FrameKind::PreVote && shard.refuses_pre_vote(from) {
-            return Err(Refusal::Quiesced);
+            if shard.trusted_leader().is_some_and(|leader| leader != from) {
+                return Err(Refusal::HasLeader);
+            }
         }
         let (links, call) = (self.links.clone(), frame.call);
         let (term, theirs) = (request.vote.leader_id.term, request.last_log_id);
         // The frame does not name the leader that authorized a transfer, but it is the leader of the preceding term.
-        let followed = shard.raft.server_metrics().borrow_watched().vote;
+        let followed = shard.vote();
         let is_authorized =
             is_transfer && followed.committed && term.checked_sub(1) == Some(followed.leader_id.term);
         request.leadership_transfer_from = is_authorized.then_some(followed);
@@ -282,10 +286,8 @@ impl Host {
                 FrameKind::PreVote => shard.raft.pre_vote(request).await,
                 _ => shard.raft.vote(request).await,
             };
-            if is_transfer
-                && response.as_ref().is_ok_and(|ours| !ours.vote_granted && ours.last_log_id > theirs)
-            {
-                shard.longer_log.note(term);
+            if response.as_ref().is_ok_and(|ours| !ours.vote_granted && ours.last_log_id > theirs) {
+                shard.note_longer_log(is_transfer.then_some(term));
             }
             let answer = response.map_or(Answer::Refused(Refusal::Stopped), Answer::Vote);
             links.answer(from, shard.id(), call, answer).await;
@@ -297,6 +299,8 @@ impl Host {
         let request = wire::read_transfer(frame).map_err(|_| Refusal::Malformed)?;
         shard.resume("leadership is handed over");
         shard.note_cause(Cause::Transfer);
+        shard.log.note_transfer(request.from_leader().leader_id.term);
+        shard.review_leader();
         let (links, call) = (self.links.clone(), frame.call);
         self.runtime.spawn(async move {
             let answer = match shard.raft.handle_transfer_leader(request).await {

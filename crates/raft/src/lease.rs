@@ -2,19 +2,21 @@
 //!
 //! A follower that accepts an append request neither votes nor campaigns for at least `election_min_ms`. So once a
 //! majority has accepted requests sent at time T or later, no other leader is elected before T plus that timeout.
+//! The [support](crate::liveness::support) of the follower's node extends that time without further requests.
 //!
 //! The leader tracks acknowledgements itself. openraft credits one response to every queued request that ends at the
 //! same entry, so a delayed response can count for a request that was sent much later.
 
 use crate::error::ProposeError;
+use crate::liveness::support::Standing;
 use crate::shard::Shard;
+use crate::status::Fault;
+use crate::types::LogId;
 use flotilla_types::{Monotonic, Mutant, NodeId, ReplicaId, planted};
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 /// Identifies an append request. Ordered by term, then by the order of sending.
@@ -27,37 +29,123 @@ pub(crate) struct RequestStamp {
     pub sent_at: Monotonic,
 }
 
-/// The newest append request that each replica has accepted.
+/// Counts operations in progress.
+#[derive(Debug, Default)]
+pub(crate) struct InProgress(AtomicUsize);
+
+pub(crate) struct Entered<'a>(&'a InProgress);
+
+impl InProgress {
+    pub fn enter(&self) -> Entered<'_> {
+        self.0.fetch_add(1, Ordering::AcqRel);
+        Entered(self)
+    }
+
+    pub fn any(&self) -> bool {
+        self.0.load(Ordering::Acquire) > 0
+    }
+}
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// The responses of a leader's followers.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledgements {
     state: Mutex<State>,
     changed: Notify,
+    /// Renewals of openraft's lease for writes. The support of a follower can replace its heartbeat.
+    pub renewals: InProgress,
+    /// Operations whose heartbeats must reach the followers.
+    pub round_trips: InProgress,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    newest: BTreeMap<ReplicaId, RequestStamp>,
+    followers: BTreeMap<ReplicaId, Follower>,
+    /// By node: requests with a lower number support no lease.
+    withdrawals: BTreeMap<NodeId, u64>,
     /// The last term in which a leadership transfer was started.
     revoked_term: Option<u64>,
 }
 
+#[derive(Debug, Default)]
+struct Follower {
+    /// The newest request that it has accepted.
+    accepted: Option<RequestStamp>,
+    /// The number of the newest request that has ended in any way.
+    responded: u64,
+    commit: Option<LogId>,
+}
+
 impl Acknowledgements {
-    pub fn record(&self, peer: ReplicaId, request: RequestStamp) {
-        let mut state = self.state.lock();
-        let newest = state.newest.entry(peer).or_insert(request);
-        *newest = request.max(*newest);
-        drop(state);
+    /// `commit` is the last entry that the follower now knows to be committed.
+    pub fn record(&self, peer: ReplicaId, request: RequestStamp, commit: Option<LogId>) {
+        self.update(peer, |follower| {
+            follower.accepted = follower.accepted.max(Some(request));
+            follower.responded = follower.responded.max(request.number);
+            follower.commit = commit;
+        });
+    }
+
+    pub fn record_failure(&self, peer: ReplicaId, request: RequestStamp) {
+        self.update(peer, |follower| follower.responded = follower.responded.max(request.number));
+    }
+
+    pub fn record_commit(&self, peer: ReplicaId, entry: LogId) {
+        self.update(peer, |follower| follower.commit = Some(entry));
+    }
+
+    fn update(&self, peer: ReplicaId, change: impl FnOnce(&mut Follower)) {
+        change(self.state.lock().followers.entry(peer).or_default());
         self.changed.notify_waiters();
     }
 
-    /// Discards the acknowledgement of a disconnected peer, which may take this node for dead and vote at once.
-    pub fn forget(&self, peer: NodeId) {
-        self.state.lock().newest.retain(|replica, _| replica.node != peer);
+    pub fn lacks_commit(&self, peer: ReplicaId, entry: LogId) -> bool {
+        self.state.lock().followers.get(&peer).is_none_or(|follower| follower.commit < Some(entry))
+    }
+
+    pub fn withdraw(&self, node: NodeId, number: u64) {
+        let mut state = self.state.lock();
+        let latest = state.withdrawals.entry(node).or_default();
+        *latest = number.max(*latest);
+    }
+
+    fn newest(&self, peer: ReplicaId, term: u64) -> Option<RequestStamp> {
+        self.state.lock().followers.get(&peer)?.accepted.filter(|request| request.term == term)
+    }
+
+    /// The newest accepted request, if it can support a lease. `standing` must be read first, because a withdrawal takes
+    /// effect before the promise that it limits.
+    pub fn current(&self, peer: ReplicaId, term: u64, standing: Standing) -> Option<RequestStamp> {
+        let withdrawal = self.state.lock().withdrawals.get(&peer.node).copied().unwrap_or_default();
+        self.newest(peer, term).filter(|request| request.number > withdrawal.max(standing.since))
+    }
+
+    /// Waits until a request to each of `peers` has ended that was sent after `number` was drawn.
+    pub async fn responses_after(&self, peers: &[ReplicaId], number: u64) {
+        loop {
+            let changed = self.changed.notified();
+            if peers.iter().all(|peer| {
+                self.state.lock().followers.get(peer).is_some_and(|follower| follower.responded > number)
+            }) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Ends the lease for the rest of `term`. During a leadership transfer, followers vote regardless of leases.
     pub fn revoke_lease(&self, term: u64) {
-        self.state.lock().revoked_term = Some(term);
+        let mut state = self.state.lock();
+        state.revoked_term = state.revoked_term.max(Some(term));
+    }
+
+    pub fn is_revoked(&self, term: u64) -> bool {
+        self.state.lock().revoked_term == Some(term)
     }
 }
 
@@ -78,11 +166,20 @@ impl Shard {
         if planted(Mutant::StaleLeaderRead) {
             return can_serve;
         }
+        let now = self.links.now();
+        let supports = |replica: ReplicaId| {
+            let standing = self.links.support.standing(replica.node, now);
+            let request = self.acknowledgements.current(replica, term, standing);
+            request.is_some_and(|request| {
+                standing.has_promised || now.since(request.sent_at) < self.links.config.read_lease()
+            })
+        };
         can_serve
             && self.refusal().is_none()
-            && self.acknowledgements.state.lock().revoked_term != Some(term)
+            && !self.acknowledgements.is_revoked(term)
             && self.remains_voter()
-            && self.is_acknowledged_within(term, self.links.config.read_lease())
+            && self.is_majority(supports)
+            && self.leads_in(term)
     }
 
     /// A leader that is leaving the voters has no lease: a sole remaining voter elects itself without waiting.
@@ -96,7 +193,10 @@ impl Shard {
     pub(crate) async fn acknowledged_after(&self, term: u64, number: u64) {
         loop {
             let changed = self.acknowledgements.changed.notified();
-            if self.has_acknowledged(term, |request| request.number > number) {
+            let is_newer = |replica| {
+                self.acknowledgements.newest(replica, term).is_some_and(|request| request.number > number)
+            };
+            if self.is_majority(is_newer) && self.leads_in(term) {
                 return;
             }
             changed.await;
@@ -111,10 +211,7 @@ impl Shard {
     /// Updates [`Leadership::is_isolated`](crate::Leadership::is_isolated) and returns it. A majority that is reachable
     /// but slow does not count: that is overload, and clients would find no other leader.
     pub(crate) fn update_isolation(&self, leads: bool) -> bool {
-        let term = self.leadership.borrow().term.0;
-        let is_isolated = leads
-            && !self.is_acknowledged_within(term, self.links.config.election_max())
-            && !self.reaches_majority();
+        let is_isolated = leads && !self.is_majority(|replica| self.is_in_contact(replica));
         if self.isolated.swap(is_isolated, Ordering::AcqRel) != is_isolated {
             tracing::debug!(shard = %self.id(), is_isolated, "the leader's contact with a majority changed");
             self.replica.changed.notify_one();
@@ -122,23 +219,33 @@ impl Shard {
         is_isolated
     }
 
-    fn is_acknowledged_within(&self, term: u64, age_max: Duration) -> bool {
-        let now = self.replica.clock.monotonic();
-        self.has_acknowledged(term, |request| now.since(request.sent_at) < age_max)
+    fn is_in_contact(&self, replica: ReplicaId) -> bool {
+        let (links, term) = (&self.links, self.leadership.borrow().term.0);
+        if links.detector.lock().fault(replica.node) == Some(Fault::DataStalled) {
+            return !self.has_better_voter();
+        }
+        let is_recent =
+            |request: RequestStamp| links.now().since(request.sent_at) < links.config.election_max();
+        links.is_trusted(replica.node) || self.acknowledgements.newest(replica, term).is_some_and(is_recent)
     }
 
-    /// Whether this node leads in `term`, and a majority has accepted requests of that term that satisfy `counts`.
-    fn has_acknowledged(&self, term: u64, counts: impl Fn(&RequestStamp) -> bool) -> bool {
-        let leads = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.state == ServerState::Leader && metrics.vote.leader_id.term == term
-        };
-        leads
-            && self.is_majority(|replica| {
-                let state = self.acknowledgements.state.lock();
-                state.newest.get(&replica).is_some_and(|request| request.term == term && counts(request))
+    /// Whether another voter may have working links to a majority. If none has, they are all equally slow.
+    fn has_better_voter(&self) -> bool {
+        let voters: Vec<NodeId> = self.membership().voters.iter().map(|id| id.node).collect();
+        let detector = self.links.detector.lock();
+        voters.iter().filter(|voter| **voter != self.links.node).any(|voter| {
+            let faults = detector.faults_seen_by(*voter);
+            faults.is_none_or(|faults| {
+                2 * voters.iter().filter(|node| !faults.contains_key(node)).count() > voters.len()
             })
+        })
+    }
+
+    /// The stored vote changes before this node grants it. openraft's metrics change afterwards.
+    fn leads_in(&self, term: u64) -> bool {
+        self.leads()
+            && self.vote().leader_id.term == term
+            && self.log.vote().is_some_and(|vote| vote.leader_id.term == term)
     }
 
     /// Whether this node and the peers that satisfy `counts` are a majority; during a membership change, of both the

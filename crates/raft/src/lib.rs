@@ -2,7 +2,7 @@
 //!
 //! A node hosts many shards, each a Raft group. [`Shard::propose`] queues a command; once a majority has it
 //! on disk and this node has applied it, the outcome comes back. Shards share one store and one connection
-//! per peer. Idle shards are quiesced: one liveness exchange per pair of nodes replaces their heartbeats.
+//! per peer. One liveness exchange per pair of nodes replaces their heartbeats.
 //!
 //! Start with [`shard`] (the handle) and [`host`] (all shards of a node), then [`transport`] and
 //! [`observer`], through which the crate talks to the rest of the node.
@@ -27,6 +27,10 @@
 //!   is lost if a live leader is taken for gone (`tests/fast_election.rs`).
 //! - A leader has no read lease once another one is elected, and a delayed response passes no read barrier
 //!   (`tests/leases.rs`).
+//! - Idle shards and their readers cause no frames, and the loss of a node does not disturb the shards that keep
+//!   their leader (`tests/liveness.rs`).
+//! - A node with stalled data connections or request threads loses its leaders, unless all nodes are equally slow
+//!   (`tests/stalls.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
 //! - A replica starts empty at most once, only the first generation initializes a shard, and no frame for another
 //!   generation reaches consensus (`tests/generations.rs`).
@@ -44,9 +48,10 @@ pub mod config;
 mod conformance;
 pub mod cut;
 mod divergence;
+mod election;
 mod encoding;
 pub mod error;
-mod fast_election;
+mod followers;
 mod founding;
 mod health;
 pub mod host;
@@ -57,12 +62,12 @@ mod level;
 mod links;
 mod liveness;
 mod log_store;
-mod maintenance;
 mod membership;
 pub mod memory;
 pub mod metrics;
 mod network;
 pub mod observer;
+mod pacer;
 mod proposal;
 mod quiesce;
 mod recent;
@@ -73,12 +78,13 @@ pub mod seed;
 pub mod shard;
 mod spans;
 pub mod status;
-mod stretch;
 mod throttle;
 mod ticker;
 mod transfer;
 pub mod transport;
 mod types;
+mod watchdog;
+mod watcher;
 mod wire;
 
 pub use config::Config;
@@ -91,7 +97,7 @@ pub use metrics::Metrics;
 pub use observer::{AppliedEntry, Observer};
 pub use recovery::{Override, Replayed};
 pub use shard::{Proposal, Shard};
-pub use status::{KnownLeaders, Leadership, Progress, ReplicaStatus};
+pub use status::{Fault, KnownLeaders, Leadership, Progress, ReplicaStatus};
 pub use transport::{EntryTrace, Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 pub use wire::FrameKind;
 

@@ -2,14 +2,19 @@
 
 use crate::batching::Gathering;
 use crate::config::Config;
-use crate::liveness::Table;
+use crate::liveness::claims::Claims;
+use crate::liveness::detector::Detector;
+use crate::liveness::support::Support;
 use crate::metrics::Metrics;
+use crate::pacer::Pacers;
+use crate::quiesce::ActiveShards;
 use crate::spans::Spans;
+use crate::status::Fault;
 use crate::throttle::Throttle;
 use crate::transport::{Frame, PeerState, Transport};
 use crate::wire::{self, Answer, FrameKind, Refusal};
 use flotilla_store::NodeLevel;
-use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, ShardId};
+use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, Random, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,6 +26,10 @@ use tokio::sync::{Notify, oneshot};
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 /// How long a peer's report of a full disk, and an exemption from it, are valid.
 const FULL_TTL: Duration = Duration::from_secs(3);
+
+/// The peers are notified of a frame from this size, this long before it.
+const HUGE_FRAME_BYTES: usize = 8 << 20;
+const HUGE_FRAME_NOTICE: Duration = Duration::from_millis(5);
 
 /// The connections to all peers.
 #[derive(Debug)]
@@ -39,8 +48,12 @@ pub(crate) struct Links {
     full: Mutex<BTreeMap<NodeId, Monotonic>>,
     /// By peer: the shards whose records are replicated to or from it despite a full disk, and since when.
     exempt: Mutex<BTreeMap<NodeId, (BTreeSet<ShardId>, Monotonic)>>,
-    /// What liveness frames say, those of this node and of its peers.
-    pub table: Mutex<Table>,
+    pub claims: Mutex<Claims>,
+    pub detector: Mutex<Detector>,
+    pub support: Arc<Support>,
+    pub pacers: Pacers,
+    pub active: ActiveShards,
+    pub random: Arc<dyn Random>,
     /// Notified when a peer can be reached again.
     up: Notify,
     clock: Arc<dyn Clock>,
@@ -98,11 +111,22 @@ impl Links {
         transport: Arc<dyn Transport>,
         clock: Arc<dyn Clock>,
         spans: Arc<Spans>,
-        table: Table,
-        first_call: u64,
+        random: Arc<dyn Random>,
     ) -> Arc<Self> {
+        let (incarnation, first_call) = (random.bits().max(1), random.bits() >> 16);
         Arc::new(Self {
             node,
+            claims: Mutex::new(Claims::new(node, incarnation)),
+            detector: Mutex::new(Detector::new(node, config.clone(), clock.monotonic())),
+            support: Arc::new(Support::new(
+                (node, incarnation),
+                level.clone(),
+                clock.clone(),
+                config.election_max(),
+            )),
+            pacers: Pacers::default(),
+            active: ActiveShards::default(),
+            random,
             throttle: Throttle::new(config.catch_up_bytes_per_second, clock.clone()),
             config,
             transport,
@@ -113,7 +137,6 @@ impl Links {
             waiting: Mutex::default(),
             full: Mutex::default(),
             exempt: Mutex::default(),
-            table: Mutex::new(table),
             up: Notify::new(),
             clock,
             // A random start: answers to requests of an earlier run of this process must not match.
@@ -159,6 +182,12 @@ impl Links {
         let required = FrameKind::from_number(frame.kind).map_or(FeatureLevel::UNASSIGNED, FrameKind::level);
         self.require_level(required).map_err(|error| CallError::Unreachable(error.to_string()))?;
         let frame = Frame { level: self.level.current(), ..frame };
+        if frame.weight() >= HUGE_FRAME_BYTES {
+            if self.detector.lock().note_huge_frame() {
+                self.transport.peers().into_iter().for_each(|peer| self.support.send_soon(peer));
+            }
+            Box::pin(tokio::time::sleep(HUGE_FRAME_NOTICE)).await;
+        }
         self.transport.send(peer, frame).await.map_err(|error| CallError::Unreachable(error.why))
     }
 
@@ -257,10 +286,23 @@ impl Links {
             .is_some_and(|(shards, since)| shards.contains(&shard) && now.since(*since) < FULL_TTL)
     }
 
-    /// Whether a peer is alive and reachable, as far as its liveness frames say.
+    pub fn is_working(&self, node: NodeId) -> bool {
+        self.detector.lock().fault(node).is_none()
+    }
+
+    /// Whether the link to a peer works, which is all that a follower needs.
     pub fn is_reachable(&self, peer: NodeId) -> bool {
-        let silence = self.table.lock().silence(peer, self.clock.monotonic());
-        silence <= self.config.liveness_timeout() && self.transport.state(peer) == PeerState::Up
+        !self.detector.lock().fault(peer).is_some_and(Fault::is_of_link)
+    }
+
+    /// Whether that link has worked within the duration of a lease.
+    pub fn is_trusted(&self, peer: NodeId) -> bool {
+        !self.detector.lock().trust_left(peer, self.now(), Duration::ZERO).is_zero()
+    }
+
+    /// Whether the feature level allows [support](crate::liveness::support), notices and probes.
+    pub fn has_support(&self) -> bool {
+        self.support.is_enabled()
     }
 
     /// The connections to `peer` are lost: fails all requests that wait for its answers.

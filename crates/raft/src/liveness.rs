@@ -1,398 +1,282 @@
-//! One exchange per pair of nodes. It shows that a node is alive, which shards it leads, and which of them
-//! are quiesced.
+//! The liveness exchange: one frame per interval and pair of nodes, however many shards they share.
 //!
-//! Every node keeps a versioned table of the shards it leads. Each frame takes the receiver from its version
-//! to a newer one. Lost news is sent again, because receivers report their version in their own frames. A
-//! node that restarts has another incarnation, and its table starts anew.
+//! A frame feeds three tables: the shards that its sender [leads](claims), whether that node [works](detector), and the
+//! [support] that renews read leases. The task that sends the frames does no work per shard, so recovery cannot delay it.
 
-use crate::status::KnownLeaders;
-use crate::wire::{LeaderClaim, Liveness};
-use flotilla_types::{Monotonic, NodeId, ShardId, Term};
+pub(crate) mod claims;
+pub(crate) mod detector;
+pub(crate) mod support;
+
+use crate::election::LeaderLoss;
+use crate::host::Host;
+use crate::metrics::FaultLabel;
+use crate::status::Fault;
+use crate::transport::{Frame, PeerState, data_connection};
+use crate::wire::liveness::{self as wire, Extension, Notice, Promise};
+use detector::Change;
+use flotilla_types::{FeatureLevel, NodeId, ShardId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Most table entries in one frame; the others follow in the next.
-const FRAME_MAX_ENTRIES: usize = 4096;
+/// Changes that occur together are sent in one frame.
+const LINGER: Duration = Duration::from_millis(1);
+/// The intervals between two probes of a data connection, and between two large ones.
+const PROBE_INTERVALS: u64 = 2;
+const LARGE_PROBE_INTERVALS: u64 = 32;
 
-/// The shards that this node leads, and what it knows of its peers and of all leaders.
-#[derive(Debug)]
-pub(crate) struct Table {
-    node: NodeId,
-    incarnation: u64,
-    version: u64,
-    /// The shards this node leads or led, each with the version of its last change.
-    led: BTreeMap<ShardId, (LeaderClaim, u64)>,
-    changes: BTreeMap<u64, ShardId>,
-    /// Those of the changes that ended a leadership. Kept until all peers know.
-    ended: BTreeMap<u64, ShardId>,
-    peers: BTreeMap<NodeId, Peer>,
-    known: KnownLeaders,
-    known_changed: bool,
-    /// This node's [stretch](crate::stretch).
-    stretch: u8,
-}
-
-#[derive(Debug, Default)]
-struct Peer {
-    /// The peer's incarnation; 0 before its first frame.
-    incarnation: u64,
-    /// The version of the peer's table that this node has.
-    have: u64,
-    /// The version of this node's table that the peer has confirmed.
-    has: u64,
-    /// The version of this node's table that was sent last; the frame may be lost.
-    sent: u64,
-    heard_at: Option<Monotonic>,
-    /// Unlike `heard_at`, this outlasts the connection.
-    last_contact: Option<Monotonic>,
-    is_alive: bool,
-    is_removed: bool,
-    stretch: u8,
-    /// The partitions that this incarnation of the peer claims to lead.
-    led: BTreeMap<ShardId, Term>,
-}
-
-impl Peer {
-    fn silence(&self, now: Monotonic) -> Duration {
-        self.heard_at.map_or(Duration::MAX, |heard| now.since(heard))
-    }
-}
-
-/// What a frame from a peer means for this node's shards.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct News {
-    /// The peer has restarted since its last frame.
-    pub restarted: bool,
-    /// The peer was not alive before.
-    pub returned: bool,
-    /// The peer had been silent although its connections were up.
-    pub spoke_again: bool,
-    /// News about the shards that the peer leads.
-    pub led: Vec<LeaderClaim>,
-}
-
-impl Table {
-    pub fn new(node: NodeId, incarnation: u64) -> Self {
-        Self {
-            node,
-            incarnation: incarnation.max(1),
-            version: 0,
-            led: BTreeMap::new(),
-            changes: BTreeMap::new(),
-            ended: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            known: KnownLeaders::new(),
-            known_changed: false,
-            stretch: 1,
-        }
+impl Host {
+    /// Why `node` does not work, in this node's view. This node itself can only have stalled request threads.
+    pub fn fault(&self, node: NodeId) -> Option<Fault> {
+        self.links.detector.lock().fault(node)
     }
 
-    /// Whether a liveness frame of the peer came lately.
-    pub fn is_alive(&self, peer: NodeId) -> bool {
-        self.peers.get(&peer).is_some_and(|peer| peer.is_alive)
+    /// Whether the node is heard, hears this one, and its data connections and request threads make progress.
+    pub fn is_working(&self, node: NodeId) -> bool {
+        self.links.is_working(node)
     }
 
-    /// How long ago the last liveness frame of the peer came. [`Duration::MAX`] = none since it is connected.
-    pub fn silence(&self, peer: NodeId, now: Monotonic) -> Duration {
-        self.peers.get(&peer).map_or(Duration::MAX, |peer| peer.silence(now))
+    /// How long the node has worked without a fault.
+    pub fn working_for(&self, node: NodeId) -> Duration {
+        self.links.detector.lock().working_for(node, self.links.now())
     }
 
-    pub fn last_contact(&self, peer: NodeId) -> Option<Monotonic> {
-        self.peers.get(&peer)?.last_contact
+    /// The faulty links of `peer`, as it reports them. `None` if it is not heard, and below feature level 16.
+    pub fn faults_seen_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, Fault>> {
+        self.links.detector.lock().faults_seen_by(peer).cloned()
     }
 
-    pub fn stretch(&self) -> u8 {
-        self.stretch
+    /// The average by which recent round trips to `peer` exceed the fastest one.
+    pub fn link_delay(&self, peer: NodeId) -> Duration {
+        self.links.detector.lock().delay(peer)
     }
 
-    pub fn set_stretch(&mut self, stretch: u8) {
-        self.stretch = stretch;
-    }
-
-    /// The peer's stretch if it claims to lead this partition in `term`, and otherwise 1.
-    pub fn stretch_of(&self, peer: NodeId, shard: ShardId, term: Term) -> u8 {
-        self.peers
-            .get(&peer)
-            .filter(|peer| peer.led.get(&shard) == Some(&term))
-            .map_or(1, |peer| peer.stretch)
-    }
-
-    /// Notes whether this node leads a shard, and whether the shard is quiesced. Returns true if that is
-    /// news.
-    pub fn lead(&mut self, led: LeaderClaim) -> bool {
-        let before = self.led.get(&led.shard).copied();
-        match before {
-            Some((before, _)) if before == led => return false,
-            None if !led.leads => return false,
-            Some((_, version)) => {
-                self.changes.remove(&version);
-                self.ended.remove(&version);
+    /// Never returns. While this future exists but is not polled, the node's request threads count as stalled.
+    pub async fn watch_requests(&self) {
+        struct Watching<'a>(&'a Host);
+        impl Drop for Watching<'_> {
+            fn drop(&mut self) {
+                self.0.links.detector.lock().watch_requests(false);
             }
-            None => {}
         }
-        self.version += 1;
-        if !led.leads {
-            self.ended.insert(self.version, led.shard);
-        }
-        self.changes.insert(self.version, led.shard);
-        self.led.insert(led.shard, (led, self.version));
-        self.learn(self.node, led);
-        true
-    }
-
-    /// Notes a leader that consensus reported on this node.
-    pub fn observe(&mut self, shard: ShardId, leader: NodeId, term: Term) {
-        if leader != self.node {
-            self.learn(leader, LeaderClaim { shard, term, leads: true, quiesced: false });
+        let _watching = Watching(self);
+        loop {
+            self.links.detector.lock().watch_requests(true);
+            tokio::time::sleep(self.links.config.liveness()).await;
         }
     }
 
-    fn learn(&mut self, leader: NodeId, led: LeaderClaim) {
-        let LeaderClaim { shard, term, leads, .. } = led;
-        let known = self.known.get(&shard).copied();
-        if leads {
-            if known.is_none_or(|(_, known)| known < term) {
-                self.known.insert(shard, (leader, term));
-                self.known_changed = true;
+    /// Starts the task that sends the frames. It continues while a stopping node hands over its leaders.
+    pub(crate) fn start_liveness(self: &Arc<Self>) {
+        let (host, support) = (Arc::downgrade(self), self.links.support.clone());
+        let mut interval = tokio::time::interval(self.links.config.liveness());
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        self.runtime.spawn(async move {
+            let mut intervals = 0;
+            loop {
+                let is_tick = tokio::select! {
+                    biased;
+                    _ = interval.tick() => true,
+                    () = support.news.notified() => {
+                        tokio::time::sleep(LINGER).await;
+                        false
+                    }
+                };
+                let Some(host) = host.upgrade() else { return };
+                if is_tick {
+                    intervals += 1;
+                    host.detect_faults();
+                    host.send_probes(intervals);
+                }
+                host.send_liveness(!is_tick);
+                host.publish_leaders();
+                if host.stopped.load(Ordering::Acquire) {
+                    return;
+                }
             }
-        } else if known == Some((leader, term)) {
-            self.known.remove(&shard);
-            self.known_changed = true;
-        }
+        });
     }
 
-    /// All known leaders, if they changed since the last call.
-    pub fn take_known(&mut self) -> Option<KnownLeaders> {
-        std::mem::take(&mut self.known_changed).then(|| self.known.clone())
+    fn connected_peers(&self) -> impl Iterator<Item = NodeId> {
+        let transport = &self.links.transport;
+        let peers = transport.peers().into_iter();
+        peers.filter(move |peer| *peer != self.links.node && transport.state(*peer) == PeerState::Up)
     }
 
-    /// The next frame for `peer`. With `news_only`, `None` unless it has news that was not sent yet.
-    pub fn frame(&mut self, peer: NodeId, news_only: bool) -> Option<Liveness> {
-        let state = self.peers.entry(peer).or_default();
-        // A regular frame repeats what was not confirmed; a news frame continues after what was sent.
-        let from_version = if news_only { state.sent.max(state.has) } else { state.has };
-        if news_only && from_version == self.version {
-            return None;
+    fn detect_faults(self: &Arc<Self>) {
+        let peers = self.links.transport.peers();
+        self.links.claims.lock().set_members(&peers);
+        let mut detector = self.links.detector.lock();
+        let changes = detector.tick(self.links.now(), &peers, |peer| self.intake.is_full(peer));
+        for fault in Fault::ALL {
+            let count = peers.iter().filter(|peer| detector.fault(**peer) == Some(fault)).count();
+            self.links
+                .metrics
+                .peer_faults
+                .get_or_create(&FaultLabel { fault: fault.name() })
+                .set(count as i64);
         }
-        let mut to_version = self.version;
-        let mut led = Vec::new();
-        for (version, shard) in self.changes.range(from_version + 1..) {
-            if led.len() == FRAME_MAX_ENTRIES {
-                to_version = version - 1;
-                break;
+        drop(detector);
+        self.handle_changes(changes);
+    }
+
+    fn send_probes(&self, intervals: u64) {
+        if !self.links.has_support() || !intervals.is_multiple_of(PROBE_INTERVALS) {
+            return;
+        }
+        for peer in self.connected_peers() {
+            let is_large = intervals.is_multiple_of(LARGE_PROBE_INTERVALS)
+                || self.links.detector.lock().wants_large_probes(peer);
+            let count = self.links.transport.data_connections(peer);
+            let shard_of = |index| (0..u32::MAX).map(ShardId).find(|id| data_connection(*id, count) == index);
+            for shard in (0..count).filter_map(shard_of) {
+                self.post(peer, wire::probe(shard, is_large));
             }
-            led.extend(self.led.get(shard).map(|(led, _)| *led));
         }
-        state.sent = to_version;
-        let seen = (state.incarnation, state.have);
-        Some(Liveness {
-            incarnation: self.incarnation,
-            seen,
-            from_version,
-            to_version,
-            led,
-            stretch: self.stretch,
-        })
     }
 
-    /// Processes a frame from a peer.
-    pub fn hear(&mut self, from: NodeId, frame: Liveness, now: Monotonic) -> News {
-        let state = self.peers.entry(from).or_default();
-        let mut news = News {
-            restarted: state.incarnation != 0 && state.incarnation != frame.incarnation,
-            returned: !state.is_alive,
-            // A lost connection clears `heard_at`.
-            spoke_again: !state.is_alive && state.heard_at.is_some(),
-            led: Vec::new(),
+    /// Sends a frame to every peer, or with `news_only` to those that lack a change.
+    fn send_liveness(&self, news_only: bool) {
+        let links = &self.links;
+        for peer in self.connected_peers() {
+            let is_due = links.support.take_due(peer);
+            let mut frame = links.claims.lock().frame(peer, news_only);
+            if news_only && !is_due && frame.from_version == frame.to_version {
+                continue;
+            }
+            frame.suspends_timers = self.level() >= FeatureLevel::V0_2;
+            frame.extension = links.has_support().then(|| {
+                let connections = links.transport.data_connections(peer);
+                let report = links.detector.lock().report(peer, connections as u8);
+                Extension { report, promise: links.support.promise(peer) }
+            });
+            self.post(peer, wire::encode(&frame));
+        }
+    }
+
+    fn publish_leaders(&self) {
+        let mut claims = self.links.claims.lock();
+        if let Some(known) = claims.take_known() {
+            self.known.send_replace(Arc::new(known));
+        }
+    }
+
+    /// Sends a frame from a separate task, which ends if the connection stalls.
+    pub(crate) fn post(&self, peer: NodeId, frame: Frame) {
+        let links = self.links.clone();
+        self.runtime.spawn(async move {
+            let _ = tokio::time::timeout(links.config.stall_timeout(), links.send(peer, frame)).await;
+        });
+    }
+
+    pub(crate) fn receive_liveness(self: &Arc<Self>, from: NodeId, frame: &Frame) {
+        let links = &self.links;
+        let Ok(mut frame) = wire::decode(frame) else {
+            links.metrics.frames_malformed.inc();
+            return;
         };
-        if state.incarnation != frame.incarnation {
-            (state.incarnation, state.have, state.has, state.sent) = (frame.incarnation, 0, 0, 0);
-            state.led.clear();
+        let (incarnation, knows_this_node) = (frame.incarnation, frame.seen.0 == links.support.incarnation);
+        let (mut report, promise) = frame.extension.take().map(|more| (more.report, more.promise)).unzip();
+        if let Some(report) = report.as_mut().filter(|_| !knows_this_node) {
+            report.observed = None;
         }
-        state.stretch = frame.stretch;
-        state.heard_at = Some(now);
-        state.last_contact = Some(now);
-        state.is_alive = true;
-        if frame.seen.0 == self.incarnation {
-            state.has = state.has.max(frame.seen.1.min(self.version));
+        if links.support.identify(from, (incarnation, promise.is_some()), links.number()) {
+            self.peers_changed.notify_one();
         }
-        // A frame that skips versions shows only that the peer is alive; its next frame starts at this node's
-        // version.
-        if frame.from_version <= state.have && frame.to_version > state.have {
-            state.have = frame.to_version;
-            news.led = frame.led;
+        let news = links.claims.lock().hear(from, frame);
+        let is_connected = links.transport.state(from) == PeerState::Up;
+        let changes = links.detector.lock().hear(from, report, is_connected, links.now());
+        if let Some(promise) = promise {
+            self.receive_promise(from, incarnation, &promise);
         }
-        for led in news.led.iter().filter(|led| led.shard.is_partition()) {
-            if led.leads {
-                state.led.insert(led.shard, led.term);
-            } else {
-                state.led.remove(&led.shard);
+        self.handle_changes(changes);
+        if news.restarted {
+            self.replace_leaders(from, LeaderLoss::Faulty, Duration::ZERO);
+        }
+        for shard in news.led.iter().filter_map(|claim| self.shard(claim.shard)) {
+            shard.review_leader();
+        }
+        if !news.led.is_empty() {
+            self.publish_leaders();
+        }
+    }
+
+    /// The withdrawals take effect before the promise that they limit.
+    fn receive_promise(&self, from: NodeId, incarnation: u64, promise: &Promise) {
+        let links = &self.links;
+        for (shard, notice) in links.support.unseen(from, promise) {
+            match (self.shard(*shard), *notice) {
+                (Some(shard), Notice::Withdrawal) => shard.recheck_follower(from),
+                (Some(shard), Notice::Commit { term, entry }) => shard.learn_commit(from, term, entry),
+                (None, _) => {}
             }
         }
-        for led in &news.led {
-            self.learn(from, *led);
-        }
-        self.forget_ended();
-        news
-    }
-
-    /// Forgets the shards that this node led once, when all peers know. Otherwise the table would grow with
-    /// every topic that is deleted, and a node that starts would get all of it before what is true now.
-    fn forget_ended(&mut self) {
-        let members = self.peers.values().filter(|peer| !peer.is_removed);
-        let known_to_all = members.map(|peer| peer.has).min().unwrap_or_default();
-        while let Some(first) = self.ended.first_entry()
-            && *first.key() <= known_to_all
-        {
-            let (version, shard) = first.remove_entry();
-            self.changes.remove(&version);
-            self.led.remove(&shard);
+        if let Some(round_trip) = links.support.accept(from, incarnation, promise, links.is_reachable(from)) {
+            links.detector.lock().record_round_trip(from, round_trip);
         }
     }
 
-    /// Stops waiting for peers that were removed from the cluster, which would never confirm another version. Their
-    /// versions are kept, because a node that replays the controller's log can list such a peer again.
-    pub fn set_members(&mut self, members: &[NodeId]) {
-        for (id, peer) in &mut self.peers {
-            peer.is_removed = !members.contains(id);
+    pub(crate) fn connection_changed(self: &Arc<Self>, peer: NodeId, state: PeerState) {
+        let links = &self.links;
+        if state == PeerState::Up {
+            links.peer_connected();
+            links.support.send_soon(peer);
+        } else {
+            // The peer may consider this node gone, and vote at once.
+            links.support.end_leases(peer, links.number());
+            links.disconnected(peer);
+            self.forget(|from, _| from == peer);
+        }
+        links.claims.lock().resend(peer);
+        let changes = links.detector.lock().set_connection(peer, state, links.now());
+        self.handle_changes(changes);
+        if state == PeerState::Refused {
+            links.support.cancel_promises(peer);
+            self.replace_leaders(peer, LeaderLoss::Gone, Duration::ZERO);
         }
     }
 
-    /// The connections to a peer are lost. Returns true if the peer was alive until now.
-    pub fn lose(&mut self, peer: NodeId) -> bool {
-        self.peers.get_mut(&peer).is_some_and(|state| {
-            state.heard_at = None;
-            state.sent = 0;
-            std::mem::replace(&mut state.is_alive, false)
-        })
-    }
-
-    /// Peers that were alive until now and have been silent for longer than `timeout`, each with its silence.
-    pub fn newly_silent(&mut self, now: Monotonic, timeout: Duration) -> Vec<(NodeId, Duration)> {
-        let mut silent = Vec::new();
-        for (peer, state) in &mut self.peers {
-            let silence = state.silence(now);
-            if state.is_alive && silence > timeout {
-                state.is_alive = false;
-                state.sent = 0;
-                silent.push((*peer, silence));
+    fn handle_changes(self: &Arc<Self>, changes: Vec<Change>) {
+        let links = &self.links;
+        for change in changes {
+            log_change(links.node, change);
+            let Change { node, before, after } = change;
+            if node == links.node {
+                continue;
             }
+            links.support.send_soon(node);
+            match (before.is_some_and(Fault::is_of_link), after.is_some_and(Fault::is_of_link)) {
+                (false, true) => {
+                    // The other voters may have heard the node a little later.
+                    let delay = links.detector.lock().trust_left(node, links.now(), links.config.heartbeat());
+                    self.replace_leaders(node, LeaderLoss::Faulty, delay);
+                }
+                // Without withdrawals, only heartbeats show whether the peer has elected other leaders.
+                (true, false) if !links.has_support() => links.support.end_leases(node, links.number()),
+                _ => {}
+            }
+            self.peers_changed.notify_one();
         }
-        silent
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
-
-    fn led(shard: u32, term: u64, quiesced: bool) -> LeaderClaim {
-        LeaderClaim { shard: ShardId(shard), term: Term(term), leads: true, quiesced }
-    }
-
-    fn at(ms: u64) -> Monotonic {
-        Monotonic(Duration::from_millis(ms))
-    }
-
-    /// One frame in each direction.
-    fn exchange(a: &mut Table, b: &mut Table, now: u64) -> (News, News) {
-        let to_b = b.hear(A, a.frame(B, false).unwrap(), at(now));
-        let to_a = a.hear(B, b.frame(A, false).unwrap(), at(now));
-        (to_a, to_b)
-    }
-
-    #[test]
-    fn leaders_travel_as_deltas() {
-        let (mut a, mut b) = (Table::new(A, 7), Table::new(B, 8));
-        a.lead(led(5, 1, false));
-        a.lead(led(6, 1, false));
-        let (_, news) = exchange(&mut a, &mut b, 0);
-        assert_eq!(news.led, [led(5, 1, false), led(6, 1, false)]);
-        assert_eq!(b.take_known().unwrap().get(&ShardId(5)), Some(&(A, Term(1))));
-        // Once confirmed, an entry is not sent again unless it changes.
-        assert!(!a.lead(led(5, 1, false)));
-        a.lead(led(5, 1, true));
-        assert_eq!(a.frame(B, true).unwrap().led, [led(5, 1, true)]);
-        assert_eq!(a.frame(B, true), None);
-        // That frame was lost: the regular one repeats it.
-        let (_, news) = exchange(&mut a, &mut b, 10);
-        assert_eq!(news.led, [led(5, 1, true)]);
-        assert_eq!(exchange(&mut a, &mut b, 20).1.led, []);
-    }
-
-    #[test]
-    fn older_terms_do_not_come_back() {
-        let mut b = Table::new(B, 8);
-        b.observe(ShardId(5), B, Term(3));
-        b.lead(led(5, 3, false));
-        let mut a = Table::new(A, 7);
-        a.lead(led(5, 2, false));
-        exchange(&mut a, &mut b, 0);
-        assert_eq!(b.take_known().unwrap().get(&ShardId(5)), Some(&(B, Term(3))));
-        assert_eq!(a.take_known().unwrap().get(&ShardId(5)), Some(&(B, Term(3))));
-    }
-
-    #[test]
-    fn a_restart_is_noticed_and_its_table_told_anew() {
-        let (mut a, mut b) = (Table::new(A, 7), Table::new(B, 8));
-        b.lead(led(1, 1, false));
-        exchange(&mut a, &mut b, 0);
-        exchange(&mut a, &mut b, 1);
-        let mut b = Table::new(B, 9);
-        b.lead(led(2, 1, false));
-        let (news, _) = exchange(&mut a, &mut b, 2);
-        assert!(news.restarted && news.led == [led(2, 1, false)]);
-        // The restarted node gets the whole table.
-        a.lead(led(3, 1, false));
-        let (_, news) = exchange(&mut a, &mut b, 3);
-        assert_eq!(news.led, [led(3, 1, false)]);
-    }
-
-    #[test]
-    fn what_a_node_leads_no_more_is_forgotten_once_its_peers_know() {
-        let (mut a, mut b) = (Table::new(A, 7), Table::new(B, 8));
-        (0..10).for_each(|shard| assert!(a.lead(led(shard, 1, false))));
-        exchange(&mut a, &mut b, 0);
-        (1..10).for_each(|shard| assert!(a.lead(LeaderClaim { leads: false, ..led(shard, 1, false) })));
-        assert_eq!(a.led.len(), 10, "not told yet");
-        exchange(&mut a, &mut b, 1);
-        assert_eq!((a.led.len(), a.changes.len(), a.ended.len()), (1, 1, 0));
-        assert_eq!(b.take_known().unwrap().into_keys().collect::<Vec<_>>(), [ShardId(0)]);
-        a.lead(led(5, 2, false));
-        assert_eq!(exchange(&mut a, &mut b, 2).1.led, [led(5, 2, false)]);
-    }
-
-    #[test]
-    fn silence_is_noticed_once() {
-        let (mut a, mut b) = (Table::new(A, 7), Table::new(B, 8));
-        exchange(&mut a, &mut b, 0);
-        let timeout = Duration::from_millis(100);
-        assert_eq!(a.newly_silent(at(100), timeout), []);
-        assert_eq!(a.newly_silent(at(101), timeout), [(B, Duration::from_millis(101))]);
-        assert_eq!(a.newly_silent(at(300), timeout), []);
-        assert!(!a.is_alive(B));
-        let heard = exchange(&mut a, &mut b, 400).0;
-        assert!(heard.returned && heard.spoke_again);
-        assert!(!exchange(&mut a, &mut b, 401).0.spoke_again, "once");
-        // A peer whose connections are lost counts as disconnected, not as silent.
-        assert_eq!(a.newly_silent(at(900), timeout).len(), 1);
-        a.lose(B);
-        let heard = exchange(&mut a, &mut b, 901).0;
-        assert!(heard.returned && !heard.spoke_again);
-    }
-
-    #[test]
-    fn a_long_table_takes_several_frames() {
-        let (mut a, mut b) = (Table::new(A, 7), Table::new(B, 8));
-        for shard in 0..FRAME_MAX_ENTRIES as u32 + 10 {
-            a.lead(led(shard, 1, false));
+/// The transport logs connections.
+fn log_change(own: NodeId, Change { node: peer, before, after }: Change) {
+    match (before, after) {
+        (_, Some(fault)) if peer == own => tracing::warn!("this node {fault}; handing over its leaders"),
+        (_, None) if peer == own => tracing::info!("the request threads are running again"),
+        (None, Some(Fault::Silent)) => tracing::warn!(%peer, "peer is not responding"),
+        (Some(Fault::Silent), None | Some(Fault::Unheard)) => {
+            tracing::info!(%peer, "peer is responding again");
         }
-        let (_, first) = exchange(&mut a, &mut b, 0);
-        let (_, second) = exchange(&mut a, &mut b, 1);
-        assert_eq!((first.led.len(), second.led.len()), (FRAME_MAX_ENTRIES, 10));
-        assert_eq!(b.take_known().unwrap().len(), FRAME_MAX_ENTRIES + 10);
+        (_, Some(fault @ (Fault::DataStalled | Fault::RequestsStalled)))
+        | (None, Some(fault @ Fault::Unheard)) => {
+            tracing::warn!(%peer, "peer {fault}");
+        }
+        (Some(Fault::DataStalled | Fault::RequestsStalled), None) => {
+            tracing::info!(%peer, "peer is working again");
+        }
+        _ => {}
     }
 }

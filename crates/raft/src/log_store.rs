@@ -9,6 +9,7 @@ use crate::encoding::{
 };
 use crate::error::BrokenCause;
 use crate::health::{APPLY_RETRY_MAX, Health};
+use crate::liveness::support::Support;
 use crate::recent::{Budget, Recent};
 use crate::spans::{Spans, TimedEntries};
 use crate::types::{Data, Entry, LogId, Types, Vote, from_raft, raft_id, to_raft};
@@ -36,6 +37,8 @@ pub(crate) struct LogStore {
     inner: Arc<Inner>,
     /// The first entry that this reader last read for a replica.
     replicated_from: Option<u64>,
+    /// Set for the clone with which openraft stores votes.
+    support: Option<Arc<Support>>,
 }
 
 #[derive(Debug)]
@@ -56,6 +59,8 @@ struct State {
     last: Option<LogId>,
     purged: Option<LogId>,
     vote: Option<Vote>,
+    /// The last term whose leader has requested a transfer. It has revoked its lease for that term.
+    transferred_term: Option<u64>,
     /// In memory only: after a restart the leader reports it again.
     committed: Option<LogId>,
     /// The last entry that was applied before the start or installed from a snapshot.
@@ -98,6 +103,7 @@ impl LogStore {
             purged,
             vote,
             committed: None,
+            transferred_term: None,
             restored: marks.applied.map(|applied| applied.id.index.0),
             index_floor: None,
             appends: (0, 0),
@@ -114,7 +120,20 @@ impl LogStore {
             state,
             append_completed: Notify::new(),
         });
-        Ok(Self { inner, replicated_from: None })
+        Ok(Self { inner, replicated_from: None, support: None })
+    }
+
+    pub fn with_support(&self, support: Arc<Support>) -> Self {
+        Self { support: Some(support), ..self.clone() }
+    }
+
+    pub fn note_transfer(&self, term: u64) {
+        let mut state = self.inner.state.lock();
+        state.transferred_term = state.transferred_term.max(Some(term));
+    }
+
+    pub fn is_transferred(&self, term: u64) -> bool {
+        self.inner.state.lock().transferred_term == Some(term)
     }
 
     /// To be called before a purge up to `index`, which then also removes index rows below `offset`.
@@ -366,6 +385,11 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        // No election succeeds without stored votes, so this one place protects all read leases.
+        let old = self.vote().filter(|old| !self.is_transferred(old.leader_id.term));
+        if let Some((support, old)) = self.support.as_ref().zip(old) {
+            Box::pin(support.before_vote(self.inner.shard, old, *vote)).await;
+        }
         self.write(Write::Vote { shard: self.inner.shard, vote: encode_vote(vote) }).await?;
         self.inner.state.lock().vote = Some(*vote);
         Ok(())

@@ -160,7 +160,9 @@ impl Shard {
         if let Some(refusal) = self.refusal() {
             return Err(self.error(refusal));
         }
-        self.replica.touch();
+        if self.leadership.borrow().is_isolated {
+            return Err(self.error(self.why_no_majority()));
+        }
         self.resume("a change");
         self.reach_majority().await.map(|_| ()).map_err(|error| self.error(error))
     }

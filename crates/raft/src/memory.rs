@@ -1,7 +1,7 @@
 //! A network in memory, for tests with several nodes in one process. Its connections can be cut.
 
 use crate::host::Host;
-use crate::transport::{Frame, Inbound, PeerState, Transport, Unreachable};
+use crate::transport::{Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 use flotilla_types::{LevelRange, NodeId};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -36,6 +36,8 @@ pub struct MemoryNetwork {
     isolated: RwLock<BTreeSet<NodeId>>,
     /// The same for single pairs: sender and receiver.
     cut: RwLock<BTreeSet<(NodeId, NodeId)>>,
+    /// The same for the data lane only.
+    stalled: RwLock<BTreeSet<(NodeId, NodeId)>>,
     /// Pairs without a connection: sender and receiver.
     apart: RwLock<BTreeSet<(NodeId, NodeId)>>,
     /// Frames that are delayed until they are released, by sender and receiver.
@@ -97,6 +99,11 @@ impl MemoryNetwork {
         self.cut.write().extend([(a, b), (b, a)]);
     }
 
+    /// From now on, the frames of the data lane from one node to another vanish.
+    pub fn stall_data(&self, from: NodeId, to: NodeId) {
+        self.stalled.write().insert((from, to));
+    }
+
     /// Whether frames from one node to another vanish.
     pub fn is_silent(&self, from: NodeId, to: NodeId) -> bool {
         self.is_isolated(from) || self.is_isolated(to) || self.cut.read().contains(&(from, to))
@@ -120,6 +127,7 @@ impl MemoryNetwork {
     pub fn heal(&self) {
         self.isolated.write().clear();
         self.cut.write().clear();
+        self.stalled.write().clear();
     }
 
     /// From now on `from` has no connection to `to`, which may have one in the other direction.
@@ -155,7 +163,9 @@ impl Transport for MemoryTransport {
             let Some(host) = host.filter(|_| !self.process.has_ended() && !is_apart) else {
                 return Err(Unreachable { node: to, why: "not connected".into() });
             };
-            if self.network.is_silent(self.from, to) {
+            let is_stalled =
+                frame.lane == Lane::Data && self.network.stalled.read().contains(&(self.from, to));
+            if is_stalled || self.network.is_silent(self.from, to) {
                 return Ok(());
             }
             if let Some(held) = self.network.held.write().get_mut(&(self.from, to)) {

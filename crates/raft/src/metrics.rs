@@ -44,6 +44,11 @@ pub struct CauseLabel {
     pub cause: Cause,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct FaultLabel {
+    pub fault: &'static str,
+}
+
 flotilla_types::metrics! {
     /// Counters and gauges of all shards of a node.
     #[derive(Clone)]
@@ -58,6 +63,7 @@ flotilla_types::metrics! {
     wakes: Counter = register("wakes", "Times a quiesced shard resumed");
     leader_changes: Counter = register("leader_changes", "Leader changes of the shards on this node");
     elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause");
+    peer_faults: Family<FaultLabel, Gauge> = register("peer_faults", "Peers that do not work in this node's view, by fault");
     read_barriers: Counter = register("read_barriers", "Round trips to a majority that confirmed leadership for reads");
     frames_malformed: Counter = register("frames_malformed", "Frames that were damaged or malformed");
     frames_refused_busy: Counter = register("frames_refused_busy", "Frames rejected because too many were queued");

@@ -13,7 +13,7 @@ use crate::types::{LogId, Snapshot, Types, Vote, raft_id, replica_id};
 use crate::wire::{self, Answer, FrameKind, Refusal, SnapshotPiece};
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{LogIndex, Mutant, ReplicaId, ShardId, planted};
+use flotilla_types::{LogIndex, Mutant, NodeId, ReplicaId, ShardId, planted};
 use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -40,7 +40,7 @@ const NOT_STARTED_PAUSE: Duration = Duration::from_millis(20);
 const DISCONNECTED_BACKOFF_MIN: Duration = Duration::from_millis(200);
 const DISCONNECTED_BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// The longest backoff for a replica that does not run on its connected node. Nothing ends this backoff early.
+/// The longest backoff for a replica that does not run on its connected node.
 const NOT_RUNNING_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// `replica` returns the current state of the replica's node, and whether that node lacks the replica.
@@ -73,22 +73,26 @@ pub(crate) struct Network {
 #[derive(Debug, Default)]
 pub(crate) struct Matched(Mutex<BTreeMap<ReplicaId, MatchState>>);
 
-/// Peers that refuse the shard's heartbeats because it does not run there.
+/// Peers that refuse the shard's requests because it does not run there.
 #[derive(Debug, Default)]
 pub(crate) struct PeersWithoutShard(Mutex<BTreeSet<ReplicaId>>);
 
 impl PeersWithoutShard {
-    /// Records the response to an append request. Accepted entries count too, because they suppress heartbeats.
-    fn note(&self, peer: ReplicaId, lane: Lane, answer: &Result<Answer, CallError>) {
+    /// Records the response to an append request.
+    fn note(&self, peer: ReplicaId, answer: &Result<Answer, CallError>) {
         match answer {
             Ok(_) => {
                 self.0.lock().remove(&peer);
             }
-            Err(CallError::Refused(_)) if lane == Lane::Control => {
+            Err(CallError::Refused(Refusal::UnknownShard | Refusal::Stopped)) => {
                 self.0.lock().insert(peer);
             }
             Err(_) => {}
         }
+    }
+
+    pub fn forget(&self, node: NodeId) {
+        self.0.lock().retain(|peer| peer.node != node);
     }
 
     pub fn has(&self, peer: ReplicaId) -> bool {
@@ -200,7 +204,28 @@ impl Peer {
             }
         };
         let ttl = option.hard_ttl().max(links.config.call_timeout());
-        tokio::time::timeout(ttl, ask).await.unwrap_or_else(|_| Err(failed(CallError::TimedOut(ttl))))
+        let response =
+            tokio::time::timeout(ttl, ask).await.unwrap_or_else(|_| Err(failed(CallError::TimedOut(ttl))));
+        if !response.as_ref().is_ok_and(|response| response.vote_granted) {
+            campaign.rejections.send_if_modified(|nodes| nodes.insert(self.to.node));
+        }
+        response
+    }
+
+    /// Whether the follower's support can replace a heartbeat that only renews openraft's lease for writes. The follower must
+    /// have the whole log, so that the lease still expires if the disks of a majority are behind.
+    fn is_redundant(&self, request: &AppendEntriesRequest<Types>) -> bool {
+        let Network { acknowledgements, links, log, .. } = &self.network;
+        if self.lane != Lane::Control
+            || !acknowledgements.renewals.any()
+            || acknowledgements.round_trips.any()
+        {
+            return false;
+        }
+        let standing = links.support.standing(self.to.node, links.now());
+        standing.has_promised
+            && request.prev_log_id == log.last()
+            && acknowledgements.current(self.to, request.vote.leader_id.term, standing).is_some()
     }
 
     async fn send_snapshot(&self, vote: Vote, at: LogId, snapshot: Bytes) -> Result<Vote, CallError> {
@@ -278,6 +303,10 @@ impl RaftNetworkV2<Types> for Peer {
             let links = &self.network.links;
             if links.transport.state(self.to.node) != PeerState::Up {
                 return Err(unreachable("not connected"));
+            }
+            if self.is_redundant(&first) {
+                let accepted: BoxStream<'s, _> = Box::pin(futures::stream::iter([Ok(Ok(first.prev_log_id))]));
+                return Ok(accepted);
             }
             let ttl = match self.lane {
                 Lane::Control => option.hard_ttl(),

@@ -122,6 +122,11 @@ impl Gate {
         !self.closed
     }
 
+    /// Whether no command waits, here or in consensus.
+    pub fn is_empty(&self) -> bool {
+        !self.closed && self.queue.is_empty() && self.rounds.is_empty()
+    }
+
     /// Returns true if it was open.
     pub fn close(&mut self) -> bool {
         !std::mem::replace(&mut self.closed, true)

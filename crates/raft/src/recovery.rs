@@ -181,6 +181,6 @@ impl Host {
 
     /// The time since the last liveness frame of a peer. `None` if there was none since this node started.
     pub fn last_contact(&self, peer: NodeId) -> Option<Duration> {
-        self.links.table.lock().last_contact(peer).map(|at| self.clock.monotonic().since(at))
+        self.links.detector.lock().last_contact(peer).map(|at| self.clock.monotonic().since(at))
     }
 }

@@ -126,9 +126,12 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Notes that the shard is not idle.
-    pub fn touch(&self) {
-        self.active_at_ms.store(self.clock.monotonic().0.as_millis() as u64, Ordering::Relaxed);
+    /// Notes that the shard is not idle, and returns for how long it was.
+    pub fn touch(&self) -> std::time::Duration {
+        let now_ms = self.clock.monotonic().0.as_millis() as u64;
+        std::time::Duration::from_millis(
+            now_ms.saturating_sub(self.active_at_ms.swap(now_ms, Ordering::Relaxed)),
+        )
     }
 
     pub fn stored_to(&self) -> Offset {

@@ -2,8 +2,8 @@
 
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
+use crate::election::Election;
 use crate::error::{Error, ProposeError};
-use crate::fast_election::LongerLog;
 use crate::lease::Acknowledgements;
 use crate::links::Links;
 use crate::log_store::LogStore;
@@ -13,10 +13,11 @@ use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, 
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
 use crate::types::{Data, Raft, Reply, Types, from_raft, node, raft_id};
+use crate::watchdog::Watchdog;
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, Offset, ReplicaId, ShardId, Term};
+use flotilla_types::{FeatureLevel, LogIndex, Monotonic, NodeId, Offset, ReplicaId, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
@@ -54,9 +55,11 @@ pub struct Shard {
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     /// See [`Leadership::is_isolated`]. Written by the ticker.
     pub(crate) isolated: AtomicBool,
-    /// The election timer is suspended for the leader's [stretch](crate::stretch). Written by the ticker.
-    pub(crate) stretched: AtomicBool,
-    pub(crate) longer_log: LongerLog,
+    pub(crate) election: Election,
+    pub(crate) watchdog: Mutex<Watchdog>,
+    /// A task waits for its turn to contact the followers.
+    pub(crate) is_contact_queued: AtomicBool,
+    pub(crate) started_at: Monotonic,
     pub(crate) matched: Arc<Matched>,
     pub(crate) peers_without_shard: Arc<PeersWithoutShard>,
     pub(crate) campaign: Arc<Campaign>,
@@ -64,7 +67,7 @@ pub struct Shard {
     pub(crate) membership_lock: Arc<tokio::sync::RwLock<()>>,
     /// Why this node campaigned last, if not because of a silent leader. Reset once there is a leader.
     pub(crate) cause: Mutex<Cause>,
-    /// No ticks, heartbeats or elections. Changes only under the gate's lock.
+    /// See [`crate::quiesce`]. Changes only under the gate's lock.
     pub(crate) quiesced: AtomicBool,
     pub(crate) stopped: AtomicBool,
     pub(crate) runtime: Handle,
@@ -108,6 +111,11 @@ impl Shard {
             caller.answer(Err(refusal));
             return proposal;
         }
+        // The entries of an isolated leader could renew its lease at the followers that should replace it.
+        if self.isolated.load(Ordering::Acquire) && self.leads() {
+            caller.answer(Err(NO_MAJORITY));
+            return proposal;
+        }
         let required = flotilla_machine::level::of_proposal(&data.header, self.links.level.current());
         if let Err(error) = self.links.require_level(required) {
             caller.answer(Err(ProposeError::LevelTooLow(error)));
@@ -117,9 +125,10 @@ impl Shard {
             self.links.throttle.note_write();
         }
         let waiting = Waiting { data, caller, waited: false };
-        self.replica.touch();
+        // openraft would reject the command, because nothing has renewed its lease.
+        let was_idle = self.replica.touch() >= self.links.config.election_max();
         let mut gate = self.gate.lock();
-        if gate.is_open() && !gate.is_blocked() && !(self.is_quiesced() && self.leads()) {
+        if gate.is_open() && !gate.is_blocked() && !((was_idle || self.is_quiesced()) && self.leads()) {
             self.submit_in_round(gate, waiting);
         } else if gate.waiting() < self.links.config.proposals_max {
             let is_blocked = gate.is_blocked();
@@ -210,7 +219,7 @@ impl Shard {
         self.replica.health.broken().map(str::to_owned)
     }
 
-    /// Whether the shard is idle, without timers and heartbeats of its own.
+    /// Whether the shard is idle, and has no timed work.
     pub fn is_quiesced(&self) -> bool {
         self.quiesced.load(Ordering::Acquire)
     }
@@ -365,6 +374,7 @@ impl Shard {
         let Some(me) = self.me.upgrade() else { return };
         self.runtime.spawn(async move {
             me.resume("a write");
+            let _renewal = me.acknowledgements.renewals.enter();
             let mut heard = me.reach_majority().await;
             for _ in 1..REGAIN_ROUNDS {
                 if !matches!(heard, Err(ProposeError::Unavailable { .. } | ProposeError::Overloaded)) {
@@ -410,14 +420,14 @@ impl Shard {
     /// Why no majority answered the leader in time: replicas are unreachable, or they are reachable and their
     /// disks are behind.
     pub(crate) fn why_no_majority(&self) -> ProposeError {
-        if self.is_majority(|replica| self.is_running(replica)) {
-            ProposeError::Overloaded
-        } else {
-            NO_MAJORITY
-        }
+        if self.has_running_majority() { ProposeError::Overloaded } else { NO_MAJORITY }
     }
 
-    /// Leader only: whether the replica's node is reachable and accepts its heartbeats.
+    pub(crate) fn has_running_majority(&self) -> bool {
+        self.is_majority(|replica| self.is_running(replica))
+    }
+
+    /// Leader only: whether the replica's node is reachable and accepts its requests.
     pub(crate) fn is_running(&self, replica: ReplicaId) -> bool {
         self.links.is_reachable(replica.node) && !self.peers_without_shard.has(replica)
     }
@@ -447,10 +457,11 @@ impl Shard {
     /// commands are refused.
     pub(crate) async fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
+        self.review_leader();
+        let Released { ready, overtaken } = self.gate.lock().open();
         if self.quiesced.swap(false, Ordering::AcqRel) {
             self.links.metrics.shards_resting.dec();
         }
-        let Released { ready, overtaken } = self.gate.lock().open();
         for waiting in overtaken.into_iter().chain(ready) {
             waiting.caller.answer(Err(self.refusal().unwrap_or(ProposeError::Stopped)));
         }

@@ -1,6 +1,7 @@
 //! The status that a shard reports.
 
 use flotilla_types::{LogId, LogIndex, NodeId, Offset, ShardId, Term};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The leader and the replicas of a shard, as far as this node knows.
@@ -63,3 +64,51 @@ pub struct ReplicaStatus {
 
 /// The leader of every shard, as nodes have reported them.
 pub type KnownLeaders = BTreeMap<ShardId, (NodeId, Term)>;
+
+/// Why a node does not work, as another node sees it. The numbers appear in liveness frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Fault {
+    Disconnected = 1,
+    /// Its liveness frames do not arrive.
+    Silent = 2,
+    /// It reports that this node's liveness frames do not arrive.
+    Unheard = 3,
+    /// A data connection in either direction makes no progress, or passes only small frames.
+    DataStalled = 4,
+    /// Its request threads do not run, while those of another node do. It can still be a follower.
+    RequestsStalled = 5,
+}
+
+impl Fault {
+    pub const ALL: [Self; 5] =
+        [Self::Disconnected, Self::Silent, Self::Unheard, Self::DataStalled, Self::RequestsStalled];
+
+    /// As it appears in labels.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Disconnected => "disconnected",
+            Self::Silent => "silent",
+            Self::Unheard => "unheard",
+            Self::DataStalled => "data_stalled",
+            Self::RequestsStalled => "requests_stalled",
+        }
+    }
+
+    /// Whether the two nodes cannot replicate. Either of them may be the cause.
+    pub const fn is_of_link(self) -> bool {
+        !matches!(self, Self::RequestsStalled)
+    }
+}
+
+/// Completes a sentence about the node.
+impl std::fmt::Display for Fault {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Disconnected => "is not connected",
+            Self::Silent => "does not respond",
+            Self::Unheard => "does not receive this node's frames",
+            Self::DataStalled => "has stalled data connections",
+            Self::RequestsStalled => "has stalled request threads",
+        })
+    }
+}

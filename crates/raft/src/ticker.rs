@@ -1,133 +1,90 @@
-//! Sends the heartbeats of all leaders on a node from one timer.
-//!
-//! A timer per shard would wake each leader separately, and its heartbeats would not share a packet with others. With many
-//! active shards, a partition's leader sends only the heartbeats that its lease needs, because the liveness exchange
-//! detects a silent node without them. Their number is also [bounded](crate::stretch).
+//! The timed work of all shards on a node. It visits only those that are not [quiesced](crate::quiesce).
 
 use crate::host::Host;
 use crate::shard::Shard;
-use crate::stretch::Rotation;
-use crate::types::replica_id;
-use flotilla_types::{FeatureLevel, ReplicaId, ShardId};
-use openraft::Instant as _;
-use openraft::async_runtime::watch::WatchReceiver;
-use std::collections::BTreeMap;
+use futures::StreamExt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-/// The host spreads its visits over this many slots of an interval, so that heartbeats come in small bursts.
-const SLOTS: u32 = 8;
-/// With more active shards than this on a node, heartbeats in every interval would cost as much as the entries.
-const MANY_SHARDS: usize = 128;
-
-/// What a leader does in one interval.
-#[derive(Clone, Copy, Debug)]
-enum Heartbeats {
-    Send,
-    /// Sends them only if a lease is about to expire.
-    RenewLeases,
-    /// It is the turn of other partitions.
-    Skip,
-}
+/// A loop over shards lets other tasks run after this many.
+pub(crate) const SHARDS_PER_YIELD: usize = 128;
+const HANDOVERS_AT_ONCE: usize = 64;
 
 impl Host {
-    /// Starts the task that visits the shards. It ends with the host: a node that hands over its leadership
-    /// still sends heartbeats.
+    /// Starts the tasks. They continue while a stopping node hands over its leaders.
     pub(crate) fn start_ticker(self: &Arc<Self>) {
-        let host = Arc::downgrade(self);
+        let (host, peers_changed) = (Arc::downgrade(self), self.peers_changed.clone());
         let period = self.links.config.heartbeat();
         self.runtime.spawn(async move {
+            // The notices of a visit then leave half an interval later, with the next liveness frames.
+            tokio::time::sleep(period / 2).await;
             let mut interval = tokio::time::interval(period);
             interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-            let mut rotation = Rotation::default();
             loop {
-                let begun = interval.tick().await;
-                let Some(visits) = host.upgrade().map(|host| host.plan_visits(&mut rotation)) else { return };
-                for (slot, visits) in visits {
-                    tokio::time::sleep_until(begun + period * slot / SLOTS).await;
-                    let Some(host) = host.upgrade() else { return };
-                    for (shard, heartbeats) in visits {
-                        if let Some(shard) =
-                            shard.upgrade().filter(|shard| !shard.is_quiesced() && !shard.is_stopped())
-                        {
-                            host.follow_stretch(&shard);
-                            shard.visit(heartbeats);
-                        }
-                    }
+                let is_tick = tokio::select! {
+                    biased;
+                    () = peers_changed.notified() => false,
+                    _ = interval.tick() => true,
+                };
+                let Some(host) = running(&host) else { return };
+                if is_tick {
+                    for_each(host.links.active.list(), Shard::visit).await;
+                } else {
+                    for_each(host.shards(), Shard::review_followers).await;
+                }
+            }
+        });
+        let host = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            loop {
+                tokio::time::sleep(period).await;
+                let Some(host) = running(&host) else { return };
+                if !host.is_working(host.links.node) {
+                    host.hand_over_while_stalled().await;
                 }
             }
         });
     }
 
-    /// The visits of one interval, by slot. They hold weak references, so that a stopped shard releases the store at once.
-    fn plan_visits(&self, rotation: &mut Rotation) -> BTreeMap<u32, Vec<(Weak<Shard>, Heartbeats)>> {
-        let mut active = self.shards();
-        active.retain(|shard| !shard.is_quiesced());
-        let led: Vec<ShardId> = active
-            .iter()
-            .filter(|shard| shard.id().is_partition() && shard.leads())
-            .map(|shard| shard.id())
-            .collect();
-        let due = rotation.advance(&led, self.heartbeat_budget());
-        self.links.table.lock().set_stretch(rotation.stretch());
-        let mut slots: BTreeMap<u32, Vec<_>> = BTreeMap::new();
-        for shard in &active {
-            let id = shard.id();
-            let heartbeats = if led.binary_search(&id).is_ok() && !due.contains(&id) {
-                Heartbeats::Skip
-            } else if id.is_partition() && active.len() > MANY_SHARDS {
-                Heartbeats::RenewLeases
-            } else {
-                Heartbeats::Send
-            };
-            slots.entry(id.0 % SLOTS).or_default().push((Arc::downgrade(shard), heartbeats));
-        }
-        slots
+    /// Raft still runs on a node with stalled request threads, so the node remains a follower and needs no election.
+    #[crate::boxed]
+    async fn hand_over_while_stalled(&self) {
+        let links = &self.links;
+        let hand_over = |shard: Arc<Shard>| async move {
+            if shard.leads() && !links.is_working(links.node) {
+                let is_target = |node| links.detector.lock().is_responsive(node);
+                shard.hand_over(links.config.handover_timeout(), is_target).await;
+            }
+        };
+        futures::stream::iter(self.shards()).for_each_concurrent(HANDOVERS_AT_ONCE, hand_over).await;
     }
+}
 
-    /// The partitions that may send heartbeats in one interval. Followers of older builds need all heartbeats.
-    fn heartbeat_budget(&self) -> usize {
-        if self.level() < FeatureLevel::V0_2 {
-            return usize::MAX;
+fn running(host: &Weak<Host>) -> Option<Arc<Host>> {
+    host.upgrade().filter(|host| !host.stopped.load(Ordering::Acquire))
+}
+
+async fn for_each(shards: Vec<Arc<Shard>>, visit: fn(&Shard)) {
+    for (number, shard) in (1usize..).zip(shards) {
+        if !shard.is_stopped() {
+            visit(&shard);
         }
-        self.links.config.heartbeats_per_thread.saturating_mul(self.runtime.metrics().num_workers())
+        if number.is_multiple_of(SHARDS_PER_YIELD) {
+            tokio::task::yield_now().await;
+        }
     }
 }
 
 impl Shard {
-    /// Sends a leader's heartbeats.
-    fn visit(&self, heartbeats: Heartbeats) {
+    fn visit(&self) {
         let leads = self.leads();
-        // Followers that receive heartbeats but cannot respond would never elect a leader that can commit.
-        if self.update_isolation(leads) || !leads {
-            return;
+        self.check_commits(leads);
+        // An isolated leader sends nothing. Followers that hear it but cannot respond would never elect another.
+        let is_settled = !self.update_isolation(leads)
+            && if leads { self.serve_followers() } else { self.trusted_leader().is_some() };
+        if !leads && !is_settled {
+            self.review_leader();
         }
-        match heartbeats {
-            Heartbeats::Skip => {}
-            Heartbeats::RenewLeases if self.leases_last() => {}
-            Heartbeats::RenewLeases | Heartbeats::Send => self.send_heartbeats(),
-        }
-    }
-
-    /// Leader only: whether the lease of each replica lasts for two more intervals, one until the next visit and
-    /// one for the heartbeat's response. Replicas that are not running are ignored while the others are a majority.
-    fn leases_last(&self) -> bool {
-        let config = &self.links.config;
-        let age_max = config.election_max().saturating_sub(2 * config.heartbeat());
-        let metrics = self.raft.data_metrics();
-        let Some(acknowledged) = metrics.borrow_watched().heartbeat.clone() else { return false };
-        let expiring = acknowledged.iter().filter(|(_, at)| at.is_none_or(|at| at.elapsed() >= age_max));
-        let expiring: Vec<ReplicaId> =
-            expiring.map(|(id, _)| replica_id(*id)).filter(|id| *id != self.replica_id()).collect();
-        // A leader without followers must go on, because only a heartbeat shows that a learner has started.
-        expiring.is_empty()
-            || acknowledged.len() > expiring.len() + 1
-                && !expiring.iter().any(|id| self.is_running(*id))
-                && self.is_majority(|id| !expiring.contains(&id))
-    }
-
-    /// Leader only: sends a heartbeat to each replica that has not just acknowledged something else.
-    pub(crate) fn send_heartbeats(&self) {
-        let raft = self.raft.clone();
-        self.runtime.spawn(async move { raft.trigger().heartbeat().await });
+        self.quiesce_if_idle(is_settled);
     }
 }

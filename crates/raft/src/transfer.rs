@@ -29,6 +29,9 @@ impl Shard {
         }
         let voter = self.membership().voters.into_iter().find(|voter| voter.node == to);
         let target = voter.ok_or(Error::NotVoter { shard, node: to })?;
+        if let Some(fault) = self.links.detector.lock().fault(to) {
+            return Err(Error::Refused { shard, why: format!("node {to} {fault}, so it cannot lead") });
+        }
         self.ensure_active().await?;
         self.wait_for_catch_up(to).await?;
         let mut watch = self.watch_leadership();
@@ -89,13 +92,13 @@ impl Shard {
     }
 
     /// Transfers leadership to the voter with the most complete log, if there is one, within `wait`.
-    pub(crate) async fn hand_over(&self, wait: Duration) -> bool {
+    pub(crate) async fn hand_over(&self, wait: Duration, is_target: impl Fn(NodeId) -> bool) -> bool {
         let this = self.links.node;
         let best = self
             .replicas()
             .into_iter()
             .filter(|replica| replica.voter && replica.node != this)
-            .filter(|replica| self.links.transport.state(replica.node) == crate::transport::PeerState::Up)
+            .filter(|replica| is_target(replica.node))
             .max_by_key(|replica| (replica.matched, replica.node));
         let Some(best) = best else { return false };
         matches!(tokio::time::timeout(wait, self.transfer_leadership(best.node)).await, Ok(Ok(())))

@@ -59,6 +59,12 @@ pub enum Lane {
     Data = 1,
 }
 
+/// Which of `count` data connections carries the frames of a shard. Both nodes must agree on it.
+pub fn data_connection(shard: ShardId, count: usize) -> usize {
+    // Placement gives a leader every nth shard, so a plain remainder could select only one connection.
+    ((u64::from(shard.get().wrapping_mul(0x9e37_79b9)) * count as u64) >> 32) as usize
+}
+
 /// Whether a peer can be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerState {
@@ -86,6 +92,12 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>>;
 
     fn state(&self, peer: NodeId) -> PeerState;
+
+    /// The number of connections of the data lane to `peer`. See [`data_connection`].
+    fn data_connections(&self, peer: NodeId) -> usize {
+        let _ = peer;
+        1
+    }
 
     /// The feature levels that the peer reported in its most recent handshake, if there was one.
     fn levels(&self, peer: NodeId) -> Option<LevelRange>;

@@ -1,6 +1,8 @@
 //! Frame kinds and their headers. A header begins with a version and ends with a CRC32C. A frame whose header
 //! does not decode is dropped or refused.
 
+pub(crate) mod liveness;
+
 use crate::encoding::{
     Malformed, Reader, Writer, decode_membership, encode_membership, verify_crc, versioned, with_crc,
 };
@@ -32,10 +34,12 @@ pub enum FrameKind {
     Answer = 6,
     /// Shows that the sender is alive, and which shards it leads. About the pair of nodes.
     Liveness = 7,
-    /// Shards that could be quiesced. About the pair of nodes.
+    /// Shards that a leader of an older release wants to quiesce. About the pair of nodes.
     Quiesce = 8,
-    /// Shards that must resume. About the pair of nodes.
+    /// Shards whose leader should send a heartbeat. About the pair of nodes.
     Resume = 9,
+    /// Shows that a data connection makes progress.
+    Probe = 10,
 }
 
 impl FrameKind {
@@ -51,6 +55,7 @@ impl FrameKind {
             | Self::Liveness
             | Self::Quiesce
             | Self::Resume => FeatureLevel::BASE,
+            Self::Probe => FeatureLevel::V0_3,
         }
     }
 
@@ -65,6 +70,7 @@ impl FrameKind {
             7 => Some(Self::Liveness),
             8 => Some(Self::Quiesce),
             9 => Some(Self::Resume),
+            10 => Some(Self::Probe),
             _ => None,
         }
     }
@@ -264,8 +270,8 @@ pub(crate) enum Refusal {
     Malformed = 3,
     #[error("too many frames are queued")]
     Busy = 4,
-    #[error("the leader is alive and has suspended its heartbeats")]
-    Quiesced = 5,
+    #[error("the shard has a working leader")]
+    HasLeader = 5,
     #[error("its disk has no space for records")]
     Full = 6,
 }
@@ -340,7 +346,7 @@ pub(crate) fn read_answer(frame: &Frame) -> Result<Answer, Malformed> {
             2 => Refusal::Stopped,
             3 => Refusal::Malformed,
             4 => Refusal::Busy,
-            5 => Refusal::Quiesced,
+            5 => Refusal::HasLeader,
             6 => Refusal::Full,
             _ => return Err(Malformed("unknown refusal")),
         }),
@@ -358,73 +364,6 @@ fn shards(header: &mut Reader) -> Result<Vec<ShardId>, Malformed> {
     (0..header.count(4)?).map(|_| header.u32().map(ShardId)).collect()
 }
 
-/// What a node says of its leadership of a shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderClaim {
-    pub shard: ShardId,
-    pub term: Term,
-    /// False if the sender no longer leads it.
-    pub leads: bool,
-    pub quiesced: bool,
-}
-
-/// What a pair of nodes exchanges instead of the heartbeats of quiesced shards.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Liveness {
-    /// A new random number for each start of a node.
-    pub incarnation: u64,
-    /// The receiver's incarnation, and the version of its table that the sender has.
-    pub seen: (u64, u64),
-    /// The frame takes the receiver from one version of the sender's table to another.
-    pub from_version: u64,
-    pub to_version: u64,
-    pub led: Vec<LeaderClaim>,
-    /// The sender's [stretch](crate::stretch). Encoded only above 1, which requires [`FeatureLevel::V0_2`].
-    pub stretch: u8,
-}
-
-pub(crate) fn liveness(liveness: &Liveness) -> Frame {
-    let mut out = versioned(64 + liveness.led.len() * 13);
-    out.put_u64_le(liveness.incarnation);
-    out.put_u64_le(liveness.seen.0);
-    out.put_u64_le(liveness.seen.1);
-    out.put_u64_le(liveness.from_version);
-    out.put_u64_le(liveness.to_version);
-    out.put_u32_le(liveness.led.len() as u32);
-    for led in &liveness.led {
-        out.put_u32_le(led.shard.0);
-        out.put_u64_le(led.term.0);
-        out.put_u8(u8::from(led.leads) | u8::from(led.quiesced) << 1);
-    }
-    if liveness.stretch > 1 {
-        out.put_u8(liveness.stretch);
-    }
-    frame(FrameKind::Liveness, ShardId(0), with_crc(out))
-}
-
-pub(crate) fn read_liveness(frame: &Frame) -> Result<Liveness, Malformed> {
-    let mut header = open(&frame.header)?;
-    let liveness = Liveness {
-        incarnation: header.u64()?,
-        seen: (header.u64()?, header.u64()?),
-        from_version: header.u64()?,
-        to_version: header.u64()?,
-        led: (0..header.count(13)?)
-            .map(|_| {
-                let (shard, term) = (ShardId(header.u32()?), Term(header.u64()?));
-                match header.u8()? {
-                    flags @ 0..=3 => {
-                        Ok(LeaderClaim { shard, term, leads: flags & 1 != 0, quiesced: flags & 2 != 0 })
-                    }
-                    _ => Err(Malformed("unknown flags")),
-                }
-            })
-            .collect::<Result<_, _>>()?,
-        stretch: if header.end().is_ok() { 1 } else { header.u8()? },
-    };
-    header.end().map(|()| liveness)
-}
-
 /// An idle shard that could be quiesced: its leader's term, and the entry that every replica must have
 /// applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -432,17 +371,6 @@ pub(crate) struct QuiesceOffer {
     pub shard: ShardId,
     pub last: LogId,
     pub term: Term,
-}
-
-pub(crate) fn quiesce(shards: &[QuiesceOffer]) -> Frame {
-    let mut out = versioned(8 + shards.len() * 28);
-    out.put_u32_le(shards.len() as u32);
-    for shard in shards {
-        out.put_u32_le(shard.shard.0);
-        out.put_log_id(&shard.last);
-        out.put_u64_le(shard.term.0);
-    }
-    frame(FrameKind::Quiesce, ShardId(0), with_crc(out))
 }
 
 pub(crate) fn read_quiesce(frame: &Frame) -> Result<Vec<QuiesceOffer>, Malformed> {

@@ -224,7 +224,7 @@ async fn a_change_that_was_planned_for_an_earlier_membership_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_with_a_generation_is_written_below_its_feature_level() {
-    let cluster = Cluster::start(2, config()).await;
+    let cluster = Cluster::start_at(FeatureLevel::BASE, config()).await;
     cluster.start_shard(SHARD, &[1]).await;
     let leader = cluster.shard(cluster.leader(SHARD).await, SHARD);
     let id = ReplicaId { node: NodeId(2), ..REBUILT };

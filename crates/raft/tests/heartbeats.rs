@@ -1,17 +1,16 @@
-//! Heartbeats come from the host's one timer, keep leaders in place, and carry commit indexes.
+//! In a cluster with nodes of the first releases, heartbeats keep leaders in place and carry commit indexes.
 
-use crate::harness::{Cluster, SHARD, config, offset};
+use crate::harness::{Cluster, SHARD, config};
 use flotilla_raft::Config;
-use flotilla_types::{NodeId, Offset, ShardId};
+use flotilla_types::{FeatureLevel, NodeId, Offset};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// A shard whose replicas have stopped their own timers. Liveness frames are too rare to count.
 async fn steady() -> (Cluster, Duration) {
     let config = Config { liveness_ms: 60_000, liveness_timeout_ms: 120_000, ..config() };
     let interval = Duration::from_millis(config.heartbeat_ms);
-    let cluster = Cluster::start(3, config).await;
+    let cluster = Cluster::start_at(FeatureLevel::BASE, config).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"first").await;
     // Each test begins between two heartbeats.
@@ -49,40 +48,4 @@ async fn sparse_entries_need_neither_heartbeats_nor_frames_for_their_commits() {
     for id in cluster.nodes.keys() {
         assert_eq!(cluster.shard(*id, SHARD).progress().high_watermark, Offset(22));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn many_partitions_get_only_the_heartbeats_that_keep_their_leases() {
-    let (cluster, interval) = steady().await;
-    let shards = || (0..200).map(|number| ShardId(SHARD.0 + number));
-    for shard in shards() {
-        cluster.start_shard(shard, &[1, 2, 3]).await;
-        cluster.append(shard, b"x").await;
-    }
-    tokio::time::sleep(10 * interval).await;
-    let leaderships =
-        || shards().map(|shard| cluster.shard(NodeId(2), shard).leadership()).collect::<Vec<_>>();
-    let before = leaderships();
-    take_requests(&cluster);
-    tokio::time::sleep(30 * interval).await;
-    // A lease lasts for seven intervals, and is renewed after five.
-    assert_eq!(take_requests(&cluster), 200 * 30 / 5);
-    assert_eq!(leaderships(), before);
-    for shard in shards() {
-        assert_eq!(cluster.shard(NodeId(2), shard).progress(), cluster.shard(NodeId(1), shard).progress());
-    }
-}
-
-/// The leader's node stays alive, so only the followers' election timers can notice.
-#[tokio::test(start_paused = true)]
-async fn followers_elect_in_time_when_only_the_shard_of_their_leader_stops() {
-    let (cluster, interval) = steady().await;
-    let term = cluster.shard(NodeId(2), SHARD).leadership().term;
-    cluster.host(NodeId(1)).stop_shard(SHARD).await;
-    let start = Instant::now();
-    let mut seen = cluster.shard(NodeId(2), SHARD).watch_leadership();
-    let lease_and_timeout = Duration::from_millis(2 * cluster.config.election_max_ms);
-    let campaign = tokio::time::timeout(lease_and_timeout + interval, seen.wait_for(|now| now.term > term));
-    assert!(campaign.await.is_ok(), "no campaign after {:?}", start.elapsed());
-    assert_eq!(offset(&cluster.append(SHARD, b"second").await), 1);
 }

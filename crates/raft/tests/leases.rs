@@ -2,9 +2,9 @@
 
 use crate::harness::{Cluster, SHARD, change, command, config, first, offset};
 use bytes::Bytes;
-use flotilla_raft::{Config, MembershipChange};
+use flotilla_raft::{Config, Inbound, MembershipChange, PeerState};
 use flotilla_testkit::eventually;
-use flotilla_types::NodeId;
+use flotilla_types::{FeatureLevel, NodeId};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -43,15 +43,49 @@ async fn reads_of_an_active_shard_take_no_round_trip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_of_a_quiesced_shard_share_one_round_trip_per_lease() {
-    let (cluster, leader, _) = start_quiesced().await;
-    sleep(Duration::from_secs(5)).await;
-    for _ in 0..400 {
-        cluster.shard(leader, SHARD).confirm_leadership().await.unwrap();
-        sleep(Duration::from_millis(20)).await;
+async fn reads_of_a_quiesced_shard_take_round_trips_only_without_support() {
+    // 8 s at a lease of 900 ms.
+    for (level, barriers) in [(FeatureLevel::V0_2, 9), (FeatureLevel::V0_3, 0)] {
+        let cluster = Cluster::start_at(level, Config { rest_after_ms: 300, ..Config::default() }).await;
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        let leader = cluster.leader(SHARD).await;
+        sleep(Duration::from_secs(5)).await;
+        for _ in 0..400 {
+            cluster.shard(leader, SHARD).confirm_leadership().await.unwrap();
+            sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(cluster.host(leader).metrics().read_barriers.get(), barriers);
+        assert!(cluster.nodes.keys().all(|id| cluster.shard(*id, SHARD).is_quiesced()));
     }
-    assert_eq!(cluster.host(leader).metrics().read_barriers.get(), 9, "8 s at a lease of 900 ms");
-    assert!(cluster.nodes.keys().all(|id| cluster.shard(*id, SHARD).is_quiesced()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_promise_does_not_revive_the_lease_of_a_deposed_leader() {
+    let (cluster, old, followers) = start_quiesced().await;
+    cluster.net.isolate(old);
+    wait_for_successor(&cluster, old).await;
+    // With its replicas stopped, the majority cannot report the new term.
+    for follower in followers {
+        cluster.host(follower).stop_shard(SHARD).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+    cluster.net.heal();
+    for _ in 0..300 {
+        sleep(Duration::from_millis(10)).await;
+        assert!(!cluster.shard(old, SHARD).has_lease());
+    }
+    assert!(cluster.shard(old, SHARD).leadership().can_serve(), "only the withdrawals protect the reads");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_keeps_its_promise_when_the_candidate_takes_the_leader_for_gone() {
+    let (cluster, old, [candidate, _]) = start_quiesced().await;
+    cluster.net.cut(old, candidate);
+    sleep(Duration::from_secs(3)).await;
+    assert!(cluster.shard(old, SHARD).has_lease());
+    cluster.net.isolate(old);
+    cluster.host(candidate).peer_changed(old, PeerState::Refused);
+    wait_for_successor(&cluster, old).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,6 +108,7 @@ async fn a_delayed_response_passes_no_read_barrier() {
     let _unanswered = shard.propose(command(b"y"), Bytes::from_static(b"y"));
     sleep(Duration::from_millis(10)).await;
     cluster.net.isolate(old);
+    cluster.net.report(old, PeerState::Down);
     wait_for_successor(&cluster, old).await;
     assert_eq!(offset(&cluster.append(SHARD, b"z").await), 2);
 

@@ -192,7 +192,8 @@ async fn a_replica_keeps_applied_entries_that_the_majority_has_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_shard_stops_alone() {
-    let cluster = Cluster::start(3, config()).await;
+    // At this level, each batch has its own entry.
+    let cluster = Cluster::start_at(flotilla_types::FeatureLevel::BASE, config()).await;
     let other = flotilla_types::ShardId(SHARD.0 + 1);
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.start_shard(other, &[1, 2, 3]).await;

@@ -80,7 +80,8 @@ async fn a_restarted_leader_does_not_resume_its_term_over_entries_that_it_lost()
 /// and hands leadership back: the shard is served at once, without new entries in their place.
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_log_was_truncated_serves_at_once() {
-    let mut cluster = Cluster::start(3, config()).await;
+    // At this level, each batch has its own entry.
+    let mut cluster = Cluster::start_at(flotilla_types::FeatureLevel::BASE, config()).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"x").await;
     assert_eq!(cluster.leader(SHARD).await, LEADER);

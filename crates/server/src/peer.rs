@@ -240,6 +240,10 @@ impl Transport for PeerTransport {
         self.links.read().get(&peer).map_or(PeerState::Down, |link| link.state())
     }
 
+    fn data_connections(&self, peer: NodeId) -> usize {
+        self.links.read().get(&peer).map_or(1, |link| link.lanes.data_connections())
+    }
+
     fn levels(&self, peer: NodeId) -> Option<LevelRange> {
         self.shared.registry.levels().of(peer)
     }

@@ -38,6 +38,10 @@ struct Round {
 }
 
 impl Rounds {
+    pub fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
     pub fn submit(&mut self, number: u64, proposals: usize, now: Monotonic) {
         self.proposals += proposals;
         self.in_flight.push_back(Round { number, proposals, submitted: now, is_alone: self.proposals == 1 });

@@ -17,6 +17,9 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// A large request gets more time, or it would be sent again behind its first copy.
+const BYTES_PER_EXTRA_SECOND: usize = 4 << 20;
+
 /// A request that was sent.
 struct Sent {
     pending: Pending,
@@ -26,6 +29,7 @@ struct Sent {
     listed: Option<SentTraces>,
     /// The last entry of the peer's log if it accepts this request.
     end: Option<LogId>,
+    commit: Option<LogId>,
 }
 
 /// Append requests to one replica, answered in order.
@@ -38,7 +42,7 @@ pub(super) struct Pipeline<S> {
     input: Option<S>,
     sent: VecDeque<Sent>,
     bytes: usize,
-    /// A request with a new commit index and no entries. The next entries or heartbeat carry that index too,
+    /// A request with a new commit index and no entries. The next entries or a notice carry that index too,
     /// and a frame of its own would cost the leader and the follower as much as an entry's.
     waiting_commit: Option<AppendEntriesRequest<Types>>,
     commit_pacer: CommitPacer<Option<LogId>>,
@@ -137,7 +141,15 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         }
         let prev = request.prev_log_id;
         let end = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.sent.push_back(Sent { pending, bytes, stamp, prev, listed, end });
+        self.sent.push_back(Sent {
+            pending,
+            bytes,
+            stamp,
+            prev,
+            listed,
+            end,
+            commit: request.leader_commit.min(end),
+        });
         Ok(())
     }
 
@@ -154,7 +166,8 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             }
             let has_room = self.sent.len() < max_messages && self.bytes < max_bytes;
             let input = if has_room { self.input.as_mut() } else { None };
-            let ttl = self.ttl;
+            let oldest_bytes = self.sent.front().map_or(0, |sent| sent.bytes);
+            let ttl = self.ttl + Duration::from_secs((oldest_bytes / BYTES_PER_EXTRA_SECOND) as u64);
             let taken = tokio::select! {
                 biased;
                 answer = async { match self.sent.front_mut() {
@@ -165,6 +178,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                     self.bytes -= sent.bytes;
                     let answer = self.heard(&sent, answer);
                     self.failed = !matches!(answer, Ok(Ok(_)));
+                    if self.failed {
+                        self.peer.acknowledgements.record_failure(self.to, sent.stamp);
+                    }
                     return Some(answer);
                 }
                 request = async { match input {
@@ -194,7 +210,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         answer: Result<Answer, CallError>,
     ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
         let Network { shard, observer, matched, links, .. } = &self.peer;
-        self.peer.peers_without_shard.note(self.to, self.lane, &answer);
+        self.peer.peers_without_shard.note(self.to, &answer);
         if let Some(listed) = &sent.listed {
             links.spans.replicated(*shard, self.to.node, listed, not_taken(&answer));
         }
@@ -226,7 +242,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             }
         }
         if answer.is_ok() {
-            self.peer.acknowledgements.record(self.to, sent.stamp);
+            self.peer.acknowledgements.record(self.to, sent.stamp, sent.commit);
         }
         Ok(answer)
     }

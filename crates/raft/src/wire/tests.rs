@@ -1,12 +1,15 @@
 //! Every header decodes to what was encoded, and no damaged header is taken for another one or panics: shown
 //! by changing every bit and cutting at every byte.
 
+use super::liveness::{Echo, Extension, LeaderClaim, Liveness, Notice, Promise, Report, Requests};
 use super::*;
+use crate::status::Fault;
 use flotilla_machine::Append;
 use flotilla_types::random::Seeded;
 use flotilla_types::{BatchHeader, LogId as Id, LogIndex, Random};
 use openraft::Membership;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 const SHARD: ShardId = ShardId(1024);
 /// Generation 5 on node 3.
@@ -52,14 +55,57 @@ fn request() -> AppendEntriesRequest<Types> {
     }
 }
 
+/// As older releases send it.
+fn quiesce(shards: &[QuiesceOffer]) -> Frame {
+    let mut out = versioned(8 + shards.len() * 28);
+    out.put_u32_le(shards.len() as u32);
+    for shard in shards {
+        out.put_u32_le(shard.shard.0);
+        out.put_log_id(&shard.last);
+        out.put_u64_le(shard.term.0);
+    }
+    frame(FrameKind::Quiesce, ShardId(0), with_crc(out))
+}
+
+fn extension() -> Extension {
+    let time = Duration::from_micros;
+    let report = Report {
+        data_connections: 4,
+        observed: Some(Fault::Silent),
+        wants_large_probes: true,
+        sends_huge_frames: false,
+        requests: Requests::Slow,
+        faults: [(flotilla_types::NodeId(3), Fault::DataStalled)].into(),
+    };
+    let promise = Promise {
+        sent_at: flotilla_types::Monotonic(time(1)),
+        addressee: 2,
+        echo: Some(Echo { sent_at: flotilla_types::Monotonic(time(3)), held: time(4), duration: time(5) }),
+        received: 6,
+        confirmed: 7,
+        notices: vec![
+            (SHARD, Notice::Withdrawal),
+            (SHARD, Notice::Commit { term: Term(8), entry: id(8, 9) }),
+        ],
+    };
+    Extension { report, promise }
+}
+
 /// Whether a frame decodes as its kind.
 type IsRead = fn(&Frame) -> bool;
 
 /// A frame of each kind, with its decoder.
 fn frames() -> Vec<(Frame, IsRead)> {
     let led = LeaderClaim { shard: SHARD, term: Term(3), leads: true, quiesced: true };
-    let told =
-        Liveness { incarnation: 5, seen: (6, 7), from_version: 8, to_version: 9, led: vec![led], stretch: 3 };
+    let told = Liveness {
+        incarnation: 5,
+        seen: (6, 7),
+        from_version: 8,
+        to_version: 9,
+        led: vec![led],
+        suspends_timers: true,
+        extension: Some(extension()),
+    };
     let mut asked = VoteRequest::new(vote_of(2), Some(id(1, 5)));
     asked.leadership_transfer_from = Some(vote_of(1));
     let piece = SnapshotPiece { transfer: 1, vote: vote_of(2), at: id(2, 3), total_bytes: 4, offset: 0 };
@@ -71,7 +117,7 @@ fn frames() -> Vec<(Frame, IsRead)> {
             read_transfer(frame).is_ok()
         }),
         (snapshot(SHARD, &piece, Bytes::from_static(b"rows")), |frame| read_snapshot(frame).is_ok()),
-        (liveness(&told), |frame| read_liveness(frame).is_ok()),
+        (liveness::encode(&told), |frame| liveness::decode(frame).is_ok()),
         (quiesce(&[offer]), |frame| read_quiesce(frame).is_ok()),
         (resume(&[SHARD]), |frame| read_resume(frame).is_ok()),
         (answer(SHARD, 1, &Answer::Quiesce(vec![SHARD])), |frame| read_answer(frame).is_ok()),
@@ -189,19 +235,15 @@ fn the_first_generation_is_encoded_as_released_builds_encode_a_node() {
     assert_eq!(read_transfer(&transfer(SHARD, &request)), Ok(request));
 }
 
-/// Older builds reject a liveness frame with any byte after the claims.
+/// Older builds reject a liveness frame with bytes that they do not know.
 #[test]
-fn a_liveness_frame_grows_only_with_a_stretch() {
-    for (stretch, bytes) in [(1, 49), (2, 50)] {
-        let sent = Liveness {
-            incarnation: 5,
-            seen: (6, 7),
-            from_version: 8,
-            to_version: 9,
-            led: Vec::new(),
-            stretch,
-        };
-        let frame = liveness(&sent);
-        assert_eq!((frame.header.len(), read_liveness(&frame).unwrap()), (bytes, sent));
+fn a_liveness_frame_grows_only_with_the_feature_level() {
+    for (suspends_timers, extension, bytes) in
+        [(false, None, 49), (true, None, 50), (true, Some(extension()), 159)]
+    {
+        let sent =
+            Liveness { incarnation: 5, seen: (6, 7), suspends_timers, extension, ..Liveness::default() };
+        let frame = liveness::encode(&sent);
+        assert_eq!((frame.header.len(), liveness::decode(&frame).unwrap()), (bytes, sent));
     }
 }

@@ -133,8 +133,13 @@ pub fn config() -> Config {
 impl Cluster {
     /// `count` nodes with stores in memory, running.
     pub async fn start(count: u32, config: Config) -> Self {
-        let stores = (1..=count).map(|id| (NodeId(id), MemoryStore::new(identity(NodeId(id))))).collect();
+        let stores = (1..=count).map(|id| (NodeId(id), store_at(NodeId(id), FeatureLevel::LATEST))).collect();
         Self::start_with(config, stores).await
+    }
+
+    /// Three nodes at this feature level.
+    pub async fn start_at(level: FeatureLevel, config: Config) -> Self {
+        Self::start_with(config, (1..=3).map(|id| (NodeId(id), store_at(NodeId(id), level))).collect()).await
     }
 
     pub async fn start_with(config: Config, stores: BTreeMap<NodeId, MemoryStore>) -> Self {

@@ -2,6 +2,7 @@
 //! one, so its frames stay in order.
 
 use crate::peer::queue::Queue;
+use flotilla_raft::transport::data_connection;
 use flotilla_raft::{Frame, Lane};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -35,9 +36,11 @@ impl Lanes {
 
     pub fn queue_for(&self, frame: &Frame) -> &Queue {
         let connections = self.of(frame.lane);
-        // Placement gives a leader every nth shard, so a plain remainder could select only one connection.
-        let hash = frame.shard.get().wrapping_mul(0x9e37_79b9);
-        &connections[((u64::from(hash) * connections.len() as u64) >> 32) as usize].queue
+        &connections[data_connection(frame.shard, connections.len())].queue
+    }
+
+    pub fn data_connections(&self) -> usize {
+        self.data.len()
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Arc<Connection>> {

@@ -18,10 +18,13 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tonic::{Request, Response, Status, Streaming};
 
 /// How long a node without a transport waits for the handshake that it will refuse.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+/// Copying and verifying a packet of this size would delay the liveness exchange.
+const BLOCKING_BYTES: usize = 8 << 20;
 
 /// Carries out what another node passed on.
 pub trait Answer: Send + Sync + 'static {
@@ -197,9 +200,17 @@ impl Peer for PeerService {
 
 fn deliver(shared: &crate::peer::Shared, from: NodeId, lane: Lane, packet: wire::Packet) {
     let Some(inbound) = shared.inbound() else { return };
-    for frame in packet.frames {
-        let Some(frame) = frames::from_wire(frame, lane) else { continue };
-        shared.metrics.peer_received.inc_by(frame.weight() as u64);
-        inbound.receive(from, frame);
+    let bytes: usize = packet.frames.iter().flat_map(|frame| &frame.payloads).map(Bytes::len).sum();
+    let receive = || {
+        for frame in packet.frames {
+            let Some(frame) = frames::from_wire(frame, lane) else { continue };
+            shared.metrics.peer_received.inc_by(frame.weight() as u64);
+            inbound.receive(from, frame);
+        }
+    };
+    if bytes >= BLOCKING_BYTES && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        tokio::task::block_in_place(receive);
+    } else {
+        receive();
     }
 }

@@ -1,0 +1,343 @@
+//! The failure detector, which holds the only definition of a working node: it has none of the [`Fault`]s.
+//!
+//! Timeouts count this node's own intervals. A node that was paused or is short of CPU time therefore does not blame its peers.
+
+use crate::config::Config;
+use crate::status::Fault;
+use crate::transport::{Frame, PeerState, data_connection};
+use crate::wire::liveness::{LARGE_PROBE_BYTES, Report, Requests};
+use flotilla_types::{Monotonic, Mutant, NodeId, planted};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The delay of a link is averaged over about this many intervals.
+const DELAY_INTERVALS: u32 = 32;
+
+/// The timeouts of a node that sends huge frames are this many times as long.
+const HUGE_FRAME_FACTOR: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Change {
+    pub node: NodeId,
+    pub before: Option<Fault>,
+    pub after: Option<Fault>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Detector {
+    node: NodeId,
+    config: Config,
+    own: Verdict,
+    peers: BTreeMap<NodeId, Peer>,
+    ticked_at: Monotonic,
+    /// How late recent intervals were. Peers that share the cause get more time.
+    lateness: Duration,
+    /// The time since the request threads last ran, if they are watched.
+    request_lag: Option<Duration>,
+    /// Follows `request_lag` up at once, and down slowly.
+    recent_request_lag: Duration,
+    /// How much longer this node reports that it sends huge frames.
+    huge_frames_for: Duration,
+}
+
+#[derive(Debug)]
+struct Verdict {
+    fault: Option<Fault>,
+    since: Monotonic,
+}
+
+impl Verdict {
+    fn set(&mut self, node: NodeId, after: Option<Fault>, now: Monotonic) -> Option<Change> {
+        let before = std::mem::replace(&mut self.fault, after);
+        (before != after).then(|| {
+            self.since = now;
+            Change { node, before, after }
+        })
+    }
+}
+
+#[derive(Debug)]
+struct Peer {
+    verdict: Verdict,
+    is_member: bool,
+    connection: PeerState,
+    heard_at: Option<Monotonic>,
+    /// The last frame that arrived while the link worked.
+    worked_at: Option<Monotonic>,
+    /// Whether a frame has arrived since the last timeout or lost connection.
+    is_heard: bool,
+    silence: Duration,
+    /// For each data connection from the peer: the time without progress, while the peer was heard.
+    data_idle: Vec<Duration>,
+    report: Option<Report>,
+    round_trip: Option<Duration>,
+    round_trip_min: Duration,
+    delay: Duration,
+}
+
+impl Peer {
+    fn new(now: Monotonic) -> Self {
+        Self {
+            verdict: Verdict { fault: Some(Fault::Disconnected), since: now },
+            is_member: true,
+            connection: PeerState::Down,
+            heard_at: None,
+            worked_at: None,
+            is_heard: false,
+            silence: Duration::ZERO,
+            data_idle: Vec::new(),
+            report: None,
+            round_trip: None,
+            round_trip_min: Duration::MAX,
+            delay: Duration::ZERO,
+        }
+    }
+
+    /// The fault that this node sees by itself. Only this is reported back, or two nodes would confirm each other forever.
+    fn observed(&self, config: &Config) -> Option<Fault> {
+        if self.data_idle.iter().any(|idle| *idle > config.stall_timeout())
+            && !planted(Mutant::DataStallIgnored)
+        {
+            Some(Fault::DataStalled)
+        } else {
+            (!self.is_heard).then_some(Fault::Silent)
+        }
+    }
+
+    fn link_fault(&self, config: &Config) -> Option<Fault> {
+        let reported = self.report.as_ref().and_then(|report| report.observed);
+        let is_stalled = [self.observed(config), reported].contains(&Some(Fault::DataStalled));
+        // Keepalives close a stalled connection again and again, which must not hide the cause.
+        if is_stalled && self.connection != PeerState::Refused && self.silence <= config.stall_timeout() {
+            Some(Fault::DataStalled)
+        } else if self.connection != PeerState::Up {
+            Some(Fault::Disconnected)
+        } else if self.is_heard {
+            reported.map(|_| Fault::Unheard)
+        } else {
+            // A new connection has not proven anything yet.
+            self.verdict.fault.filter(|fault| *fault == Fault::Disconnected).or(Some(Fault::Silent))
+        }
+    }
+
+    fn requests(&self) -> Requests {
+        self.report.as_ref().map_or(Requests::Running, |report| report.requests)
+    }
+
+    fn is_reachable(&self) -> bool {
+        !self.verdict.fault.is_some_and(Fault::is_of_link)
+    }
+}
+
+/// From this time without progress, only a large frame counts: small ones pass a wrong MTU after every reconnect.
+fn doubt_after(config: &Config) -> Duration {
+    config.liveness_timeout() + config.liveness()
+}
+
+impl Detector {
+    pub fn new(node: NodeId, config: Config, now: Monotonic) -> Self {
+        Self {
+            node,
+            config,
+            own: Verdict { fault: None, since: now },
+            peers: BTreeMap::new(),
+            ticked_at: now,
+            lateness: Duration::ZERO,
+            request_lag: None,
+            recent_request_lag: Duration::ZERO,
+            huge_frames_for: Duration::ZERO,
+        }
+    }
+
+    fn verdict(&self, node: NodeId) -> Option<&Verdict> {
+        if node == self.node { Some(&self.own) } else { self.peers.get(&node).map(|peer| &peer.verdict) }
+    }
+
+    pub fn fault(&self, node: NodeId) -> Option<Fault> {
+        self.verdict(node).map_or(Some(Fault::Disconnected), |verdict| verdict.fault)
+    }
+
+    /// How long the node's state has not changed.
+    pub fn unchanged_for(&self, node: NodeId, now: Monotonic) -> Duration {
+        self.verdict(node).map_or(Duration::ZERO, |verdict| now.since(verdict.since))
+    }
+
+    pub fn working_for(&self, node: NodeId, now: Monotonic) -> Duration {
+        if self.fault(node).is_none() { self.unchanged_for(node, now) } else { Duration::ZERO }
+    }
+
+    /// How much longer the peer's leaders are left in place, plus `margin`. They survive a fault that is shorter than a lease.
+    pub fn trust_left(&self, peer: NodeId, now: Monotonic, margin: Duration) -> Duration {
+        let peer = self.peers.get(&peer).filter(|peer| peer.connection != PeerState::Refused);
+        let worked_at = peer.and_then(|peer| if peer.is_reachable() { Some(now) } else { peer.worked_at });
+        worked_at
+            .map_or(Duration::ZERO, |at| (self.config.election_max() + margin).saturating_sub(now.since(at)))
+    }
+
+    pub fn last_contact(&self, peer: NodeId) -> Option<Monotonic> {
+        self.peers.get(&peer)?.heard_at
+    }
+
+    pub fn faults_seen_by(&self, peer: NodeId) -> Option<&BTreeMap<NodeId, Fault>> {
+        Some(&self.peers.get(&peer).filter(|peer| peer.is_heard)?.report.as_ref()?.faults)
+    }
+
+    pub fn delay(&self, peer: NodeId) -> Duration {
+        self.peers.get(&peer).map_or(Duration::ZERO, |peer| peer.delay)
+    }
+
+    pub fn wants_large_probes(&self, peer: NodeId) -> bool {
+        self.peers
+            .get(&peer)
+            .and_then(|peer| peer.report.as_ref())
+            .is_some_and(|report| report.wants_large_probes)
+    }
+
+    /// Whether the peer works, and its request threads have not been slow recently.
+    pub fn is_responsive(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.is_reachable() && peer.requests() == Requests::Running)
+    }
+
+    /// Records that the request threads have run, or are no longer watched.
+    pub fn watch_requests(&mut self, is_watched: bool) {
+        self.request_lag = is_watched.then_some(Duration::ZERO);
+    }
+
+    fn requests(&self) -> Requests {
+        if self.request_lag > Some(self.config.stall_timeout()) {
+            Requests::Stalled
+        } else if self.recent_request_lag > self.config.liveness_timeout() {
+            Requests::Slow
+        } else {
+            Requests::Running
+        }
+    }
+
+    pub fn report(&self, to: NodeId, data_connections: u8) -> Report {
+        let peer = self.peers.get(&to);
+        let faulty = self.peers.iter().filter(|(_, peer)| peer.is_member && !peer.is_reachable());
+        Report {
+            data_connections,
+            observed: peer.and_then(|peer| peer.observed(&self.config)),
+            wants_large_probes: peer
+                .is_some_and(|peer| peer.data_idle.iter().any(|idle| *idle >= doubt_after(&self.config))),
+            requests: self.requests(),
+            sends_huge_frames: !self.huge_frames_for.is_zero(),
+            faults: faulty.filter_map(|(id, peer)| Some((*id, peer.verdict.fault?))).collect(),
+        }
+    }
+
+    pub fn hear(
+        &mut self,
+        from: NodeId,
+        report: Option<Report>,
+        is_connected: bool,
+        now: Monotonic,
+    ) -> Vec<Change> {
+        let peer = self.peers.entry(from).or_insert_with(|| Peer::new(now));
+        let connections = report.as_ref().map_or(0, |report| report.data_connections.into());
+        peer.data_idle.resize(connections, doubt_after(&self.config));
+        peer.connection = if is_connected { PeerState::Up } else { PeerState::Down };
+        (peer.report, peer.heard_at, peer.is_heard, peer.silence) = (report, Some(now), true, Duration::ZERO);
+        self.judge(now)
+    }
+
+    /// This node is about to send a huge frame. Returns true if its peers do not expect one.
+    pub fn note_huge_frame(&mut self) -> bool {
+        std::mem::replace(&mut self.huge_frames_for, HUGE_FRAME_FACTOR * self.config.stall_timeout())
+            .is_zero()
+    }
+
+    /// Records a frame from a data connection.
+    pub fn record_data(&mut self, from: NodeId, frame: &Frame) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let connection = data_connection(frame.shard, peer.data_idle.len());
+        if let Some(idle) = peer.data_idle.get_mut(connection)
+            && (*idle < doubt_after(&self.config) || frame.weight() >= LARGE_PROBE_BYTES)
+        {
+            *idle = Duration::ZERO;
+        }
+    }
+
+    pub fn record_round_trip(&mut self, from: NodeId, round_trip: Duration) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.round_trip = peer.round_trip.max(Some(round_trip));
+            peer.round_trip_min = peer.round_trip_min.min(round_trip);
+        }
+    }
+
+    pub fn set_connection(&mut self, node: NodeId, state: PeerState, now: Monotonic) -> Vec<Change> {
+        let peer = self.peers.entry(node).or_insert_with(|| Peer::new(now));
+        peer.connection = state;
+        if state != PeerState::Up {
+            (peer.is_heard, peer.round_trip_min) = (false, Duration::MAX);
+            for idle in &mut peer.data_idle {
+                *idle = doubt_after(&self.config).max(*idle);
+            }
+        }
+        if state == PeerState::Refused {
+            (peer.worked_at, peer.delay) = (None, Duration::ZERO);
+        }
+        self.judge(now)
+    }
+
+    /// Ends an interval. `is_throttled` is true for a peer whose entries this node does not read, because its disk is behind.
+    pub fn tick(
+        &mut self,
+        now: Monotonic,
+        members: &[NodeId],
+        is_throttled: impl Fn(NodeId) -> bool,
+    ) -> Vec<Change> {
+        let (interval, timeout) = (self.config.liveness(), self.config.liveness_timeout());
+        let late = now.since(std::mem::replace(&mut self.ticked_at, now)).saturating_sub(interval);
+        self.lateness = (self.lateness * 7 / 8).max(late.min(timeout));
+        self.request_lag = self.request_lag.map(|lag| lag + interval);
+        let lag = self.request_lag.unwrap_or_default().min(2 * self.config.stall_timeout());
+        self.recent_request_lag = self.recent_request_lag.saturating_sub(interval).max(lag);
+        self.huge_frames_for = self.huge_frames_for.saturating_sub(interval);
+        for id in members.iter().filter(|id| **id != self.node) {
+            self.peers.entry(*id).or_insert_with(|| Peer::new(now));
+        }
+        for (id, peer) in &mut self.peers {
+            peer.is_member = members.contains(id);
+            let factor = if peer.report.as_ref().is_some_and(|report| report.sends_huge_frames) {
+                HUGE_FRAME_FACTOR
+            } else {
+                1
+            };
+            if peer.silence <= interval && !is_throttled(*id) {
+                peer.data_idle.iter_mut().for_each(|idle| *idle += interval / factor);
+            }
+            peer.silence += interval;
+            let is_overdue = peer.heard_at.is_none_or(|at| now.since(at) > timeout + 2 * self.lateness);
+            peer.is_heard &= !(is_overdue && peer.silence >= factor * timeout);
+            if let Some(round_trip) = peer.round_trip.take() {
+                let delay = round_trip.saturating_sub(peer.round_trip_min).min(timeout);
+                peer.delay = (peer.delay * (DELAY_INTERVALS - 1) + delay) / DELAY_INTERVALS;
+            }
+        }
+        self.judge(now)
+    }
+
+    fn judge(&mut self, now: Monotonic) -> Vec<Change> {
+        // If all nodes are slow, none would be a better leader.
+        let own = self.requests();
+        let any_runs = own == Requests::Running || self.peers.keys().any(|peer| self.is_responsive(*peer));
+        let stalled =
+            |requests| (any_runs && requests == Requests::Stalled).then_some(Fault::RequestsStalled);
+        let mut changes = Vec::new();
+        changes.extend(self.own.set(self.node, stalled(own), now));
+        for (id, peer) in &mut self.peers {
+            let link_fault = peer.link_fault(&self.config);
+            if link_fault.is_none() {
+                peer.worked_at = peer.heard_at;
+            }
+            let fault = link_fault.or(stalled(peer.requests()));
+            changes.extend(peer.verdict.set(*id, fault, now));
+        }
+        changes
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,242 @@
+//! The frames of the [liveness exchange](crate::liveness).
+
+use super::{FrameKind, frame, open};
+use crate::encoding::{Malformed, Reader, Writer, versioned, with_crc};
+use crate::status::Fault;
+use crate::transport::{Frame, Lane};
+use crate::types::LogId;
+use bytes::{BufMut, Bytes, BytesMut};
+use flotilla_types::{Monotonic, NodeId, ShardId, Term};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Fills a packet even with jumbo frames.
+pub(crate) const LARGE_PROBE_BYTES: usize = 9216;
+
+/// What a node reports about its leadership of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderClaim {
+    pub shard: ShardId,
+    pub term: Term,
+    /// False if the sender no longer leads it.
+    pub leads: bool,
+    /// Stops the election timers of nodes below feature level 16.
+    pub quiesced: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Liveness {
+    /// A new random number for each start of a node.
+    pub incarnation: u64,
+    /// The receiver's incarnation, and the version of its table that the sender has.
+    pub seen: (u64, u64),
+    /// The frame takes the receiver from one version of the sender's table to another.
+    pub from_version: u64,
+    pub to_version: u64,
+    pub led: Vec<LeaderClaim>,
+    /// From feature level 15. Release 0.2 multiplies the election timeout of the claimed partitions by this byte.
+    pub suspends_timers: bool,
+    /// From feature level 16.
+    pub extension: Option<Extension>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Extension {
+    pub report: Report,
+    pub promise: Promise,
+}
+
+/// The state of a node's request threads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Requests {
+    #[default]
+    Running = 0,
+    /// The node keeps its leaders, but takes none from a stalled node.
+    Slow = 1,
+    Stalled = 2,
+}
+
+/// The input of the receiver's failure detector.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// From the sender to the receiver.
+    pub data_connections: u8,
+    /// What is wrong with the frames from the receiver.
+    pub observed: Option<Fault>,
+    pub wants_large_probes: bool,
+    /// The sender has recently sent a frame that can occupy a connection or a thread for seconds.
+    pub sends_huge_frames: bool,
+    pub requests: Requests,
+    /// The sender's faulty links.
+    pub faults: BTreeMap<NodeId, Fault>,
+}
+
+/// See [`crate::liveness::support`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Promise {
+    pub sent_at: Monotonic,
+    /// The incarnation of the receiver to which `echo` and `received` refer.
+    pub addressee: u64,
+    pub echo: Option<Echo>,
+    /// The number of the receiver's notices that have taken effect.
+    pub received: u64,
+    /// The number of the sender's notices before `notices`.
+    pub confirmed: u64,
+    pub notices: Vec<(ShardId, Notice)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Echo {
+    /// On the receiver's clock.
+    pub sent_at: Monotonic,
+    /// From the arrival of that frame until this one was sent.
+    pub held: Duration,
+    pub duration: Duration,
+}
+
+/// A message about one shard, which is repeated until it is confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    /// To a leader: the replica's earlier acknowledgements no longer count for a lease.
+    Withdrawal,
+    /// From the leader of `term`: an entry in the replica's log is committed.
+    Commit { term: Term, entry: LogId },
+}
+
+/// A frame for the data connection of `shard`. Only its arrival matters.
+pub(crate) fn probe(shard: ShardId, is_large: bool) -> Frame {
+    static PADDING: [u8; LARGE_PROBE_BYTES] = [0; LARGE_PROBE_BYTES];
+    let header = if is_large { Bytes::from_static(&PADDING) } else { Bytes::new() };
+    Frame { lane: Lane::Data, ..frame(FrameKind::Probe, shard, header) }
+}
+
+pub(crate) fn encode(liveness: &Liveness) -> Frame {
+    let mut out = versioned(160 + liveness.led.len() * 13);
+    out.put_u64_le(liveness.incarnation);
+    out.put_u64_le(liveness.seen.0);
+    out.put_u64_le(liveness.seen.1);
+    out.put_u64_le(liveness.from_version);
+    out.put_u64_le(liveness.to_version);
+    out.put_u32_le(liveness.led.len() as u32);
+    for led in &liveness.led {
+        out.put_u32_le(led.shard.0);
+        out.put_u64_le(led.term.0);
+        out.put_u8(u8::from(led.leads) | u8::from(led.quiesced) << 1);
+    }
+    if liveness.suspends_timers || liveness.extension.is_some() {
+        out.put_u8(u8::MAX);
+    }
+    if let Some(Extension { report, promise }) = &liveness.extension {
+        put_report(&mut out, report);
+        put_promise(&mut out, promise);
+    }
+    frame(FrameKind::Liveness, ShardId(0), with_crc(out))
+}
+
+pub(crate) fn decode(frame: &Frame) -> Result<Liveness, Malformed> {
+    let mut header = open(&frame.header)?;
+    let liveness = Liveness {
+        incarnation: header.u64()?,
+        seen: (header.u64()?, header.u64()?),
+        from_version: header.u64()?,
+        to_version: header.u64()?,
+        led: (0..header.count(13)?).map(|_| claim(&mut header)).collect::<Result<_, _>>()?,
+        suspends_timers: header.end().is_err() && header.u8()? > 1,
+        extension: if header.end().is_ok() {
+            None
+        } else {
+            Some(Extension { report: report(&mut header)?, promise: promise(&mut header)? })
+        },
+    };
+    header.end().map(|()| liveness)
+}
+
+fn claim(header: &mut Reader) -> Result<LeaderClaim, Malformed> {
+    let (shard, term) = (ShardId(header.u32()?), Term(header.u64()?));
+    match header.u8()? {
+        flags @ 0..=3 => Ok(LeaderClaim { shard, term, leads: flags & 1 != 0, quiesced: flags & 2 != 0 }),
+        _ => Err(Malformed("unknown flags")),
+    }
+}
+
+fn put_report(out: &mut BytesMut, report: &Report) {
+    out.put_u8(report.data_connections);
+    out.put_u8(report.observed.map_or(0, |fault| fault as u8));
+    out.put_flag(report.wants_large_probes);
+    out.put_flag(report.sends_huge_frames);
+    out.put_u8(report.requests as u8);
+    out.put_u32_le(report.faults.len() as u32);
+    for (node, fault) in &report.faults {
+        out.put_u32_le(node.0);
+        out.put_u8(*fault as u8);
+    }
+}
+
+fn report(header: &mut Reader) -> Result<Report, Malformed> {
+    let fault = |number: u8| {
+        Fault::ALL.into_iter().find(|fault| *fault as u8 == number).ok_or(Malformed("unknown fault"))
+    };
+    Ok(Report {
+        data_connections: header.u8()?,
+        observed: Some(header.u8()?).filter(|number| *number > 0).map(fault).transpose()?,
+        wants_large_probes: header.flag()?,
+        sends_huge_frames: header.flag()?,
+        requests: match header.u8()? {
+            0 => Requests::Running,
+            1 => Requests::Slow,
+            2 => Requests::Stalled,
+            _ => return Err(Malformed("unknown state of the request threads")),
+        },
+        faults: (0..header.count(5)?)
+            .map(|_| Ok((NodeId(header.u32()?), fault(header.u8()?)?)))
+            .collect::<Result<_, Malformed>>()?,
+    })
+}
+
+fn put_promise(out: &mut BytesMut, promise: &Promise) {
+    out.put_u64_le(promise.sent_at.0.as_micros() as u64);
+    out.put_u64_le(promise.addressee);
+    out.put_flag(promise.echo.is_some());
+    for time in promise.echo.iter().flat_map(|echo| [echo.sent_at.0, echo.held, echo.duration]) {
+        out.put_u64_le(time.as_micros() as u64);
+    }
+    out.put_u64_le(promise.received);
+    out.put_u64_le(promise.confirmed);
+    out.put_u32_le(promise.notices.len() as u32);
+    for (shard, notice) in &promise.notices {
+        out.put_u32_le(shard.0);
+        match notice {
+            Notice::Withdrawal => out.put_u8(0),
+            Notice::Commit { term, entry } => {
+                out.put_u8(1);
+                out.put_u64_le(term.0);
+                out.put_log_id(entry);
+            }
+        }
+    }
+}
+
+fn promise(header: &mut Reader) -> Result<Promise, Malformed> {
+    let time = |header: &mut Reader| header.u64().map(Duration::from_micros);
+    Ok(Promise {
+        sent_at: Monotonic(time(header)?),
+        addressee: header.u64()?,
+        echo: if header.flag()? {
+            Some(Echo { sent_at: Monotonic(time(header)?), held: time(header)?, duration: time(header)? })
+        } else {
+            None
+        },
+        received: header.u64()?,
+        confirmed: header.u64()?,
+        notices: (0..header.count(5)?).map(|_| notice(header)).collect::<Result<_, _>>()?,
+    })
+}
+
+fn notice(header: &mut Reader) -> Result<(ShardId, Notice), Malformed> {
+    let shard = ShardId(header.u32()?);
+    match header.u8()? {
+        0 => Ok((shard, Notice::Withdrawal)),
+        1 => Ok((shard, Notice::Commit { term: Term(header.u64()?), entry: header.log_id()? })),
+        _ => Err(Malformed("unknown notice")),
+    }
+}
