@@ -87,7 +87,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: '2' }
             exp_annotations:
-              summary: "High fsync latency on a disk is delaying acknowledgements."
+              summary: "A disk has a high fsync latency."
               runbook: docs/operating/alerts.md#flotillaslowsync
       - eval_time: 30m
         alertname: FlotillaDiskErrors
@@ -329,6 +329,33 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [] }
 
+  - name: one node is isolated, and later the only one in service
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_isolated{node="1"}', values: '1x10' }
+      - { series: 'flotilla_isolated{node="2"}', values: '0x4 stale' }
+      - { series: 'flotilla_isolated{node="3"}', values: '0x10' }
+      - { series: 'flotilla_quarantined{node="3"}', values: '0x4 1x5' }
+      - { series: 'flotilla_leaderless_partitions{node="1"}', values: '0x10' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: FlotillaIsolated
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: "A node cannot reach a majority of the nodes."
+              runbook: docs/operating/alerts.md#flotillaisolated
+      - eval_time: 3m
+        alertname: FlotillaNoLeader
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: FlotillaNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Partitions have no leader and are unavailable for reads and writes."
+              runbook: docs/operating/alerts.md#flotillanoleader
+
   - name: FlotillaLinkCut for ten minutes
     interval: 1m
     input_series:
@@ -400,6 +427,22 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: [] }
+
+  - name: a node that drops log lines once
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_log_lines_dropped_total{node="1"}', values: '0x5 40x30' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: FlotillaLogLinesDropped
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: "A node has dropped log lines, which may include audit lines."
+              runbook: docs/operating/alerts.md#flotillaloglinesdropped
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
 
   - name: a schedule that fails for two minutes, and then for ten
     interval: 1m

@@ -11,13 +11,21 @@ groups:
           summary: "A node is not responding to scrapes."
           runbook: docs/operating/alerts.md#flotillanodedown
       - alert: FlotillaNoLeader
-        expr: 'max(flotilla_leaderless_partitions) > 0'
+        expr: 'max(flotilla_leaderless_partitions) > 0 or min(flotilla_isolated unless flotilla_quarantined > 0) > 0'
         for: 10s
         labels:
           severity: critical
         annotations:
           summary: "Partitions have no leader and are unavailable for reads and writes."
           runbook: docs/operating/alerts.md#flotillanoleader
+      - alert: FlotillaIsolated
+        expr: 'flotilla_isolated > 0'
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node cannot reach a majority of the nodes."
+          runbook: docs/operating/alerts.md#flotillaisolated
       - alert: FlotillaUnderReplicated
         expr: 'sum(flotilla_under_replicated_partitions) > 0'
         for: 60s
@@ -112,7 +120,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "High fsync latency on a disk is delaying acknowledgements."
+          summary: "A disk has a high fsync latency."
           runbook: docs/operating/alerts.md#flotillaslowsync
       - alert: FlotillaDiskErrors
         expr: 'max by (node) (flotilla_disk_measurement_failed) > 0 or sum by (node) (rate(flotilla_store_read_errors_total[1m])) > 0'
@@ -220,6 +228,13 @@ groups:
         annotations:
           summary: "Unresponsive leaders are causing repeated elections."
           runbook: docs/operating/alerts.md#flotillaelections
+      - alert: FlotillaLogLinesDropped
+        expr: 'increase(flotilla_log_lines_dropped_total[15m]) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node has dropped log lines, which may include audit lines."
+          runbook: docs/operating/alerts.md#flotillaloglinesdropped
       - alert: FlotillaSpansDropped
         expr: 'sum by (reason) (increase(flotilla_trace_spans_dropped_total[10m])) > 0'
         for: 10m

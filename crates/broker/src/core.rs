@@ -28,6 +28,7 @@ mod registration;
 mod routing;
 mod silence;
 mod spans;
+mod transfers;
 mod trim;
 mod watermarks;
 
@@ -53,7 +54,7 @@ use arc_swap::ArcSwap;
 use clock::ClusterClock;
 use disk::Disk;
 use flotilla_machine::controller::NodeSpec;
-use flotilla_raft::{Host, Leadership, PeerState, Shard, Transport};
+use flotilla_raft::{Host, Leadership, Shard, Transport};
 use flotilla_store::Store;
 use flotilla_types::trace::Tracer;
 use flotilla_types::{Clock, ClusterId, NodeId, Offset, Random, ShardId};
@@ -114,6 +115,8 @@ pub(crate) struct Core {
     pub(crate) disk: Disk,
     pub(crate) notices: Arc<Notices>,
     pub(crate) lags: LagClock,
+    pub(crate) in_sync: control::in_sync::InSyncCache,
+    pub(crate) stops: control::stops::Stops,
     pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) runtime: Handle,
@@ -218,6 +221,7 @@ impl Core {
         let has_controller = routes.controller.is_some() && self.controller_error().is_none();
         !self.is_draining()
             && self.serving.is_ok()
+            && self.fault(self.info.id).is_none()
             && self.cluster_clock.is_compared()
             && routes.cluster.is_some()
             && has_controller
@@ -227,11 +231,6 @@ impl Core {
     /// The number of replicas that have not been in sync since the start. `None` until their leaders were queried.
     pub fn catching_up(&self) -> Option<usize> {
         *self.notices.catching_up.lock()
-    }
-
-    /// Whether a node can be reached from here.
-    pub(crate) fn is_online(&self, node: NodeId) -> bool {
-        node == self.info.id || self.transport.state(node) == PeerState::Up
     }
 
     pub(crate) fn node_of(&self, spec: &NodeSpec) -> Node {
@@ -267,8 +266,9 @@ impl Core {
     pub(crate) fn resign(&self, shard: ShardId) {
         let Some(handle) = self.shard(shard) else { return };
         let own = self.info.id;
+        let mut replicas = handle.replicas();
+        replicas.retain(|replica| self.is_online(replica.node));
         self.background.spawn(async move {
-            let replicas = handle.replicas();
             let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
             if let Some(best) = best {
                 let error = handle.transfer_leadership(best.node).await.err().map(tracing::field::display);

@@ -8,11 +8,13 @@
 mod cursor;
 pub(crate) mod feed;
 pub(crate) mod fetch;
+mod packed;
 pub(crate) mod produce;
 mod read;
 pub(crate) mod receive;
 mod send;
 pub(crate) mod subscribe;
+mod varint;
 
 pub use feed::{ReadLimits, Skipped};
 pub use produce::{Forwarded, Rejected};
@@ -38,6 +40,7 @@ use tokio::sync::Semaphore;
 pub(crate) const HANDLERS: &[Handler<Gateway>] = &[
     Handler::of::<produce::ForwardProduce>(),
     Handler::of::<fetch::ForwardFetch>(),
+    Handler::of::<fetch::PackedFetch>(),
     Handler::of::<fetch::ForwardOffsets>(),
     Handler::of::<receive::OpenStream>(),
     Handler::of::<receive::PollStream>(),
@@ -89,9 +92,7 @@ impl Gateway {
     fn leader_of(&self, (topic, partition): &Partition) -> Result<NodeId, Failure> {
         let routes = self.core.serving_routes().map_err(|error| error.describe())?;
         let (_, route) = routes.find(topic, *partition, None).map_err(|error| error.describe())?;
-        let leader = self.core.who_leads(route).filter(|node| {
-            self.core.is_online(*node) && (self.core.is_alive(*node) || !self.core.is_isolated())
-        });
+        let leader = self.core.who_leads(route).filter(|node| self.core.is_online(*node));
         leader.ok_or_else(|| unavailable(format!("partition {topic}/{partition} has no reachable leader")))
     }
 

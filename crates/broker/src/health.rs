@@ -5,13 +5,17 @@ mod addresses;
 mod archive;
 mod backlog;
 mod clock;
+mod commits;
 mod damage;
+mod fsync;
 mod heal_request;
 mod healing;
+mod isolation;
 pub(crate) mod limit_usage;
 mod limits;
 mod links;
 mod moves;
+mod nodes;
 mod queues;
 mod redundancy;
 mod retention;
@@ -19,9 +23,10 @@ mod retention;
 pub use flotilla_types::api::HealthStatus as Status;
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
+pub use isolation::ISOLATION;
 
 use crate::admin::Admin;
-use crate::admin::partitions::PartitionState;
+use crate::admin::partitions::{PartitionState, states_from_reports};
 use crate::config::DiskConfig;
 use crate::context::Context;
 use crate::core::Core;
@@ -29,8 +34,10 @@ use crate::core::control::reports::NodeReport;
 use crate::core::disk::{self, DiskState};
 use crate::queue::LETTERS_GROUP;
 use crate::routes::{PartitionRoute, Routes};
+use flotilla_raft::Fault;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
+use nodes::{check_nodes, note_faults};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -50,7 +57,8 @@ pub struct Kind {
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
-    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`.
+    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`. An isolated node
+    /// adds `isolation`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -100,6 +108,24 @@ pub(crate) struct Inputs {
     pub out_of_service: BTreeMap<NodeId, String>,
     /// Of all partitions.
     pub states: Vec<PartitionState>,
+    /// Of the nodes that have sent neither a report nor a reason.
+    pub faults: BTreeMap<NodeId, Fault>,
+}
+
+impl Inputs {
+    /// Completes one round of reports on all shards.
+    pub async fn complete(
+        core: &Core,
+        routes: Arc<Routes>,
+        mut reports: BTreeMap<NodeId, NodeReport>,
+        out_of_service: BTreeMap<NodeId, String>,
+    ) -> Self {
+        core.await_transfers(&mut reports).await;
+        let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
+        let mut faults = core.faults();
+        faults.retain(|node, _| !reports.contains_key(node) && !out_of_service.contains_key(node));
+        Self { routes, reports, out_of_service, states, faults }
+    }
 }
 
 /// Collects a report from every node, and evaluates the checks for `viewer`.
@@ -109,11 +135,10 @@ pub(crate) async fn health(admin: &Admin, viewer: &Context) -> Health {
     }
     let routes = admin.routes();
     let online: Vec<NodeId> = routes.nodes.iter().filter(|(_, n)| n.online).map(|(id, _)| *id).collect();
-    let offline: Vec<NodeId> = routes.nodes.keys().copied().filter(|id| !online.contains(id)).collect();
+    let offline: Vec<NodeId> = routes.nodes.keys().copied().filter(|id| !admin.is_connected(*id)).collect();
     let (reports, out_of_service) =
         tokio::join!(admin.reports(online, None), admin.peers.out_of_service(offline));
-    let states = admin.states(&routes, routes.partitions().collect()).await;
-    evaluate(admin, viewer, &Inputs { routes, reports, out_of_service, states })
+    evaluate(admin, viewer, &Inputs::complete(admin, routes, reports, out_of_service).await)
 }
 
 /// `None` unless this node is quarantined.
@@ -127,19 +152,28 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
     if let Some(health) = of_quarantined(admin) {
         return health;
     }
-    let Inputs { reports, out_of_service, states, .. } = inputs;
+    let Inputs { reports, out_of_service, states, faults, .. } = inputs;
     let routes = &*admin.visible(viewer, &inputs.routes);
     let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
     let unchecked: Vec<NodeId> =
         routes.nodes.keys().copied().filter(|id| !reports.contains_key(id)).collect();
     let partial = |check| note_unchecked(check, &unchecked);
     let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str()));
-    Health::of(vec![
-        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, reports, out_of_service),
-        check_controller(admin),
-        check_coordinators(admin, reports),
-        check_leaders(routes, states),
-        check_replicas(routes, states),
+    let members: Vec<NodeId> = routes.nodes.keys().copied().collect();
+    let mut checks = match isolation::check_isolation(admin.info.id, &voters, inputs) {
+        Some(isolation) => {
+            let unknown = [nodes::NODES, CONTROLLER, COORDINATORS, LEADERS, UNDER_REPLICATED];
+            std::iter::once(isolation).chain(unknown.map(isolation::unknown)).collect()
+        }
+        None => vec![
+            note_faults(check_nodes(&members, &voters, reports, out_of_service), faults),
+            check_controller(admin),
+            check_coordinators(admin, reports),
+            check_leaders(routes, states),
+            check_replicas(routes, states),
+        ],
+    };
+    checks.extend([
         partial(check_disks(reports, &admin.config.disk)),
         partial(check_backlog(reports, admin.config.produce_in_flight_bytes.0)),
         partial(check_broken(reports)),
@@ -163,7 +197,10 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
             admin.may_see_reader(viewer, group, topic)
         })),
         archive::check_archive(admin, routes, reports, admin.may_use_archive(viewer)),
-    ])
+        partial(commits::check_commits(routes, reports)),
+        partial(fsync::check_fsync(reports)),
+    ]);
+    Health::of(checks)
 }
 
 /// A check that is based on reports has passed only on the nodes that have sent one.
@@ -185,44 +222,6 @@ fn listed(all: &[String], separator: &str) -> String {
     let (first, more) = all.split_at(all.len().min(LISTED_MAX));
     let shown = first.join(separator);
     if more.is_empty() { shown } else { format!("{shown}{separator}and {} more", more.len()) }
-}
-
-const NODES: Kind = Kind {
-    name: "nodes",
-    remedy: "Start the nodes that are down, or check their logs and the network between the nodes.",
-};
-
-fn check_nodes(
-    members: &[NodeId],
-    voters: &BTreeSet<NodeId>,
-    reports: &BTreeMap<NodeId, NodeReport>,
-    out_of_service: &BTreeMap<NodeId, String>,
-) -> Check {
-    let missing = members.iter().copied().filter(|id| !reports.contains_key(id));
-    let (running, silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
-        missing.partition(|id| out_of_service.contains_key(id));
-    let is_majority_lost = (&running | &silent).intersection(voters).count() * 2 >= voters.len();
-    let non_members = reports.values().flat_map(|report| report.non_members.iter().copied()).collect();
-    let problems: Vec<String> = [
-        ("no response from", silent),
-        ("out of service (see quarantine)", running),
-        ("in initial_nodes but not a member (start it with `join`)", non_members),
-    ]
-    .into_iter()
-    .filter(|(_, nodes)| !nodes.is_empty())
-    .map(|(what, nodes)| {
-        format!("{what}: {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
-    })
-    .collect();
-    if problems.is_empty() {
-        let detail = match members.len() {
-            1 => "the only node responds; there is no redundancy".to_owned(),
-            count => format!("all {count} respond"),
-        };
-        return check(NODES, Status::Healthy, detail);
-    }
-    let status = if is_majority_lost { Status::Unhealthy } else { Status::Degraded };
-    check(NODES, status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
 }
 
 const CONTROLLER: Kind = Kind {
@@ -497,6 +496,9 @@ fn check_upgrade(admin: &Admin) -> Check {
 }
 
 #[cfg(test)]
+mod fault_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -539,6 +541,10 @@ mod tests {
             replicas_max: None,
             unreachable: None,
             cut_links: BTreeSet::new(),
+            stalled_links: BTreeSet::new(),
+            link_delays_ms: BTreeMap::new(),
+            stalled_shards: BTreeSet::new(),
+            sync_latency_ms: None,
         };
         BTreeMap::from([(report.node, report)])
     }
@@ -626,6 +632,35 @@ mod tests {
             (advertised(&["0.0.0.0:1"]), Healthy, "node 1: 0.0.0.0:1 works only on the same host"),
         ] {
             assert!(check.status == status && check.detail.contains(expected), "{check:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_that_is_much_slower_than_the_others_is_named() {
+        // Each node's latency in milliseconds, and whether `links` and `fsync_latency` name node 2.
+        for (latencies, expected) in [
+            (vec![2, 500, 2], [true, true]),
+            (vec![0, 90, 0], [false, false]),
+            (vec![300, 700, 400], [false, false]),
+            (vec![2, 500], [false, true]),
+            (vec![9_000, 9_000, 9_000], [false, true]),
+        ] {
+            let nodes = || (1..).map(NodeId).zip(latencies.iter().copied());
+            let mut reports = BTreeMap::new();
+            for (node, own) in nodes() {
+                let delays =
+                    nodes().filter(|(peer, _)| *peer != node).map(|(peer, ms)| (peer, u64::max(ms, own)));
+                let base = report(DiskState::Normal, 0).remove(&NodeId(2)).unwrap();
+                reports.insert(
+                    node,
+                    NodeReport { node, link_delays_ms: delays.collect(), sync_latency_ms: Some(own), ..base },
+                );
+            }
+            let checks = [links::check_links(&reports), fsync::check_fsync(&reports)];
+            for (check, is_named) in checks.iter().zip(expected) {
+                let found = (check.status == Status::Degraded, check.detail.contains("node 2"));
+                assert_eq!(found, (is_named, is_named), "{latencies:?}: {check:?}");
+            }
         }
     }
 

@@ -25,6 +25,7 @@ mod archive;
 mod balancer;
 mod compaction;
 mod features;
+mod health;
 mod log_time;
 mod moves;
 mod nodes;
@@ -397,14 +398,6 @@ impl Admin {
         }
         let timeout = self.client.options.call_timeout;
         offsets::list(&self.client, topic, partition, query, isolation, timeout).await
-    }
-
-    /// Returns the cluster's health.
-    pub async fn health(&self) -> Result<Health> {
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| async move {
-            cluster(channel).get_health(v1::GetHealthRequest {}).await
-        });
-        Ok(Health::from_wire(answer.await?))
     }
 
     /// Lists partitions with their replicas.

@@ -107,3 +107,16 @@ async fn the_node_list_comes_from_a_member_even_without_a_controller_leader() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_comes_from_an_isolated_node_only_if_no_other_responds() {
+    let mut mock = Mock::start(3, 1);
+    let admin = connect(&mock, 0).await.admin();
+    mock.cluster.isolated.lock().extend([0, 1]);
+    // Each call starts at a random node.
+    for _ in 0..20 {
+        assert!(!admin.health().await.unwrap().is_isolated());
+    }
+    mock.kill(2);
+    assert!(admin.health().await.unwrap().is_isolated());
+}

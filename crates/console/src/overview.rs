@@ -69,7 +69,7 @@ async fn show(request: &Request) -> Result<Response, Error> {
         (moves::panel(status.moves.as_ref(), may_cancel))
         @if is_healthy { (health::panel(&status.health)) }
     };
-    Ok(page(body).status(health::badge(status.health.status)).into())
+    Ok(page(body).status(health::summary(&status.health)).into())
 }
 
 fn page(body: Markup) -> ui::Page {

@@ -33,7 +33,7 @@ pub struct Config {
     #[serde(with = "flotilla_types::duration")]
     pub apply_wait_max: Duration,
     /// A sync or another disk operation that takes longer ends the process, so that other nodes take over and a supervisor starts this one again. Default
-    /// 60s: a disk that hangs for so long stops every partition that the node leads. Between 1s and 10m.
+    /// 60s: until then, a hung disk can stall the partitions that the node leads. Between 1s and 10m.
     #[serde(with = "flotilla_types::duration")]
     pub sync_timeout: Duration,
     /// Threads for flushing and compacting. Default 2. Between 1 and 64.

@@ -11,6 +11,7 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Everything that a node stores, for all its shards.
 ///
@@ -66,6 +67,11 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// Measures the disk, or returns why that failed. Also checks that the data directory is still in place, and ends all
     /// writing if it is not.
     fn disk(&self) -> Result<DiskUsage, String>;
+
+    /// The median latency of the recent syncs, or the duration of one that hangs. Zero if idle. Does not block.
+    fn sync_latency(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// The last [`ReadError::Io`] of the past few seconds. Does not block.
     fn recent_read_error(&self) -> Option<ReadError> {

@@ -81,6 +81,8 @@ mod rows;
 pub mod savepoint;
 #[cfg(feature = "rocks")]
 mod segments;
+#[cfg(feature = "rocks")]
+mod sync_latency;
 mod tails;
 #[cfg(test)]
 #[cfg(feature = "rocks")]

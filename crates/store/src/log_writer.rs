@@ -24,6 +24,7 @@ use crate::reader::{self, family};
 use crate::reclaim::Reclaimer;
 use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, replica, state, vote};
 use crate::segments::Appender;
+use crate::sync_latency::SyncLatency;
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
 use crate::write::{Write, Written};
@@ -84,6 +85,7 @@ pub(crate) struct LogWriter {
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
     pub breaker: Breaker,
+    pub sync_latency: Arc<SyncLatency>,
     pub watchdog: Arc<Watchdog>,
     pub presence: Arc<Presence>,
 }
@@ -126,6 +128,7 @@ impl LogWriter {
     /// Also returns how many bytes the commit took of the write-ahead log.
     fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize), String> {
         let taken = self.clock.monotonic();
+        self.sync_latency.start(taken);
         let weight: usize = jobs.iter().map(|job| job.write.weight()).sum();
         let payload = jobs.iter().map(|job| segment_bytes(&job.write)).sum::<usize>();
         let in_segment = payload > 0 && payload >= self.segment_from_bytes && self.appender.prepare()?;
@@ -156,6 +159,7 @@ impl LogWriter {
         let started = self.clock.monotonic();
         self.write(batch, sync)?;
         let synced = self.clock.monotonic();
+        self.sync_latency.finish(synced, sync);
         self.log.segments().table().written(sync);
         if sync {
             self.commit_size.record_commit(weight, synced.since(taken));

@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tables::Tables;
 use tokio::sync::{Notify, Semaphore};
 
@@ -68,6 +69,7 @@ struct Inner {
     has_bad_sectors: bool,
     /// The size of the disk, if it is not the default.
     disk_bytes: Option<u64>,
+    sync_latency: Duration,
 }
 
 impl std::fmt::Debug for Inner {
@@ -203,6 +205,11 @@ impl MemoryStore {
         self.inner.lock().read_error = why.map(str::to_owned);
     }
 
+    /// Sets the reported latency of syncs. Writes are not delayed.
+    pub fn set_sync_latency(&self, latency: Duration) {
+        self.inner.lock().sync_latency = latency;
+    }
+
     /// Sets the reported size of the disk. Writes beyond it still succeed.
     pub fn set_disk_bytes(&self, bytes: u64) {
         self.inner.lock().disk_bytes = Some(bytes);
@@ -276,6 +283,10 @@ impl Store for MemoryStore {
 
     fn level(&self) -> &Arc<NodeLevel> {
         &self.level
+    }
+
+    fn sync_latency(&self) -> Duration {
+        self.inner.lock().sync_latency
     }
 
     fn submit(&self, write: Write, done: Done) {

@@ -30,6 +30,7 @@ use crate::queue::Queue;
 use crate::reader::Reader;
 use crate::reclaim::Reclaimer;
 use crate::segments::{Appender, Segments};
+use crate::sync_latency::SyncLatency;
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
 use crate::write::{Done, LogRow, Write};
@@ -42,6 +43,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 #[derive(Debug)]
@@ -58,6 +60,7 @@ pub struct RocksStore {
     queue_max_bytes: usize,
     marker: Arc<MarkerWriter>,
     reclaimer: Arc<Reclaimer>,
+    sync_latency: Arc<SyncLatency>,
     watchdog: Arc<Watchdog>,
     presence: Arc<Presence>,
     breaker: Breaker,
@@ -146,6 +149,7 @@ impl RocksStore {
         let reclaimer = Arc::new(Reclaimer::new(chunks.clone()));
         let watchdog = Arc::new(Watchdog::new(config.sync_timeout));
         let synced_batch = Arc::new(AtomicU64::new(0));
+        let sync_latency = Arc::new(SyncLatency::new(Arc::clone(&clock)));
         let writer = LogWriter {
             db: Arc::clone(&db),
             log: Arc::clone(&log),
@@ -163,6 +167,7 @@ impl RocksStore {
             clock: Arc::clone(&clock),
             metrics: metrics.clone(),
             breaker: breaker.clone(),
+            sync_latency: Arc::clone(&sync_latency),
             watchdog: Arc::clone(&watchdog),
             presence: Arc::clone(&presence),
         };
@@ -208,6 +213,7 @@ impl RocksStore {
             queue_max_bytes,
             marker,
             reclaimer,
+            sync_latency,
             watchdog,
             presence,
             breaker,
@@ -378,6 +384,10 @@ impl Store for RocksStore {
         let present = self.watchdog.watch("checking the data directory", || self.presence.check_all());
         present.inspect_err(|why| self.breaker.trip(why))?;
         self.watchdog.watch("measuring the disk", || self.disk.usage())
+    }
+
+    fn sync_latency(&self) -> Duration {
+        self.sync_latency.current()
     }
 
     fn recent_read_error(&self) -> Option<ReadError> {

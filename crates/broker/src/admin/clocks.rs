@@ -37,7 +37,7 @@ impl Admin {
         loop {
             let peers = self.transport.peers().into_iter().filter(|node| *node != self.info.id);
             let peers: Vec<NodeId> = peers.collect();
-            let online = 1 + peers.iter().filter(|node| self.is_online(**node)).count();
+            let online = 1 + peers.iter().filter(|node| self.is_connected(**node)).count();
             let now = self.clock.monotonic();
             // After a forced recovery, a minority of the nodes runs the controller.
             let has_controller = host

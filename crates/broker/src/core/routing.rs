@@ -119,7 +119,7 @@ impl Core {
         // A node that is cut off cannot know the controller's leader. Readiness and clients go by that.
         let is_cut_off = |leader: NodeId| {
             let controller = serving.host.shard(ShardId::CONTROLLER);
-            !serving.host.is_alive(leader) && controller.is_some_and(|shard| !shard.reaches_majority())
+            !self.is_online(leader) && controller.is_some_and(|shard| !shard.reaches_majority())
         };
         if leaders.get(&ShardId::CONTROLLER).is_some_and(|(leader, _)| is_cut_off(*leader)) {
             leaders.remove(&ShardId::CONTROLLER);
@@ -187,7 +187,10 @@ impl Core {
                 _ => leaderless += 1,
             }
         }
-        self.metrics.leaderless_partitions.set(leaderless);
+        // The other nodes may have elected leaders that an isolated node does not know.
+        let is_isolated = self.is_isolated_with(routes);
+        self.metrics.isolated.set(i64::from(is_isolated));
+        self.metrics.leaderless_partitions.set(if is_isolated { 0 } else { leaderless });
         self.metrics.leaders.set(led);
     }
 

@@ -1,7 +1,9 @@
-//! Measures how long each node has been unreachable. Every node does, so the time survives a change of the controller's
-//! leader.
+//! Which nodes work, and for how long the others have not. Every node measures that time, so it survives a change of the
+//! controller's leader.
 
 use super::Core;
+use crate::routes::Routes;
+use flotilla_raft::{Fault, PeerState};
 use flotilla_types::{Failure, Monotonic, NodeId, Reason};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -12,23 +14,44 @@ use std::time::Duration;
 pub(crate) struct Silences(Mutex<BTreeMap<NodeId, Monotonic>>);
 
 impl Core {
-    /// Whether the node has sent a liveness frame recently.
-    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.serving.as_ref().is_ok_and(|serving| serving.host.is_alive(node))
+    /// Why a node does not work, in this node's view. A quarantined node knows only its connections.
+    pub(crate) fn fault(&self, node: NodeId) -> Option<Fault> {
+        match &self.serving {
+            Ok(serving) => serving.host.fault(node),
+            Err(_) => (!self.is_connected(node)).then_some(Fault::Disconnected),
+        }
+    }
+
+    /// Whether a node can serve this node's requests: it is this node, or has no [fault](Self::fault).
+    pub(crate) fn is_online(&self, node: NodeId) -> bool {
+        node == self.info.id || self.fault(node).is_none()
+    }
+
+    /// Whether a node's process is in service, even if it does not work. Its data must then not be declared lost.
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        node == self.info.id || self.transport.state(node) == PeerState::Up
+    }
+
+    /// The members that do not work, which may include this node.
+    pub fn faults(&self) -> BTreeMap<NodeId, Fault> {
+        self.routes().nodes.keys().filter_map(|node| Some((*node, self.fault(*node)?))).collect()
     }
 
     /// The error for a forwarded read that has reached its deadline at a live node. Its client should back off.
     pub(crate) fn too_busy(&self, node: NodeId, deadline: Monotonic) -> Option<Failure> {
-        (self.clock.monotonic() >= deadline && self.is_online(node) && self.is_alive(node)).then(|| {
+        (self.clock.monotonic() >= deadline && self.is_online(node)).then(|| {
             let message = format!("node {node} is running, but did not respond in time; retry later");
             Failure::new(Reason::Overloaded, message).retry_after(Duration::from_millis(100))
         })
     }
 
     /// Whether this node reaches neither the controller nor a majority of the nodes, so that clients should use another.
-    pub(crate) fn is_isolated(&self) -> bool {
-        let routes = self.routes();
-        let reached = routes.nodes.keys().filter(|node| self.is_online(**node) && self.is_alive(**node));
+    pub fn is_isolated(&self) -> bool {
+        self.is_isolated_with(&self.routes())
+    }
+
+    pub(super) fn is_isolated_with(&self, routes: &Routes) -> bool {
+        let reached = routes.nodes.keys().filter(|node| self.is_online(**node));
         routes.controller.is_none() && 2 * reached.count() <= routes.nodes.len()
     }
 

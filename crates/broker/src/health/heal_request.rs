@@ -66,7 +66,7 @@ impl Describe for HealError {
 pub(crate) fn check_heal_request(core: &Core, node: NodeId) -> Result<(), HealError> {
     check_nodes(&core.routes(), core.info.id, core.quarantined().is_some(), node)?;
     // The level is irrelevant to a node that is in service, and unknown to a quarantined receiver.
-    if core.is_online(node) {
+    if core.is_connected(node) {
         return Ok(());
     }
     core.require_level(FeatureLevel::GENERATIONS)

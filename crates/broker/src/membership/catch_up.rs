@@ -70,9 +70,8 @@ impl MembershipManager {
 
     /// The number of this node's shards that have no leader, although a majority of their replicas is running.
     fn electing_shards(&self) -> usize {
-        let Ok(serving) = self.core.serving() else { return 0 };
         let (routes, own) = (self.core.routes(), self.core.info.id);
-        let is_running = |node: &NodeId| *node == own || serving.host.is_alive(*node);
+        let is_running = |node: &NodeId| self.core.is_online(*node);
         let is_electing = |placed: &&PartitionRoute| {
             let has_leader = placed.leader.is_some_and(|(node, _)| {
                 if node == own { self.core.led(placed.shard).is_some() } else { is_running(&node) }
@@ -85,7 +84,6 @@ impl MembershipManager {
 
     /// The shards in which this node votes and can catch up, with their leaders. Health reports those that cannot.
     fn followed_shards(&self) -> BTreeMap<ShardId, NodeId> {
-        let Ok(serving) = self.core.serving() else { return BTreeMap::new() };
         let (routes, own, is_full) =
             (self.core.routes(), self.core.info.id, self.core.disk.state() == DiskState::Full);
         let placed = routes.placed().filter(|placed| placed.replicas.contains(&own));
@@ -93,7 +91,7 @@ impl MembershipManager {
             .map(|placed| (placed.shard, placed.leader))
             .chain([(ShardId::CONTROLLER, routes.controller)]);
         let followed = leaders.filter_map(|(shard, leader)| {
-            let (leader, _) = leader.filter(|(node, _)| *node != own && serving.host.is_alive(*node))?;
+            let (leader, _) = leader.filter(|(node, _)| *node != own && self.core.is_online(*node))?;
             let can_append = self.core.shard(shard)?.broken().is_none() && !(is_full && shard.is_partition());
             can_append.then_some((shard, leader))
         });

@@ -37,10 +37,12 @@ impl MembershipManager {
             Some(node) => fit.map(|r| r.node).find(|fit| *fit == node),
         };
         let Some(best) = best else {
-            let node = to.unwrap_or(own).get();
+            let is_voter = |node: &NodeId| replicas.iter().any(|r| r.voter && r.node == *node);
+            let fault = to.filter(is_voter).and_then(|node| self.core.fault(node));
+            let cause = fault.map(|fault| format!(": it {fault}")).unwrap_or_default();
             return Err(Error::NotTransferable {
-                node,
-                why: "it is not a reachable voter of the partition".to_owned(),
+                node: to.unwrap_or(own).get(),
+                why: format!("it is not a reachable voter of the partition{cause}"),
             });
         };
         let moved =

@@ -21,11 +21,8 @@ impl MembershipManager {
         while !self.core.config.link_timeout.is_zero() {
             tokio::time::sleep(INTERVAL).await;
             let (members, unreachable) = (self.core.routes().nodes.clone(), self.core.unreachable_members());
-            let others = members
-                .keys()
-                .copied()
-                .filter(|node| *node != self.core.info.id && !unreachable.contains(node));
-            let others: Vec<NodeId> = if unreachable.is_empty() { Vec::new() } else { others.collect() };
+            let others: Vec<NodeId> =
+                members.keys().copied().filter(|node| self.may_reach_any(*node, &unreachable)).collect();
             let reports = self.core.reports(others, Some(&BTreeSet::new())).await;
             // A node that is cut off from a majority counts as down.
             let is_running = |node: &NodeId| {
@@ -41,6 +38,16 @@ impl MembershipManager {
             let cut = since.iter().filter(|(_, at)| now.since(**at) >= self.core.config.link_timeout);
             self.handle_cut_links(cut.map(|(node, _)| *node).collect(), &reports).await;
         }
+    }
+
+    /// While a node is down, the liveness frames of the others show that, and no reports are needed. Those of a lower
+    /// feature level do not.
+    fn may_reach_any(&self, peer: NodeId, nodes: &BTreeSet<NodeId>) -> bool {
+        if nodes.is_empty() || peer == self.core.info.id || !self.core.is_online(peer) {
+            return false;
+        }
+        let faults = self.core.serving().ok().and_then(|serving| serving.host.faults_seen_by(peer));
+        faults.is_none_or(|faults| nodes.iter().any(|node| !faults.contains_key(node)))
     }
 
     async fn handle_cut_links(&self, cut: BTreeSet<NodeId>, reports: &BTreeMap<NodeId, NodeReport>) {

@@ -107,12 +107,17 @@ async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
     let Memory { online_since, idle, replicas } = memory;
     let now = manager.core.clock.monotonic();
     let routes = manager.core.routes();
-    for (id, node) in routes.nodes.iter() {
-        if node.online {
-            online_since.entry(*id).or_insert_with(|| {
+    let Ok(serving) = manager.core.serving() else { return };
+    for id in routes.nodes.keys() {
+        if serving.host.is_working(*id) {
+            let since = online_since.entry(*id).or_insert_with(|| {
                 tracing::debug!(node = %id, "node is reachable");
                 now
             });
+            // A fault between two rounds also restarts the delay.
+            if serving.host.working_for(*id) < now.since(*since) {
+                *since = now;
+            }
         } else if online_since.remove(id).is_some() {
             tracing::debug!(node = %id, "node cannot be reached");
         }

@@ -33,14 +33,19 @@ impl MembershipManager {
         let layout = self.layout()?;
         let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
         self.check_known(nodes)?;
-        let reports =
+        let mut reports =
             self.core.reports(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
+        self.core.await_transfers(&mut reports).await;
         let led: BTreeMap<ShardId, &StateDto> =
             reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
-        let stays = |id: ShardId, node: &NodeId| {
+        let stays = |id: ShardId, shard: &ShardLayout, node: &NodeId| {
+            // Two voters without a working link cannot form a majority.
+            let is_needed = |peer: &NodeId| shard.voters.contains(peer) && !nodes.contains(peer);
             !nodes.contains(node)
                 && reports.get(node).is_some_and(|report| {
-                    !report.broken.contains_key(&id) && !report.incomplete.contains(&id)
+                    !report.broken.contains_key(&id)
+                        && !report.incomplete.contains(&id)
+                        && !report.cut_links.iter().any(is_needed)
                 })
         };
 
@@ -50,8 +55,11 @@ impl MembershipManager {
         let replicas =
             || reports.values().flat_map(|report| &report.controller).flat_map(|state| &state.replicas);
         let lags = |node: &NodeId| replicas().any(|replica| replica.node == *node && !replica.is_in_sync());
-        let remaining =
-            controller.voters.iter().filter(|node| stays(ShardId::CONTROLLER, node) && !lags(node)).count();
+        let remaining = controller
+            .voters
+            .iter()
+            .filter(|node| stays(ShardId::CONTROLLER, controller, node) && !lags(node))
+            .count();
         if let Err(error) = freshened {
             let known = self.core.shard(ShardId::CONTROLLER).and_then(|shard| shard.leadership().known());
             let problem = match known {
@@ -66,7 +74,7 @@ impl MembershipManager {
         }
         for (id, shard) in layout.shards_on(nodes) {
             let problem = match led.get(&id) {
-                Some(state) => check_shard(shard, state, |node| stays(id, node)),
+                Some(state) => check_shard(shard, state, |node| stays(id, shard, node)),
                 None => Some("has no leader".to_owned()),
             };
             problems.extend(problem.map(|problem| (id, problem)));

@@ -39,7 +39,7 @@ impl MembershipManager {
         let RegisterStore { node, store, last_batch, replaced_batch } = request;
         let controller = self.core.confirmed_controller().await?;
         let current = read_state(&controller, |state| state.nodes().get(&node).and_then(|node| node.store))?;
-        if current != Some(store) && self.core.is_online(node) {
+        if current != Some(store) && self.core.is_connected(node) {
             let why =
                 format!("node {node} is still running with another data directory: stop that process first");
             return Err(Error::remote(Failure::new(Reason::AlreadyExists, why)));

@@ -2,7 +2,6 @@
 
 use super::{Monitor, NODE_TIMEOUT};
 use crate::admin::Error;
-use crate::admin::partitions::states_from_reports;
 use crate::context::Context;
 use crate::core::control::ControlComponent;
 use crate::core::control::reports::GetReport;
@@ -43,7 +42,7 @@ impl Monitor {
     async fn load_status(&self) -> LoadedStatus {
         let (admin, routes) = (&*self.admin, self.routes());
         let offline: Vec<NodeId> =
-            routes.nodes.keys().copied().filter(|node| !self.is_online(*node)).collect();
+            routes.nodes.keys().copied().filter(|node| !self.is_connected(*node)).collect();
         let (reports, loads, out_of_service) = tokio::join!(
             self.gather_all(admin.core(), NODE_TIMEOUT, GetReport { shards: None }),
             self.gather_all(&*admin.membership, NODE_TIMEOUT, GetLoad),
@@ -51,11 +50,12 @@ impl Monitor {
         );
         // The health checks and the node list report the nodes without a report.
         let (reports, loads) = (reports.partial().0, loads.partial().0);
-        let nodes =
-            admin.membership.layout().and_then(|layout| admin.membership.describe_nodes(&layout, &reports));
-        let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
         let inputs =
-            health::Inputs { routes, reports, out_of_service: out_of_service.unwrap_or_default(), states };
+            health::Inputs::complete(admin, routes, reports, out_of_service.unwrap_or_default()).await;
+        let nodes = admin
+            .membership
+            .layout()
+            .and_then(|layout| admin.membership.describe_nodes(&layout, &inputs.reports));
         let health = health::evaluate(admin, &Context::administrator(), &inputs);
         let status =
             Arc::new(ClusterStatus { health, nodes, moves: admin.membership.describe_moves(&loads) });

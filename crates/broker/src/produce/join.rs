@@ -53,7 +53,7 @@ impl Prepared {
         let Self { shard, append, body, held, begun: _, journey, join } = self;
         let size = (append.batch.record_count, body.len());
         let proposal = shard.propose_on(Arc::clone(&journey), Command::Append(append), body);
-        InFlight::new(writer.clone(), proposal, held, size, journey, patience, join)
+        InFlight::new(writer.clone(), (shard, proposal), held, size, journey, patience, join)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::core::admission::{PartitionPermit, Permit};
 use crate::transactions::lead::JoinTransaction;
 use flotilla_machine::Outcome;
 use flotilla_machine::partitions::Refusal;
-use flotilla_raft::{Proposal, ProposeError};
+use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::trace::{Journey, Stage};
 use flotilla_types::{Monotonic, TimestampMs};
 use std::future::Future;
@@ -17,6 +17,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
+
+/// How often a waiting batch checks whether its leader is isolated. It shares the timer of its timeout, so a batch that
+/// commits sooner does no extra work.
+const ISOLATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The answer to a produce, in time or at its deadline.
 #[derive(Debug)]
@@ -43,13 +47,16 @@ enum State {
 /// A proposed batch: what it holds until its outcome is known.
 pub(super) struct InFlight {
     writer: Arc<Writer>,
+    shard: Arc<Shard>,
     proposal: Option<Pin<Box<Proposal>>>,
     held: Option<(Permit, PartitionPermit)>,
     size: (u32, usize),
     journey: Arc<Journey>,
     proposed: Monotonic,
     patience: Duration,
-    deadline: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
+    /// The part of `patience` that remains when the timer fires.
+    remaining: Duration,
     /// Identifies the batch's transaction, if it has one.
     join: Option<JoinTransaction>,
 }
@@ -126,7 +133,7 @@ impl Pending {
 impl InFlight {
     pub fn new(
         writer: Arc<Writer>,
-        proposal: Proposal,
+        (shard, proposal): (Arc<Shard>, Proposal),
         held: (Permit, PartitionPermit),
         size: (u32, usize),
         journey: Arc<Journey>,
@@ -134,16 +141,18 @@ impl InFlight {
         join: Option<JoinTransaction>,
     ) -> Self {
         let proposed = writer.clock.monotonic();
-        let deadline = Box::pin(tokio::time::sleep(patience));
+        let timer = Box::pin(tokio::time::sleep(patience.min(ISOLATION_INTERVAL)));
         Self {
             writer,
+            shard,
             proposal: Some(Box::pin(proposal)),
             held: Some(held),
             size,
             journey,
             proposed,
             patience,
-            deadline,
+            timer,
+            remaining: patience.saturating_sub(ISOLATION_INTERVAL),
             join,
         }
     }
@@ -163,6 +172,23 @@ impl InFlight {
             let _ = sender.send(Err(error));
         });
         Some(State::Queued(receiver))
+    }
+
+    /// Ready at the timeout, or once this node cannot learn the outcome.
+    fn poll_failure(&mut self, context: &mut Context<'_>) -> Poll<Error> {
+        loop {
+            ready!(self.timer.as_mut().poll(context));
+            if self.remaining.is_zero() {
+                return Poll::Ready(Error::TimedOut(self.patience));
+            }
+            if !self.shard.leadership().can_serve() && !self.shard.reaches_majority() {
+                let why = "the leader lost contact with a majority of the replicas; the batch may still be appended";
+                return Poll::Ready(Error::outcome_unknown(why.to_owned()));
+            }
+            let next = self.timer.deadline() + self.remaining.min(ISOLATION_INTERVAL);
+            self.remaining = self.remaining.saturating_sub(ISOLATION_INTERVAL);
+            self.timer.as_mut().reset(next);
+        }
     }
 
     /// The caller has stopped waiting, but the batch may still be in memory: its permit stays with it.
@@ -234,11 +260,10 @@ impl Future for InFlight {
             this.proposal = None;
             this.held = None;
             this.answer(outcome)
-        } else if this.deadline.as_mut().poll(context).is_ready() {
-            this.abandon();
-            Err(Error::TimedOut(this.patience))
         } else {
-            return Poll::Pending;
+            let error = ready!(this.poll_failure(context));
+            this.abandon();
+            Err(error)
         };
         Poll::Ready(answer)
     }

@@ -147,7 +147,7 @@ impl RecoveryManager {
             return Err(still_running(own, own));
         }
         let mut nodes: BTreeSet<NodeId> = self.core.transport.peers().into_iter().chain([own]).collect();
-        nodes.retain(|node| !lost.contains(node) && self.core.is_online(*node));
+        nodes.retain(|node| !lost.contains(node) && self.core.is_connected(*node));
         let requests: Vec<_> = nodes.into_iter().map(|node| (node, SurveyReplicas)).collect();
         let mut surveys = BTreeMap::new();
         for (node, response) in self.core.gather(self, STEP_TIMEOUT, requests).await.results() {
@@ -197,7 +197,7 @@ impl RecoveryManager {
             replicas: running.map(|shard| (shard.id(), ReplicaLog::of(&shard))).collect(),
             broken,
             not_started,
-            connected: peers.iter().copied().filter(|node| self.core.is_online(*node)).collect(),
+            connected: peers.iter().copied().filter(|node| self.core.is_connected(*node)).collect(),
             silent_ms: peers.iter().filter_map(silence).collect(),
             peers: peers.into_iter().collect(),
         })

@@ -211,7 +211,8 @@ flotilla_types::metrics! {
     shards: Gauge = register("flotilla_shards", "Shards that run on this node");
     leaders: Gauge = register("flotilla_leaders", "Shards that this node leads");
     leaderless_partitions: Gauge =
-        register("flotilla_leaderless_partitions", "Partitions without a leader that is reachable from this node");
+        register("flotilla_leaderless_partitions", "Partitions without a leader that is reachable from this node; 0 while it is isolated");
+    isolated: Gauge = register("flotilla_isolated", "1 if this node reaches neither the controller nor a majority of the nodes");
     broken_shards: Gauge =
         register("flotilla_broken_shards", "Shards stopped on this node because their state or log is inconsistent");
     orphan_shards: Gauge =

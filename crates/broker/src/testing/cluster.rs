@@ -9,7 +9,7 @@ use crate::membership::{JoinNode, Joined};
 use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, NodeSpec, Registration};
 use bytes::Bytes;
 use flotilla_raft::memory::{MemoryNetwork, MemoryTransport, Process};
-use flotilla_raft::{Frame, Host, PeerState, Transport, Unreachable};
+use flotilla_raft::{Frame, FrameKind, Host, PeerState, Transport, Unreachable};
 use flotilla_store::{Bucket, Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
@@ -32,6 +32,8 @@ struct Net {
     lose_answer: AtomicBool,
     script: Mutex<Option<Script>>,
     delays: Mutex<BTreeMap<NodeId, Duration>>,
+    /// Nodes that receive no entries or snapshots.
+    unreplicated: Mutex<BTreeSet<NodeId>>,
 }
 
 /// Intercepts the requests of one name from one node.
@@ -117,6 +119,11 @@ struct Links {
 
 impl Transport for Links {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>> {
+        let replicates =
+            matches!(FrameKind::from_number(frame.kind), Some(FrameKind::Append | FrameKind::Snapshot));
+        if replicates && self.net.unreplicated.lock().contains(&to) {
+            return Box::pin(std::future::ready(Ok(())));
+        }
         self.transport.send(to, frame)
     }
 
@@ -346,6 +353,11 @@ impl Cluster {
         self.until("a joined node that is ready", |cluster| cluster.broker(id).is_ready()).await;
     }
 
+    /// The Raft and liveness frames that all nodes have sent.
+    pub fn frames(&self) -> u64 {
+        self.net.raft.frames.load(Ordering::Relaxed)
+    }
+
     pub fn store(&self, id: NodeId) -> &MemoryStore {
         &self.stores[&id]
     }
@@ -426,8 +438,20 @@ impl Cluster {
         self.net.raft.cut(a, b);
     }
 
-    /// Undoes [`Cluster::silence`] and [`Cluster::cut`] for all nodes.
+    /// Drops the frames on the data connections between two nodes.
+    pub fn stall_data(&self, a: NodeId, b: NodeId) {
+        self.net.raft.stall_data(a, b);
+        self.net.raft.stall_data(b, a);
+    }
+
+    /// Drops the entries and snapshots for a node, which still counts as working.
+    pub fn stall_replication(&self, id: NodeId) {
+        self.net.unreplicated.lock().insert(id);
+    }
+
+    /// Undoes [`Cluster::silence`], [`Cluster::cut`] and the stalls for all nodes.
     pub fn end_silence(&self) {
+        self.net.unreplicated.lock().clear();
         self.net.raft.heal();
     }
 

@@ -205,14 +205,20 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
         if done {
             let fine =
                 if arguments.exit_when_healthy { healthy } else { health.status != HealthStatus::Unhealthy };
-            return if fine {
-                Ok(())
-            } else {
-                Err(Failed::Unhealthy(format!("cluster is {}", health.status.name())))
-            };
+            return if fine { Ok(()) } else { Err(unhealthy(&health)) };
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+fn unhealthy(health: &Health) -> Failed {
+    let failed = Failed::Unhealthy(format!("cluster is {}", health.status.name()));
+    if !health.is_isolated() {
+        return failed;
+    }
+    let hint =
+        "no node that responded reaches a majority; start the nodes that are down, or repair the network";
+    failed.hinted(hint.to_owned())
 }
 
 /// Whether the command's own settings cause the error, so that waiting cannot help.

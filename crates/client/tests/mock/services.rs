@@ -204,6 +204,11 @@ impl ClusterService for Node {
     }
 
     async fn get_health(&self, _: Request<v1::GetHealthRequest>) -> Answer<v1::Health> {
+        if self.cluster.isolated.lock().contains(&self.node) {
+            let status = v1::health::Status::Unhealthy as i32;
+            let check = v1::health::Check { name: "isolation".to_owned(), status, ..Default::default() };
+            return Ok(Response::new(v1::Health { status, checks: vec![check] }));
+        }
         Ok(Response::new(v1::Health { status: v1::health::Status::Healthy as i32, checks: Vec::new() }))
     }
 

@@ -70,9 +70,11 @@ fn guidance(node: &NodeDescription) -> Markup {
             "This node is being removed",
             "It leaves the cluster when all of its replicas have moved.",
         ),
-        _ if !node.is_online => {
-            (Tone::Danger, "This node is unreachable", "Start it, or remove it if it will not return.")
-        }
+        _ if !node.is_online => (
+            Tone::Danger,
+            "This node is unreachable",
+            "Start it, or remove it if it will not return. If it is running, the overview shows the cause.",
+        ),
         NodeStatus::Draining => {
             (Tone::Info, "This node is draining", "Its replicas are moving to other nodes.")
         }

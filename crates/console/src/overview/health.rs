@@ -1,7 +1,7 @@
 //! The health checks, with a remedy for each finding.
 
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::health::{Check, Health, Status};
+use flotilla_broker::health::{Check, Health, ISOLATION, Status};
 use flotilla_types::plural::counted_as;
 use maud::{Markup, Render, html};
 use std::cmp::Reverse;
@@ -9,7 +9,15 @@ use std::cmp::Reverse;
 const PARTITIONS_SHOWN: usize = 6;
 const COLUMNS: [Column; 2] = [Column::text("Check"), Column::text("Result")];
 
-pub(super) fn badge(status: Status) -> Markup {
+pub(super) fn summary(health: &Health) -> Markup {
+    if health.fails(ISOLATION) {
+        ui::badge(Tone::Danger, "This node is isolated")
+    } else {
+        badge(health.status)
+    }
+}
+
+fn badge(status: Status) -> Markup {
     match status {
         Status::Healthy => ui::badge(Tone::Good, "Healthy"),
         Status::Degraded => ui::badge(Tone::Warning, "Degraded"),

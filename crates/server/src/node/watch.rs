@@ -20,6 +20,7 @@ const LOOK: Duration = Duration::from_secs(1);
 const LOOK_AT_START: Duration = Duration::from_millis(50);
 /// Interval between two searches for the members while no peer is connected.
 const SEED_INTERVAL: Duration = Duration::from_secs(2);
+const NO_CONTROLLER: &str = "the cluster's controller has no leader that is reachable from this node";
 
 /// Keeps the probe's page and the health service true until the node drains.
 pub(super) async fn readiness(
@@ -71,10 +72,17 @@ fn why_not_ready(broker: &Broker) -> String {
     if !broker.has_metadata() {
         return "rebuilding the replica of the controller".to_owned();
     }
+    let faults = broker.faults();
+    if let Some(fault) = faults.get(&broker.node()) {
+        return format!("this node {fault}");
+    }
     match broker.rebuilding_replicas() {
-        _ if broker.routes().controller.is_none() => {
-            "the cluster's controller has no leader that is reachable from this node".to_owned()
+        _ if broker.is_isolated() && !faults.is_empty() => {
+            let links: Vec<String> =
+                faults.iter().map(|(node, fault)| format!("node {node} ({})", fault.name())).collect();
+            format!("{NO_CONTROLLER}, which is isolated: no contact with {}", links.join(", "))
         }
+        _ if broker.routes().controller.is_none() => NO_CONTROLLER.to_owned(),
         0 if broker.routes().cluster.is_none() => "waiting for the cluster's metadata".to_owned(),
         0 => "waiting to compare this node's clock with the other nodes".to_owned(),
         1 => "rebuilding 1 replica".to_owned(),

@@ -39,6 +39,10 @@ impl Broker {
         members() -> BTreeSet<NodeId>;
         /// Whether this node can serve clients.
         is_ready() -> bool;
+        /// Whether this node reaches neither the controller nor a majority of the nodes.
+        is_isolated() -> bool;
+        /// The members that do not work, in this node's view.
+        faults() -> BTreeMap<NodeId, flotilla_raft::Fault>;
         /// The number of replicas that have not been in sync since the start. `None` until their leaders were queried.
         catching_up() -> Option<usize>;
         /// Whether this node knows the cluster's metadata. Until then it must not accept clients.

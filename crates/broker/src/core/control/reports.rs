@@ -8,7 +8,7 @@ use crate::core::disk::DiskState;
 use crate::core::notices::{Unconfirmed, Usage};
 use crate::forward::{Wire, declare_request};
 use flotilla_machine::partitions::Partition;
-use flotilla_raft::{Progress, ReplicaStatus, Shard};
+use flotilla_raft::{Fault, Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// A node that takes longer to report counts as unresponsive.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A shard that commits none of its waiting writes for this long has stalled.
+pub(crate) const COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The most shards with archive problems that one report names.
 const ARCHIVE_PROBLEMS_MAX: usize = 20;
@@ -112,12 +115,24 @@ pub(crate) struct NodeReport {
     /// 0 means no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_max: Option<u32>,
-    /// The members from which it receives no liveness frames.
+    /// The members to which it has no working link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<BTreeSet<NodeId>>,
     /// Those of them that other nodes can reach.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cut_links: BTreeSet<NodeId>,
+    /// The members to which only its data connections have stalled.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stalled_links: BTreeSet<NodeId>,
+    /// By peer, the average round trip above the lowest one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub link_delays_ms: BTreeMap<NodeId, u64>,
+    /// The requested shards that it leads and whose writes have waited for [`COMMIT_WAIT_MAX`] without a commit.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stalled_shards: BTreeSet<ShardId>,
+    /// The recent latency of its fsyncs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_latency_ms: Option<u64>,
 }
 
 impl NodeReport {
@@ -154,6 +169,9 @@ impl Core {
             self.late_past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
         let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
+        let stalled = led.iter().filter(|shard| {
+            shard.commit_wait().is_some_and(|wait| wait >= COMMIT_WAIT_MAX) && shard.leadership().can_serve()
+        });
         let mut archive_problems = self.notices.archive_problems.lock().clone();
         if let Some(why) = self.notices.unstored_finding.lock().clone() {
             archive_problems.entry(ShardId::CONTROLLER).or_insert(why);
@@ -174,6 +192,13 @@ impl Core {
             replicas_max: Some(self.config.replicas_max),
             unreachable: Some(self.unreachable_members()),
             cut_links: self.notices.cut_links.lock().clone(),
+            stalled_links: self.members_with(|fault| fault == Fault::DataStalled),
+            link_delays_ms: self.link_delays_ms(),
+            stalled_shards: stalled.map(|shard| shard.id()).collect(),
+            sync_latency_ms: self
+                .serving()
+                .ok()
+                .map(|serving| serving.store.sync_latency().as_millis() as u64),
             past_retention: past_retention.collect(),
             unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
             node: self.info.id,
@@ -219,10 +244,19 @@ impl Core {
         ahead.collect()
     }
 
-    /// The members from which this node receives no liveness frames.
+    /// The members to which this node has no working link.
     pub(crate) fn unreachable_members(&self) -> BTreeSet<NodeId> {
-        let is_alive = |node: NodeId| self.serving.as_ref().is_ok_and(|serving| serving.host.is_alive(node));
-        self.routes().nodes.keys().copied().filter(|node| !is_alive(*node)).collect()
+        self.members_with(|fault| fault != Fault::RequestsStalled)
+    }
+
+    fn members_with(&self, matches: fn(Fault) -> bool) -> BTreeSet<NodeId> {
+        self.faults().into_iter().filter(|(_, fault)| matches(*fault)).map(|(node, _)| node).collect()
+    }
+
+    fn link_delays_ms(&self) -> BTreeMap<NodeId, u64> {
+        let (Ok(serving), routes) = (self.serving(), self.routes()) else { return BTreeMap::new() };
+        let peers = routes.nodes.keys().filter(|node| **node != self.info.id);
+        peers.map(|peer| (*peer, serving.host.link_delay(*peer).as_millis() as u64)).collect()
     }
 
     /// The state of a shard, if this node leads it.

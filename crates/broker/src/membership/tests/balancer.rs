@@ -202,7 +202,7 @@ async fn a_paused_balancer_replaces_the_replicas_of_a_dead_node() {
 #[tokio::test(start_paused = true)]
 async fn a_move_is_cancelled_while_an_old_replica_is_down() {
     let mut fixture = Fixture::with_learner(3).await;
-    fixture.cluster.silence(NodeId(4));
+    fixture.cluster.stall_replication(NodeId(4));
     fixture.start_move(fixture.shard, &[1, 2, 4]).await;
     fixture.cluster.kill(NodeId(3));
     fixture.cluster.until("the move", |_| fixture.placement().contains(&NodeId(4))).await;
@@ -222,7 +222,7 @@ async fn a_drain_is_listed_before_it_starts_and_cannot_be_cancelled_as_a_move() 
     let one_at_a_time = |config: &mut Config| (config.groups.coordinators, config.moves.shards_max) = (1, 1);
     let fixture = Fixture::on(Cluster::start(4, one_at_a_time).await, 3).await;
     fixture.await_controller(&[1, 2, 3], &[4]).await;
-    fixture.cluster.silence(NodeId(4));
+    fixture.cluster.stall_replication(NodeId(4));
     fixture.change(NodeAction::Drain, &[3]).await.unwrap();
     let has_started = |_: &Cluster| fixture.broker().membership.moving_shards().contains(&COORDINATOR);
     fixture.cluster.until("the coordinator's move", has_started).await;

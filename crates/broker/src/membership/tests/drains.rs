@@ -7,7 +7,7 @@ use crate::membership::NodeStatus::{Active, Drained, Draining, Removed};
 use crate::membership::{ChangeNodes, MovePartition, MoveScope, NodeAction};
 use crate::testing::{Cluster, context};
 use flotilla_store::DiskUsage;
-use flotilla_types::{NodeId, PartitionId, ShardId};
+use flotilla_types::{NodeId, PartitionId};
 use std::time::Duration;
 
 /// Waits until the partition has a learner on `node`.
@@ -18,10 +18,10 @@ async fn await_learner(fixture: &Fixture, node: u32) {
     fixture.cluster.until("a learner", has_learner).await;
 }
 
-/// Node 3 is leaving. Its destination, node 4, is connected but receives nothing.
+/// Node 3 is leaving. Its destination, node 4, works but receives no entries.
 async fn stalled(action: NodeAction) -> Fixture {
     let fixture = Fixture::with_learner(3).await;
-    fixture.cluster.silence(NodeId(4));
+    fixture.cluster.stall_replication(NodeId(4));
     assert_eq!(fixture.change(action, &[3]).await.unwrap().shards, 2);
     await_learner(&fixture, 4).await;
     fixture
@@ -85,11 +85,8 @@ async fn a_removal_is_cancelled_while_an_old_replica_is_down() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_drain_does_not_revert_a_change_of_the_factor() {
     let fixture = Fixture::with_learner(2).await;
-    fixture.cluster.silence(NodeId(4));
-    // Otherwise node 3 would be preferred, because only its disk report arrives.
-    fixture.drop_requests(fixture.leader(ShardId::CONTROLLER).await, "Report");
+    fixture.cluster.stall_replication(NodeId(4));
     fixture.set_factor(3).await.unwrap();
-    fixture.cluster.replace_script(None);
     assert_eq!(fixture.placement(), [1, 2, 4].map(NodeId));
     fixture.change(NodeAction::Drain, &[2]).await.unwrap();
     fixture.cluster.until("a new target", |_| !fixture.placement().contains(&NodeId(2))).await;
@@ -101,12 +98,9 @@ async fn a_cancelled_drain_does_not_revert_a_change_of_the_factor() {
 async fn a_dead_destination_is_reported_and_then_replaced() {
     let mut fixture = Fixture::start(5, 3).await;
     fixture.produce().await;
-    fixture.cluster.silence(NodeId(5));
-    // Otherwise node 4 would be preferred, because only its disk report arrives.
-    fixture.drop_requests(fixture.leader(ShardId::CONTROLLER).await, "Report");
+    fixture.cluster.stall_replication(NodeId(5));
     fixture.change(NodeAction::Drain, &[3]).await.unwrap();
     await_learner(&fixture, 5).await;
-    fixture.cluster.replace_script(None);
     fixture.cluster.kill(NodeId(5));
 
     let why = "partition orders/0: its new replica is on node 5, which is offline or has a full disk";
