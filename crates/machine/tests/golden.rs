@@ -465,7 +465,7 @@ fn kafka_access_commands() -> Vec<(&'static str, Command)> {
 
 fn job_commands() -> Vec<(&'static str, Command)> {
     use controller::{Command as Control, ScheduleDefinition, ScheduleProgress};
-    use flotilla_machine::queue::{Command as Queue, Policy, Settings};
+    use flotilla_machine::queue::{Command as Queue, Policy, Setting, Settings};
     use flotilla_types::schedule::Recurrence;
     let (group, created, now) = (GroupId::new("workers").unwrap(), LogIndex(12), 1_700_000_000_000);
     let create = |recurrence| {
@@ -489,13 +489,12 @@ fn job_commands() -> Vec<(&'static str, Command)> {
     let cron = Recurrence::Cron { expression: "0 3 * * *".to_owned(), zone: "UTC".to_owned() };
     let progress = ScheduleProgress { next: None, last_run: Some(now), error: Some("denied".to_owned()) };
     let values = BTreeMap::from([("a".to_owned(), Some("1".to_owned())), ("b".to_owned(), None)]);
-    let settings = Settings {
-        priority_by: "header:priority".parse().ok(),
-        fair_by: "key".parse().ok(),
-        max_in_flight_per_tenant: Some(5),
-        start_after: Some(now),
-        ..Settings::default()
-    };
+    let settings = Settings::default().with(&[
+        Setting::PriorityBy("header:priority".parse().ok()),
+        Setting::FairBy("key".parse().ok()),
+        Setting::MaxInFlightPerTenant(Some(5)),
+        Setting::StartAfter(Some(now)),
+    ]);
     let ranges = vec![(Offset(3), Offset(5))];
     let control = [
         ("create_schedule_every", create(Recurrence::Every(Duration::from_secs(5)))),
@@ -559,14 +558,15 @@ fn level_16_controller_commands(topic: TopicId) -> Vec<Command> {
 }
 
 fn level_16_partition_commands() -> Vec<Command> {
-    use flotilla_machine::queue::{Cause, Command as Queue, Definition, End, Lease, Settings, Settlement};
-    let (group, now, since) = (GroupId::new("workers").unwrap(), 1_000, LogIndex(0));
-    let settings = Settings {
-        hold_retention: Some(false),
-        dead_letters: Some(false),
-        close_uses_attempt: Some(true),
-        ..Settings::default()
+    use flotilla_machine::queue::{
+        Cause, Command as Queue, Definition, End, Lease, Setting, Settings, Settlement,
     };
+    let (group, now, since) = (GroupId::new("workers").unwrap(), 1_000, LogIndex(0));
+    let settings = Settings::default().with(&[
+        Setting::HoldRetention(Some(false)),
+        Setting::DeadLetters(Some(false)),
+        Setting::CloseUsesAttempt(Some(true)),
+    ]);
     let definition = Box::new(Definition { settings, paused_until: Some(5), ..Definition::default() });
     let lease = Lease {
         term: Term(1),

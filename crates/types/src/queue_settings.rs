@@ -41,6 +41,7 @@ const INTERNAL: &str = "start_after";
 
 /// The description of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct SettingInfo {
     /// Its name in the API.
     pub name: &'static str,
@@ -71,12 +72,14 @@ macro_rules! declare {
     ($(#[doc = $doc:literal] $tag:literal, $variant:ident, $name:ident: $type:ty, $level:ident, $default:literal, $expected:literal;)+) => {
         /// The settings of a group.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        #[non_exhaustive]
         pub struct Settings {
             $(#[doc = $doc] pub $name: Option<$type>,)+
         }
 
         /// The new value of one setting. `None` restores the default.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[non_exhaustive]
         pub enum Setting {
             $(#[doc = $doc] $variant(Option<$type>),)+
         }

@@ -8,7 +8,7 @@ use super::registry::Edit;
 use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_filter::Filter;
-use flotilla_machine::queue::{Command, Definition, Outcome, Refusal, Settings};
+use flotilla_machine::queue::{Command, Definition, Outcome, Refusal, Setting, Settings};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::Shard;
 use flotilla_types::{FeatureLevel, GroupId, ShardId};
@@ -85,7 +85,7 @@ impl QueueManager {
             return self.create_unregistered(shard, group, must_exist, filter).await;
         }
         let settings =
-            Settings { filter: filter.map(|filter| filter.as_str().to_owned()), ..Settings::default() };
+            Settings::default().with(&[Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))]);
         let edit = Edit {
             initial: (!must_exist).then(|| Definition { settings, ..Definition::default() }),
             expected_filter: filter.cloned(),

@@ -103,7 +103,7 @@ pub(super) fn names() -> impl Iterator<Item = PossibleValue> {
 
 pub(super) fn help() -> String {
     let mut text = "Settings for --set:".to_owned();
-    for SettingInfo { name, description, default, expected } in Setting::all() {
+    for SettingInfo { name, description, default, expected, .. } in Setting::all() {
         text.push_str(&format!("\n  {name}: {expected} (default: {default})\n      {description}"));
     }
     text

@@ -109,7 +109,7 @@ pub enum Command {
     Skip {
         /// The group.
         group: GroupId,
-        /// [`Settings::filter_hash`] of the filter that the leader evaluated.
+        /// [`super::filter_hash`] of the filter that the leader evaluated.
         filter_hash: u64,
         /// The first offset of each range, and the offset after its last record.
         ranges: Vec<(Offset, Offset)>,

@@ -49,12 +49,10 @@ macro_rules! encode {
     ($(#[$doc:meta] $tag:literal, $variant:ident, $name:ident: $type:ty, $level:ident, $default:literal, $expected:literal;)+) => {
         impl Field for Setting {
             fn put(&self, out: &mut Vec<u8>) {
-                match self {
-                    $(Self::$variant(value) => {
-                        out.push($tag);
-                        value.put(out);
-                    })+
-                }
+                $(if let Self::$variant(value) = self {
+                    out.push($tag);
+                    value.put(out);
+                })+
             }
 
             fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {

@@ -254,12 +254,9 @@ pub(super) fn defaults(core: &Core) -> Definition {
     let mut definition = Definition::default();
     if core.has_level(FeatureLevel::V0_3) {
         definition.policy.backoff.initial_ms = 0;
-        definition.settings = Settings {
-            hold_retention: Some(false),
-            dead_letters: Some(false),
-            close_uses_attempt: Some(true),
-            ..Settings::default()
-        };
+        definition.settings.hold_retention = Some(false);
+        definition.settings.dead_letters = Some(false);
+        definition.settings.close_uses_attempt = Some(true);
     }
     definition
 }

@@ -3,6 +3,7 @@
 use super::pick::EXPIRED_BACKOFF_MS;
 use super::*;
 use crate::queue::request::{Probe, StreamOptions};
+use flotilla_machine::queue::Setting;
 use flotilla_types::Random;
 use flotilla_types::random::Seeded;
 use std::time::Duration;
@@ -182,7 +183,7 @@ fn one_worker_with_quick_jobs_drains_for_an_isolated_record() {
 fn probes_isolation_and_breakers_follow_the_ranking() {
     let ranked = |records: &[(u64, u8, u32)]| {
         let mut table = table(Policy::default())
-            .with_settings(Settings { fair_by: Some(flotilla_types::Selector::Key), ..Settings::default() });
+            .with_settings(Settings::default().with(&[Setting::FairBy(Some(flotilla_types::Selector::Key))]));
         for (offset, &(tenant, priority, failures)) in (0..).zip(records) {
             let fields = RecordFields { class: Class { tenant, priority }, ..RecordFields::default() };
             table.learn(Offset(offset), fields, &failed(0, failures, NOW), NOW);
