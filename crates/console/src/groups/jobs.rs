@@ -152,7 +152,7 @@ impl Listing<'_> {
                     @if !job.message_id.is_empty() { div.detail { "ID " (record_view::preview(Some(job.message_id.as_bytes()))) } }
                 }
                 td.number { @if job.attempts > 0 { (job.attempts) } @else { (ui::missing()) } }
-                td { (text(&job.last_error)) }
+                td.wrap[!job.last_error.is_empty()] { (text(&job.last_error)) }
                 td { @if let Some(due) = job.due { (relative(due, now)) } @else { (ui::missing()) } }
                 td {
                     (text(&job.worker))
