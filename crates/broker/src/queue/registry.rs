@@ -16,6 +16,7 @@ use crate::groups::describe::GetGroup;
 use flotilla_filter::Filter;
 use flotilla_machine::controller::{self, Command, GroupRecord};
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting};
+use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, GroupId, LogIndex, Operation, Resource, TimestampMs, TopicId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -209,7 +210,9 @@ impl QueueManager {
                 record.detaching.insert(topic.id);
             }
             if self.store_record(group, &record).await? {
-                return self.finish_detach(group).await;
+                // The deletion completes by itself. A client that retried it could delete a new group of this name.
+                let finished = self.finish_detach(group).await;
+                return finished.map_err(|error| Error::remote(error.describe().outcome_unknown()));
             }
         }
     }

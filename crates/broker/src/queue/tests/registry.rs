@@ -6,7 +6,7 @@ use crate::testing::{Cluster, create, create_on};
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 
 /// `orders` is on node 1, and `scratch` on node 3.
-async fn two_topics() -> (Cluster, Arc<Broker>) {
+pub(super) async fn two_topics() -> (Cluster, Arc<Broker>) {
     let cluster = Cluster::start(3, |_| ()).await;
     let broker = Arc::clone(cluster.broker(NodeId(1)));
     until("the feature level", async || broker.core.has_queue_records()).await;
@@ -57,6 +57,11 @@ async fn a_partition_applies_the_changes_and_the_deletion_that_it_missed() {
             None => broker.delete_queue_group(&context(), &group(), true).await.unwrap_err(),
         };
         assert!(error.to_string().contains("scratch/0 has 0 of 1 replicas online"), "{error}");
+        assert_eq!(
+            error.describe().outcome_unknown,
+            expected.is_none(),
+            "clients must not retry the deletion"
+        );
         cluster.restart(NodeId(3), LevelRange::SUPPORTED).await;
         until("the copy", async || broker.queues.policy_of(&group(), shard).await.as_ref() == Ok(&expected))
             .await;
