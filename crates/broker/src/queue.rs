@@ -59,6 +59,7 @@ pub mod share;
 pub(crate) mod stage;
 pub(crate) mod stats;
 mod survey;
+mod suspensions;
 mod sweep;
 pub(crate) mod sync;
 mod table;
@@ -99,7 +100,7 @@ use crate::forward::Handler;
 pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<pull::Take>(),
     Handler::of::<pull::Wait>(),
-    Handler::of::<isolation::HoldsIsolated>(),
+    Handler::of::<isolation::GetLoad>(),
     Handler::of::<priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),
     Handler::of::<sync::SyncGroup>(),

@@ -7,6 +7,7 @@ use super::limiter::Bucket;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::request::ReleaseUnsent;
 use super::survey::Survey;
+use super::suspensions::Suspensions;
 use crate::admin::Admin;
 use crate::core::Core;
 use crate::fetch::Reader;
@@ -71,7 +72,7 @@ pub(crate) struct Local {
     pub(super) filters: Arc<FilterCache>,
     /// The rate limits of the groups that this node coordinates.
     pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
-    /// The number of streams so far.
+    /// The number of streams and suspensions so far.
     numbers: AtomicU64,
     /// Wakes the maintenance task.
     pub(super) maintenance: Arc<Notify>,
@@ -81,10 +82,11 @@ pub(crate) struct Local {
     /// When each node last failed to report its priorities.
     pub(super) silent_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
     pub(super) counters: Counters,
+    pub(super) suspensions: Suspensions,
 }
 
 impl Local {
-    /// A unique number for a stream.
+    /// A unique number for a stream or a suspension.
     pub(super) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }

@@ -5,7 +5,6 @@ use super::error::Error;
 use super::partition::QueuePartition;
 use crate::forward::RequestError;
 use flotilla_machine::queue::{Settled, Settlement};
-use futures::future::join_all;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +28,11 @@ pub(super) struct Outbox {
 impl QueuePartition {
     /// Replicates settlements, batched with those of other callers. Returns one result per settlement, in order.
     pub(super) async fn settle(self: &Arc<Self>, settlements: Vec<Settlement>) -> Vec<SettleResult> {
-        join_all(self.enqueue(settlements)).await.into_iter().map(received).collect()
+        let mut results = Vec::with_capacity(settlements.len());
+        for response in self.enqueue(settlements) {
+            results.push(received(response.await));
+        }
+        results
     }
 
     /// Like `settle`, but fails if any settlement could not be replicated. A refusal is not a failure: it means that

@@ -74,7 +74,7 @@ pub struct Receiver {
     offer: tokio::sync::Mutex<Option<Offer>>,
     /// The number of consecutive requests in which another partition had a more urgent job for the worker, or an isolated one.
     outranked: AtomicU32,
-    /// The worker runs an isolated job of another partition, so it receives none here before this time.
+    /// The worker has jobs of other partitions, so it receives no isolated job here before this time.
     isolation_after: Mutex<Monotonic>,
     opened_at: Monotonic,
     /// Which stream this is.
@@ -271,9 +271,8 @@ impl Receiver {
                 continue;
             }
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
-            match self.take(room, |_| true).await {
+            match self.take_in_turn(first.take(), room, |_| true).await {
                 Ok(records) if records.is_empty() => {
-                    drop(first.take());
                     if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
                         let is_idle = !self.is_scanning(&scans) && self.outranked_backoff().is_none();
                         if is_idle != *self.is_idle.borrow() {

@@ -1,7 +1,7 @@
 //! Lets a worker wait for new or returned records, the end of a delay, or a leader change.
 //!
 //! A record goes to only one worker, so the workers of a partition wait in a queue and a change wakes only the first.
-//! The next worker is woken once the first has acquired its records.
+//! The next worker is woken once the first has reserved its records.
 
 use super::partition::{QueuePartition, Version};
 use super::request::Side;

@@ -221,6 +221,15 @@ impl Table {
         !self.lane(side).alone.is_empty()
     }
 
+    /// When a worker's next record became ready, if it is delivered alone.
+    pub fn isolated_since(&self, holder: Holder, side: Side, now: TimestampMs) -> Option<TimestampMs> {
+        if self.lanes.iter().all(|lane| lane.alone.is_empty()) {
+            return None;
+        }
+        let (_, entry) = self.candidates(holder, side, now).next()?;
+        entry.goes_alone(self.policy.max_deliveries).then_some(entry.ready_at)
+    }
+
     /// Whether all leases of a worker are recent.
     pub fn is_quick(&self, holder: Holder, now: TimestampMs) -> bool {
         let mut leases =
@@ -231,10 +240,9 @@ impl Table {
     /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
     /// Only one worker at a time is reserved for that.
     pub fn must_drain(&mut self, holder: Holder, side: Side, is_quick: bool, now: TimestampMs) -> bool {
-        let is_needed = self.candidates(holder, side, now).next().is_some_and(|(_, entry)| {
-            entry.goes_alone(self.policy.max_deliveries)
-                && (is_quick || now.saturating_sub(entry.ready_at) >= ALONE_WAIT_MS)
-        });
+        let is_needed = self
+            .isolated_since(holder, side, now)
+            .is_some_and(|since| is_quick || now.saturating_sub(since) >= ALONE_WAIT_MS);
         let reserved = &mut self.lanes[side as usize].reserved;
         reserved.take_if(|reserved| *reserved == holder && !is_needed);
         is_needed && *reserved.get_or_insert(holder) == holder

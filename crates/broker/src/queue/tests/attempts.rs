@@ -1,6 +1,7 @@
 //! A record that only waited at a worker does not use up its attempts.
 
 use super::*;
+use flotilla_types::NodeId;
 
 const ROOM: Room = Room { records: 10, bytes: 1 << 20 };
 
@@ -91,4 +92,49 @@ async fn a_worker_runs_the_isolated_jobs_of_two_partitions_in_turn() {
     assert_eq!(settle(&node.broker, says(&first[0], Outcome::Acknowledge)).await, None);
     let Event::Records(second) = streams[1].next(ROOM).await.unwrap() else { panic!("expected records") };
     assert_eq!((first[0].delivery_count, second[0].delivery_count), (2, 2));
+}
+
+/// The records that a stream receives within this many seconds.
+async fn received_within(stream: &Receiver, seconds: u64) -> Vec<Delivery> {
+    let next = stream.next(Room { records: 1, ..ROOM });
+    let Ok(event) = tokio::time::timeout(Duration::from_secs(seconds), next).await else { return Vec::new() };
+    let Event::Records(records) = event.unwrap() else { panic!("expected records") };
+    records
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_job_shares_its_worker_with_no_job_of_another_leader() {
+    // The age of the worker's ordinary job in seconds, and whether the worker drains for the isolated one.
+    for (age, drains) in [(0, true), (10, false), (400, true)] {
+        let (cluster, broker) = registry::two_topics().await;
+        let (other, scratch) = (cluster.broker(NodeId(3)), TopicName::new("scratch").unwrap());
+        let request = batch(&scratch, &["a", "b", "c"], None);
+        let permit = other.admit(request.body.len(), request.timeout).await.unwrap();
+        other.produce(&context(), request, permit).await.await.unwrap();
+        configure(&broker, Policy { max_deliveries: 2, lease_ms: 3_600_000, ..Policy::default() }).await;
+        let acknowledge = async |jobs: &[Delivery]| {
+            for job in jobs {
+                assert_eq!(settle(&broker, says(job, Outcome::Acknowledge)).await, None);
+            }
+        };
+        let short = Pull { lease: Some(Duration::from_secs(1)), ..pull(2) };
+        acknowledge(&broker.pull(&context(), short).await.unwrap()[1..]).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+
+        let isolated = broker.receive(&context(), open("a", Vec::new())).await.unwrap();
+        let request = Open { partitions: vec![(scratch, PartitionId(0))], ..open("a", Vec::new()) };
+        let ordinary = other.receive(&context(), request).await.unwrap();
+        let mut held = received_within(&ordinary, 10).await;
+        tokio::time::sleep(Duration::from_secs(age)).await;
+        assert!(received_within(&isolated, 1).await.is_empty(), "{age}");
+        held.extend(received_within(&ordinary, 1).await);
+        assert_eq!(held.len(), if drains { 1 } else { 2 }, "{age}");
+        acknowledge(&held).await;
+
+        let alone = received_within(&isolated, 10).await;
+        assert_eq!((alone[0].offset, alone[0].delivery_count), (Offset(0), 2));
+        assert!(received_within(&ordinary, 20).await.is_empty(), "{age}");
+        acknowledge(&alone).await;
+        assert_eq!(received_within(&ordinary, 10).await[0].delivery_count, 1);
+    }
 }

@@ -53,6 +53,29 @@ async fn a_record_whose_delay_ends_wakes_a_worker_that_waits() {
     assert_eq!(offsets(&take(&node.broker, 1).await), [0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn waiting_streams_do_not_wait_for_the_commits_of_each_other() {
+    let cluster = leaders::start(&["a", "b", "c"]).await;
+    let (leader, _) = leaders::leader_and_others(&cluster);
+    let broker = cluster.broker(leader);
+    until("the feature level", async || broker.core.has_queue_records()).await;
+    let held = take(broker, 3).await;
+    let mut workers = JoinSet::new();
+    for member in ["a", "b", "c"] {
+        let stream = broker.receive(&context(), open(member, Vec::new())).await.unwrap();
+        workers.spawn(async move { stream.next(Room { records: 1, bytes: 1 << 20 }).await });
+    }
+    let delay = Duration::from_millis(20);
+    let snooze = |job: &Delivery| Settlement { delay: Some(delay), ..says(job, Outcome::Release) };
+    broker.settle(&context(), &group(), held.iter().map(snooze).collect()).await.unwrap();
+    // The read lease is still valid when the jobs are due, but nothing commits.
+    cluster.silence(leader);
+    tokio::time::sleep(2 * delay).await;
+    let shard = broker.routes().topics[&topic()].partitions[0].shard;
+    assert_eq!(broker.queues.local.current(shard, &group()).unwrap().table.lock().counts().acquired, 3);
+    assert!(workers.try_join_next().is_none(), "a lease is committed before its delivery");
+}
+
 /// A loop that never sleeps stops the paused clock, so the number of reads is checked each time the call yields.
 async fn without_spinning<T>(node: &Node, call: impl Future<Output = T>) -> T {
     let failed_reads = || node.broker.metrics().corrupt_reads.get();
