@@ -27,9 +27,11 @@ mod remote;
 mod request;
 mod source;
 pub mod tail;
+pub(crate) mod time_slice;
 mod times;
 mod timestamps;
 mod turns;
+mod watches;
 
 pub use error::Error;
 pub use request::{FetchPartition, FetchedPartition, Isolation, Request};
@@ -43,13 +45,15 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::core::Core;
 use crate::memory::IfFull;
+use crate::routes::Routes;
 use crate::telemetry::exemplar::Exemplar;
 use crate::telemetry::metrics;
 use filter::Scan;
-use flotilla_raft::{Progress, Shard};
+use flotilla_raft::{Leadership, Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{BatchFormat, Monotonic, Offset, Term, limits};
-use futures::future::{join_all, select_all};
+use futures::FutureExt;
+use futures::future::join_all;
 use pages::Limits;
 use parking_lot::Mutex;
 use source::BatchSource;
@@ -58,7 +62,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 use tail::Tail;
+use time_slice::TimeSlice;
 use tokio::sync::watch;
+use watches::Watches;
 
 /// The first offset that a reader may not see.
 pub(crate) fn bound(isolation: Isolation, progress: &Progress) -> Offset {
@@ -82,6 +88,9 @@ pub(crate) fn default_max_bytes(request: &Request) -> usize {
 struct Reading {
     shard: Arc<Shard>,
     progress: watch::Receiver<Progress>,
+    leadership: watch::Receiver<Leadership>,
+    /// Whether [`Watches`] will report the next change.
+    is_watched: bool,
     /// Where what may be seen ended at the last look.
     bound: Offset,
     max_bytes: usize,
@@ -182,14 +191,19 @@ impl Reader {
             records: request.max_records,
             if_full: IfFull::Wait,
         };
-        let mut waited = false;
-        let mut waited_for = Duration::ZERO;
+        let (mut waited, mut waited_for) = (false, Duration::ZERO);
+        let mut watches = Watches::default();
         loop {
             let (draining, downloads) = (self.is_draining(), self.remote.completions());
+            let mut slice = TimeSlice::new(&*self.clock);
             for index in (first..count).chain(0..first) {
                 let (asked, answer, slot) =
                     (&request.partitions[index], &mut answers[index], &mut readings[index]);
                 let Some(reading) = slot else { continue };
+                if reading.is_watched && answer.next_offset >= reading.bound {
+                    continue;
+                }
+                slice.tick().await;
                 if let Err(error) = self.still_leads(asked, answer, reading) {
                     answer.error = Some(error.describe());
                     *slot = None;
@@ -223,15 +237,18 @@ impl Reader {
             let before = self.clock.monotonic();
             tokio::select! {
                 biased;
-                () = self.wait_for_news(&mut readings, left) => {}
+                () = self.wait_for_news(&mut watches, &mut readings, left) => {}
                 () = self.remote.wait(downloads), if is_downloading => {}
                 () = self.memory.await_starvation(), if bytes > 0 => {}
             }
+            watches.mark_changed(&mut readings);
             waited_for += self.clock.monotonic().since(before);
         }
         for ((asked, answer), reading) in request.partitions.iter().zip(&mut answers).zip(&readings) {
             let Some(reading) = reading else { continue };
-            if let Err(error) = self.limit_skip(reading, asked, answer).await {
+            if answer.next_offset > asked.offset
+                && let Err(error) = self.limit_skip(reading, asked, answer).await
+            {
                 answer.error = Some(error.describe());
             } else if reading.is_downloading && bytes == 0 && answer.next_offset == asked.offset {
                 answer.error = Some(Error::Downloading { at: asked.offset }.describe());
@@ -286,12 +303,21 @@ impl Reader {
         format: BatchFormat,
     ) -> (Vec<FetchedPartition>, Vec<Option<Reading>>) {
         let mut responses: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
-        let mut beginning = Vec::with_capacity(responses.len());
-        for (partition, response) in request.partitions.iter().zip(&mut responses) {
-            beginning.push(self.begin_reading(partition, response, format));
+        let (routes, mut slice) = (self.routes(), TimeSlice::new(&*self.clock));
+        let (mut readings, mut pending) = (Vec::with_capacity(responses.len()), Vec::new());
+        for (index, (partition, response)) in request.partitions.iter().zip(&mut responses).enumerate() {
+            let mut beginning = Box::pin(self.begin_reading(&routes, partition, response, format));
+            let ready = beginning.as_mut().now_or_never();
+            if ready.is_none() {
+                pending.push(async move { (index, beginning.await) });
+            }
+            readings.push(ready.flatten());
+            slice.tick().await;
         }
-        // Each may wait for the end of an election.
-        let readings = join_all(beginning).await;
+        // These wait for an election or a read barrier.
+        for (index, reading) in join_all(pending).await {
+            readings[index] = reading;
+        }
         (responses, readings)
     }
 
@@ -331,11 +357,12 @@ impl Reader {
     /// Finds a partition and checks where the reader wants to begin.
     async fn begin_reading(
         &self,
+        routes: &Routes,
         asked: &FetchPartition,
         answer: &mut FetchedPartition,
         format: BatchFormat,
     ) -> Option<Reading> {
-        match self.try_begin(asked, answer, format).await {
+        match self.try_begin(routes, asked, answer, format).await {
             Ok(reading) => reading,
             Err(error) => {
                 answer.error = Some(error.describe());
@@ -347,13 +374,13 @@ impl Reader {
     /// Returns `None` if the client's position has diverged from the log.
     async fn try_begin(
         &self,
+        routes: &Routes,
         asked: &FetchPartition,
         answer: &mut FetchedPartition,
         format: BatchFormat,
     ) -> Result<Option<Reading>, Error> {
-        let routes = self.routes();
-        let located = self.locate_soon(&routes, &asked.topic, asked.partition, asked.topic_id).await?;
-        self.fence(&routes, (&asked.topic, asked.partition), &located.leadership, asked.leader_epoch)?;
+        let located = self.locate_soon(routes, &asked.topic, asked.partition, asked.topic_id).await?;
+        self.fence(routes, (&asked.topic, asked.partition), &located.leadership, asked.leader_epoch)?;
         answer.leader_epoch = located.leadership.term;
         located.shard.confirm_leadership().await.map_err(|_| Error::Unconfirmed)?;
         let mut progress = located.shard.watch_progress();
@@ -365,7 +392,8 @@ impl Reader {
         }
         answer.see(&now);
         if let Some(epoch) = asked.last_fetched_epoch
-            && let Some(offset) = self.diverging_offset(&located.shard, answer, epoch).await?
+            && epoch != answer.leader_epoch
+            && let Some(offset) = Box::pin(self.diverging_offset(&located.shard, answer, epoch)).await?
         {
             (answer.diverging_offset, answer.next_offset) = (Some(offset), offset);
             return Ok(None);
@@ -376,6 +404,8 @@ impl Reader {
         let default = self.config.fetch_partition_bytes.get();
         let max_bytes = if asked.max_bytes == 0 { default } else { asked.max_bytes };
         Ok(Some(Reading {
+            leadership: located.shard.watch_leadership(),
+            is_watched: false,
             shard: located.shard,
             progress,
             bound: asked.offset,
@@ -394,10 +424,10 @@ impl Reader {
         &self,
         asked: &FetchPartition,
         answer: &FetchedPartition,
-        reading: &Reading,
+        reading: &mut Reading,
     ) -> Result<(), Error> {
-        let leadership = reading.shard.leadership();
-        if leadership.can_serve() && leadership.term == answer.leader_epoch {
+        let is_current = |now: &Leadership| now.can_serve() && now.term == answer.leader_epoch;
+        if is_current(&reading.leadership.borrow_and_update()) {
             return Ok(());
         }
         let routes = self.routes();
@@ -408,36 +438,13 @@ impl Reader {
     }
 
     /// Until any partition's watermark or leader moves, the node drains, or `left` has passed.
-    async fn wait_for_news(&self, readings: &mut [Option<Reading>], left: Duration) {
+    async fn wait_for_news(&self, watches: &mut Watches, readings: &mut [Option<Reading>], left: Duration) {
         self.metrics.fetch_waiting.inc();
         let _waiting = Waiting(&self.metrics);
-        let mut moved: Vec<_> = readings
-            .iter()
-            .flatten()
-            .map(|reading| {
-                let (mut progress, mut leadership) =
-                    (reading.progress.clone(), reading.shard.watch_leadership());
-                let (term, leads) = {
-                    let now = leadership.borrow_and_update();
-                    (now.term, now.can_serve())
-                };
-                Box::pin(async move {
-                    let lost = leadership.wait_for(|now| now.term != term || now.can_serve() != leads);
-                    tokio::select! {
-                        _ = progress.changed() => {}
-                        _ = lost => {}
-                    }
-                })
-            })
-            .collect();
-        let mut draining = self.draining.subscribe();
+        let (mut draining, mut slice) = (self.draining.subscribe(), TimeSlice::new(&*self.clock));
         let drained = draining.wait_for(|draining| *draining);
-        if moved.is_empty() {
-            return;
-        }
-        let any = select_all(moved.drain(..));
         tokio::select! {
-            _ = any => {}
+            () = watches.wait(readings, &mut slice) => {}
             _ = drained => {}
             () = tokio::time::sleep(left) => {}
         }
@@ -450,7 +457,7 @@ impl Reader {
             let age = now.saturating_sub(batch.append_time).max(0).unsigned_abs();
             self.metrics.fetch_age_seconds.note(Duration::from_millis(age), exemplar);
         }
-        for answer in answers {
+        for answer in answers.iter().filter(|answer| !answer.is_idle()) {
             let records: u64 = answer.batches.iter().map(|b| u64::from(b.header.record_count)).sum();
             self.metrics.fetch_records.inc_by(records);
             if let Some(failure) = &answer.error {

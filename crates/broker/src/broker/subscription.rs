@@ -302,8 +302,8 @@ impl Member {
         let turn = Some(self.fetches);
         let request = self.ledger.feed.request(self.now(), FETCH_WAIT, records, FETCH_BYTES);
         self.fetch = Some(Box::pin(async move {
-            let topics =
-                request.partitions.iter().map(|of| (Operation::Read, Resource::topic(of.topic.as_str())));
+            let names = request.topics();
+            let topics = names.iter().map(|name| (Operation::Read, Resource::topic(name.as_str())));
             broker.core.permit(&context, topics).map_err(|denied| denied.describe())?;
             broker.core.await_quota(&context.principal, Used::Fetched).await;
             let results = broker.gateway.poll(&request, turn).await;

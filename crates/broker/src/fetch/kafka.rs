@@ -17,8 +17,9 @@ impl Reader {
     ) -> Vec<FetchedPartition> {
         self.metrics.fetch_requests.inc();
         let mut responses = Vec::with_capacity(request.partitions.len());
+        let mut before = once_per_topic(&denial);
         for partition in std::mem::take(&mut request.partitions) {
-            let response = FetchedPartition { error: denial(&partition.topic), ..empty(&partition) };
+            let response = FetchedPartition { error: before(&partition.topic), ..empty(&partition) };
             if response.error.is_some() {
                 request.max_wait = Duration::ZERO;
             } else {
@@ -28,11 +29,12 @@ impl Reader {
         }
         let request = Request { sparse: true, filter: None, ..request };
         let fetched = self.long_poll(context, request, BatchFormat::Kafka).await;
+        let mut after = once_per_topic(&denial);
         for (response, read) in responses.iter_mut().filter(|response| response.error.is_none()).zip(fetched)
         {
             let from = response.next_offset;
             // The permission may have been revoked during the long poll.
-            if let Some(failure) = denial(&response.topic) {
+            if let Some(failure) = after(&response.topic) {
                 response.error = Some(failure);
             } else if read.error.is_some() {
                 *response = FetchedPartition { batches: Vec::new(), next_offset: from, ..read };
@@ -48,7 +50,7 @@ impl Reader {
     /// covers only a gap therefore gets a transaction marker. Some clients deliver a marker as a record, so it is sent only
     /// where Kafka would have one: compaction keeps the last record, so only aborted records leave a gap at the end.
     fn fill_gap(&self, response: &mut FetchedPartition, from: Offset) {
-        let (end, now) = (response.next_offset, self.clock.wall());
+        let end = response.next_offset;
         if !response.batches.is_empty() || end <= from {
             return;
         }
@@ -57,6 +59,7 @@ impl Reader {
             response.next_offset = from;
             return;
         }
+        let now = self.clock.wall();
         let body = kafka::commit_marker(now);
         response.batches.push(FetchedBatch {
             base_offset: Offset(end.get() - 1),
@@ -77,6 +80,17 @@ impl Reader {
                 transactions.is_some_and(|all| !all.aborted_between(from, response.next_offset).is_empty())
             })
         })
+    }
+}
+
+/// Reuses a result for consecutive partitions of a topic.
+fn once_per_topic(
+    denial: impl Fn(&TopicName) -> Option<Failure>,
+) -> impl FnMut(&TopicName) -> Option<Failure> {
+    let mut last: Option<(TopicName, Option<Failure>)> = None;
+    move |topic| {
+        last.take_if(|(name, _)| *name != *topic);
+        last.get_or_insert_with(|| (topic.clone(), denial(topic))).1.clone()
     }
 }
 

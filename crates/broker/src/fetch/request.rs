@@ -28,6 +28,13 @@ pub struct Request {
     pub max_records: Option<usize>,
 }
 
+impl Request {
+    /// The topics, without consecutive repetitions.
+    pub(crate) fn topics(&self) -> Vec<TopicName> {
+        self.partitions.chunk_by(|a, b| a.topic == b.topic).map(|run| run[0].topic.clone()).collect()
+    }
+}
+
 /// One partition of a fetch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchPartition {
@@ -79,4 +86,18 @@ pub struct FetchedPartition {
     /// Why there is nothing.
     #[serde(with = "crate::forward::failure::optional")]
     pub error: Option<Failure>,
+}
+
+impl FetchedPartition {
+    /// Whether it only reports that the reader is at the end of the log.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.batches.is_empty()
+            && self.error.is_none()
+            && self.diverging_offset.is_none()
+            && self.next_offset == self.high_watermark
+            && self.next_offset == self.last_stable
+            && !self.sparse
+            && !self.compacted
+            && self.scanned_bytes == 0
+    }
 }

@@ -4,6 +4,7 @@
 //! one or 0 for all, and the offset and the epoch of each position. Users store cursors, so a version stays readable.
 
 use super::feed::Position;
+use super::varint;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use flotilla_types::{ClusterId, Offset, PartitionId, Term, TopicId};
@@ -29,17 +30,14 @@ impl Cursor {
             self.topic_id.get(),
             self.partition.map_or(0, |partition| u64::from(partition.get()) + 1),
         ];
-        let positions = self.positions.iter().flat_map(|position| {
-            let epoch = position.epoch.map_or(NO_EPOCH, |epoch| epoch.get().saturating_add(2));
-            [position.offset.get(), if position.is_start { AT_START } else { epoch }]
-        });
         let mut bytes = Vec::new();
-        for mut number in head.into_iter().chain(positions) {
-            while number >= 0x80 {
-                bytes.push(number as u8 | 0x80);
-                number >>= 7;
-            }
-            bytes.push(number as u8);
+        varint::put(&mut bytes, &head);
+        for position in &self.positions {
+            let epoch = position.epoch.map_or(NO_EPOCH, |epoch| epoch.get().saturating_add(2));
+            varint::put(
+                &mut bytes,
+                &[position.offset.get(), if position.is_start { AT_START } else { epoch }],
+            );
         }
         bytes.extend(checksum(&bytes, cluster));
         URL_SAFE_NO_PAD.encode(bytes)
@@ -49,9 +47,7 @@ impl Cursor {
     pub fn decode(text: &str, cluster: ClusterId) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (bytes, _) = bytes.split_last_chunk().filter(|(bytes, sum)| **sum == checksum(bytes, cluster))?;
-        let number =
-            |bytes: &[u8]| bytes.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f));
-        let numbers: Vec<u64> = bytes.split_inclusive(|byte| *byte < 0x80).map(number).collect();
+        let numbers = varint::decode(bytes);
         let [VERSION, topic_id, partition, positions @ ..] = numbers.as_slice() else { return None };
         let position = |[offset, epoch]: &[u64; 2]| Position {
             offset: Offset(*offset),

@@ -64,7 +64,7 @@ struct Source {
     position: Position,
     is_at_end: bool,
     /// The error of the last fetch, and its time.
-    failure: Option<(Failure, Monotonic)>,
+    failure: Option<(Box<Failure>, Monotonic)>,
 }
 
 struct Buffered {
@@ -110,6 +110,19 @@ impl Feed {
         }
     }
 
+    /// Replaces the partitions of a new feed. It is faster than inserting each.
+    pub fn with_positions(
+        self,
+        topic_id: TopicId,
+        positions: impl Iterator<Item = (Partition, Position)>,
+    ) -> Self {
+        let source = |position| Source { topic_id, position, is_at_end: false, failure: None };
+        Self {
+            sources: positions.map(|(partition, position)| (partition, source(position))).collect(),
+            ..self
+        }
+    }
+
     pub fn insert(&mut self, partition: Partition, topic_id: TopicId, position: Position) {
         self.remove(&partition);
         self.sources.insert(partition, Source { topic_id, position, is_at_end: false, failure: None });
@@ -127,16 +140,13 @@ impl Feed {
         (self.buffer, self.head) = (VecDeque::new(), None);
     }
 
-    pub fn position(&self, partition: &Partition) -> Option<Position> {
-        self.sources.get(partition).map(|source| source.position)
-    }
-
-    pub fn positions(&self) -> impl ExactSizeIterator<Item = Position> {
-        self.sources.values().map(|source| source.position)
+    /// The positions, in the order of their partitions.
+    pub fn entries(&self) -> impl Iterator<Item = (&Partition, Position)> {
+        self.sources.iter().map(|(partition, source)| (partition, source.position))
     }
 
     pub fn failures(&self) -> impl Iterator<Item = (&Partition, &Failure)> {
-        self.sources.iter().filter_map(|(partition, source)| Some((partition, &source.failure.as_ref()?.0)))
+        self.sources.iter().filter_map(|(partition, source)| Some((partition, &*source.failure.as_ref()?.0)))
     }
 
     pub fn has_records(&self) -> bool {
@@ -195,7 +205,8 @@ impl Feed {
     }
 
     /// Buffers the results of the last request, ordered by append time. Fails if a retry would not help.
-    pub fn accept(&mut self, results: Vec<FetchedPartition>, now: Monotonic) -> Result<(), Failure> {
+    pub fn accept(&mut self, mut results: Vec<FetchedPartition>, now: Monotonic) -> Result<(), Failure> {
+        self.accept_idle(&mut results);
         let mut batches = Vec::new();
         for result in results {
             let partition = (result.topic.clone(), result.partition);
@@ -212,7 +223,7 @@ impl Feed {
                 if failure.action == Action::Fail {
                     return Err(about(&partition, failure));
                 }
-                source.failure = Some((super::without_redirect(failure), now));
+                source.failure = Some((Box::new(super::without_redirect(failure)), now));
                 continue;
             }
             source.is_at_end = result.next_offset >= result.last_stable.min(result.high_watermark);
@@ -232,6 +243,20 @@ impl Feed {
         batches.sort_by_key(|(time, _)| *time);
         self.buffer.extend(batches.into_iter().map(|(_, buffered)| buffered));
         Ok(())
+    }
+
+    /// Takes the results of idle partitions without a lookup, which works if no partition was left out.
+    fn accept_idle(&mut self, results: &mut Vec<FetchedPartition>) {
+        let mut sources = self.sources.iter_mut();
+        results.retain(|result| {
+            let Some(((topic, partition), source)) = sources.next() else { return true };
+            let is_taken = result.is_idle() && result.partition == *partition && result.topic == *topic;
+            if is_taken {
+                source.position = Position::at(result.next_offset, Some(result.leader_epoch));
+                (source.failure, source.is_at_end) = (None, true);
+            }
+            !is_taken
+        });
     }
 
     /// `epoch` is set if a forced recovery has lost the records, and not if they were deleted.

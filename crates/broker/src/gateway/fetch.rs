@@ -1,16 +1,17 @@
 //! Forwards fetches and offset queries to the leaders of their partitions.
 
-use super::{Gateway, Partition, failed};
+use super::{Gateway, Partition, failed, packed, unavailable};
 use crate::access::quotas::Used;
 use crate::admin::Error;
 use crate::context::{Context, current};
 use crate::fetch::offsets::{self, Found, Query};
+use crate::fetch::time_slice::TimeSlice;
 use crate::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
-use crate::forward::{Wire, declare_request};
+use crate::forward::{RequestError, Wire, declare_request};
 use crate::memory::TOTAL_WAIT_MAX;
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, NodeId, Term, limits};
+use flotilla_types::{Failure, FeatureLevel, NodeId, Term, limits};
 use futures::future::{join_all, select_all};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,6 +43,21 @@ declare_request! {
     }
     wire: Wire::new("Fetch", "Fetched"),
     handle: |request, gateway: &Gateway| -> Vec<FetchedPartition> { gateway.fetch_here(request).await }
+}
+
+declare_request! {
+    /// A fetch of several partitions, from [`FeatureLevel::V0_3`].
+    struct PackedFetch {
+        /// Has no partitions.
+        options: ForwardFetch,
+        positions: packed::Positions,
+    }
+    wire: Wire::new("PackedFetch", "PackedResults"),
+    handle: |PackedFetch { options, positions }, gateway: &Gateway| -> packed::Results {
+        let malformed = || Error::remote(unavailable("a forwarded fetch has malformed positions".to_owned()));
+        let partitions = positions.unpack().ok_or_else(malformed)?;
+        gateway.fetch_here(ForwardFetch { partitions, ..options }).await.map(packed::Results::pack)
+    }
 }
 
 declare_request! {
@@ -94,7 +110,7 @@ impl Gateway {
         if !core.await_quota_for(&context.principal, Used::Fetched, wait).await.is_zero() {
             return self.validate_fetch(request).await;
         }
-        let (mut parts, mut results) = self.plan_fetch(request);
+        let (mut parts, mut results) = self.plan_fetch(request).await;
         if parts.len() > 1 {
             let first = turn
                 .map_or_else(|| core.random.below(parts.len() as u64) as usize, |turn| turn % parts.len());
@@ -137,7 +153,7 @@ impl Gateway {
     }
 
     pub async fn validate_fetch(&self, request: &fetch::Request) -> Vec<FetchedPartition> {
-        let (parts, mut results) = self.plan_fetch(request);
+        let (parts, mut results) = self.plan_fetch(request).await;
         let responses = join_all(parts.iter().map(|part| self.fetch_part(request, part, None))).await;
         self.merge(request, responses, &mut results).await;
         results
@@ -159,7 +175,7 @@ impl Gateway {
                 },
             )
         };
-        let (parts, leaderless) = self.group_by_leader((0..request.queries.len()).map(key));
+        let (parts, leaderless) = self.group_by_leader((0..request.queries.len()).map(key).collect()).await;
         let queries = parts.iter().map(|(node, indexes)| async move {
             let queries = indexes.iter().map(|index| request.queries[*index].clone()).collect();
             let forwarded = ForwardOffsets { queries, isolation: request.isolation };
@@ -174,13 +190,19 @@ impl Gateway {
     }
 
     /// Also returns the partitions that have no leader.
-    fn group_by_leader(
-        &self,
-        partitions: impl Iterator<Item = Partition>,
-    ) -> (Vec<Part>, Vec<(usize, Failure)>) {
+    async fn group_by_leader(&self, partitions: Vec<Partition>) -> (Vec<Part>, Vec<(usize, Failure)>) {
         let (mut by_leader, mut leaderless) = (BTreeMap::<NodeId, Vec<usize>>::new(), Vec::new());
-        for (index, partition) in partitions.enumerate() {
-            match self.leader_of(&partition) {
+        let (routes, mut slice) = (self.core.routes(), TimeSlice::new(&*self.core.clock));
+        for (index, partition) in partitions.iter().enumerate() {
+            slice.tick().await;
+            let route = routes.find(&partition.0, partition.1, None).ok();
+            let leader = route.and_then(|(_, route)| self.core.who_leads(route));
+            // A node that has partitions already is reachable.
+            if let Some(indexes) = leader.and_then(|node| by_leader.get_mut(&node)) {
+                indexes.push(index);
+                continue;
+            }
+            match self.leader_of(partition) {
                 Ok(node) => by_leader.entry(node).or_default().push(index),
                 Err(failure) => leaderless.push((index, failure)),
             }
@@ -193,9 +215,9 @@ impl Gateway {
     }
 
     /// Also returns a result without records for each partition.
-    fn plan_fetch(&self, request: &fetch::Request) -> (Vec<Part>, Vec<FetchedPartition>) {
-        let (parts, leaderless) =
-            self.group_by_leader(request.partitions.iter().map(|of| (of.topic.clone(), of.partition)));
+    async fn plan_fetch(&self, request: &fetch::Request) -> (Vec<Part>, Vec<FetchedPartition>) {
+        let partitions = request.partitions.iter().map(|of| (of.topic.clone(), of.partition)).collect();
+        let (parts, leaderless) = self.group_by_leader(partitions).await;
         let mut results: Vec<_> = request.partitions.iter().map(fetch::empty).collect();
         for (index, failure) in leaderless {
             results[index].error = Some(failure);
@@ -211,7 +233,6 @@ impl Gateway {
         share: Option<Share>,
     ) -> Response {
         let max_wait = share.map_or(Duration::ZERO, |share| share.max_wait);
-        let first = &request.partitions[indexes[0]];
         let forwarded = ForwardFetch {
             partitions: indexes.iter().map(|index| request.partitions[*index].clone()).collect(),
             min_bytes: request.min_bytes,
@@ -223,10 +244,7 @@ impl Gateway {
             validate_only: share.is_none(),
             max_records: share.and_then(|share| share.max_records),
         };
-        let mut results: Vec<_> = match self
-            .query_leader(*node, &(first.topic.clone(), first.partition), forwarded, max_wait)
-            .await
-        {
+        let mut results: Vec<_> = match self.send_fetch(*node, forwarded).await {
             Ok(results) => indexes.iter().copied().zip(results).collect(),
             Err(failure) => {
                 let failed = |index: usize| FetchedPartition {
@@ -246,6 +264,25 @@ impl Gateway {
             }
         }
         Response { results, dropped_bytes: adopted.err().unwrap_or(0) }
+    }
+
+    async fn send_fetch(
+        &self,
+        node: NodeId,
+        mut request: ForwardFetch,
+    ) -> Result<Vec<FetchedPartition>, Failure> {
+        let first = (request.partitions[0].topic.clone(), request.partitions[0].partition);
+        let max_wait = request.max_wait;
+        let can_pack = self.core.serving().is_ok_and(|serving| serving.host.level() >= FeatureLevel::V0_3);
+        if !can_pack || node == self.core.info.id || request.partitions.len() == 1 {
+            return self.query_leader(node, &first, request, max_wait).await;
+        }
+        let partitions = std::mem::take(&mut request.partitions);
+        let request = PackedFetch { options: request, positions: packed::Positions::pack(&partitions) };
+        let results = self.query_leader(node, &first, request, max_wait).await?;
+        results
+            .unpack(&partitions)
+            .ok_or_else(|| unavailable(format!("node {node} sent an incomplete response")))
     }
 
     fn max_bytes(&self, request: &fetch::Request) -> usize {

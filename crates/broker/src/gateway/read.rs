@@ -70,14 +70,10 @@ impl Gateway {
             "" => self.resolve_start(context, browser, &topic, &read).await?,
             text => self.parse_cursor(text, &topic, read.partition)?,
         };
-        let mut feed = Feed::new(read.filter, read.limits);
-        for (number, position) in (0..).zip(&cursor.positions) {
-            feed.insert(
-                (read.topic.clone(), cursor.partition.unwrap_or(PartitionId(number))),
-                topic.id,
-                *position,
-            );
-        }
+        let partitions =
+            (0..).map(|number| (read.topic.clone(), cursor.partition.unwrap_or(PartitionId(number))));
+        let mut feed = Feed::new(read.filter, read.limits)
+            .with_positions(topic.id, partitions.zip(cursor.positions.clone()));
         let throttle_max = context.remaining(self.core.clock.monotonic(), read.max_wait.max(THROTTLE_MAX));
         let quota = self.core.require_quota(
             &context.principal,
@@ -94,7 +90,7 @@ impl Gateway {
             .iter()
             .take(UNAVAILABLE_MAX)
             .map(|((_, partition), failure)| (*partition, (*failure).clone()));
-        cursor.positions = feed.positions().collect();
+        cursor.positions = feed.entries().map(|(_, position)| position).collect();
         Ok(ReadPage {
             records: taken.records.into_iter().map(|(_, record)| record).collect(),
             cursor: cursor.encode(self.core.info.cluster),
@@ -116,7 +112,7 @@ impl Gateway {
         let available = context.remaining(started, Duration::MAX).saturating_sub(DEADLINE_MARGIN);
         let max_wait = max_wait.min(core.config.fetch_wait_max);
         let max_bytes = limits::RESPONSE_MAX_BYTES.min(core.memory.response_limit());
-        let (mut taken, mut scanned_bytes, mut wait) = (Taken::default(), 0, Duration::ZERO);
+        let (mut taken, mut scanned_bytes, mut wait) = (Taken::default(), 0, max_wait.min(available));
         loop {
             let (records, bytes) = (max_records - taken.records.len(), max_bytes - taken.bytes);
             let results = self.poll(&feed.request(core.clock.monotonic(), wait, records, bytes), None).await;

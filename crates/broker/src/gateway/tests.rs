@@ -2,6 +2,7 @@
 
 mod console;
 mod forwarding;
+mod idle;
 mod read;
 mod send;
 mod subscribe;
@@ -30,13 +31,17 @@ async fn start(partition_count: u32) -> Cluster {
 
 async fn start_with(topic: CreateTopic) -> Cluster {
     let cluster = Cluster::start(3, |_| {}).await;
+    add_topic(&cluster, topic).await;
+    cluster
+}
+
+async fn add_topic(cluster: &Cluster, topic: CreateTopic) {
     let count = topic.partition_count;
     cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap();
     let knows_leaders = |broker: &Arc<Broker>| {
         (0..count).all(|number| broker.gateway.leader_of(&(orders(), PartitionId(number))).is_ok())
     };
     cluster.until("leaders", |cluster| cluster.brokers().all(knows_leaders)).await;
-    cluster
 }
 
 /// The leader of partition 0, and another node.

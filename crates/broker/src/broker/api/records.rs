@@ -86,7 +86,8 @@ impl Broker {
     /// the caller exceeds its fetch quota, and charges the returned bytes to it, or the scanned bytes if there are more.
     #[crate::boxed]
     pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
-        self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
+        let topics = request.topics();
+        self.core.permit(context, topics.iter().map(|name| topic(Operation::Read, name)))?;
         let partitions = if context.forwarding {
             self.reader.check_partition_count(request.partitions.len())?;
             self.gateway.fetch(context, &request).await
@@ -94,7 +95,7 @@ impl Broker {
             self.reader.fetch(context, request).await?
         };
         // The permission may have been revoked during a long poll.
-        self.core.permit(context, partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
+        self.core.permit(context, topics.iter().map(|name| topic(Operation::Read, name)))?;
         let throttle_time = self.charge_fetch(context, &partitions);
         Ok(Fetched { partitions, throttle_time })
     }

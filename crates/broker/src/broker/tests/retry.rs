@@ -201,6 +201,8 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<membership::load::GetLoad>(membership).await;
     table.one_node::<membership::leaders::TransferLeadership>(membership).await;
     table.one_node::<control::reports::GetReport>(core).await;
+    table.one_node::<control::in_sync::GetInSync>(core).await;
+    table.one_node::<control::stops::AnnounceStop>(core).await;
     table.one_node::<membership::full_replicas::FindTrims>(membership).await;
     table.one_node::<control::version::AwaitVersion>(core).await;
     table.one_node::<admin::clocks::ReadClock>(admin).await;
@@ -274,7 +276,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::sync::SyncGroup>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::ReleaseUnsent>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::jobs::FindJobs>(), &QUEUE_IDEMPOTENT).await;
-    table.one_node::<queue::isolation::HoldsIsolated>(queues).await;
+    table.one_node::<queue::isolation::GetLoad>(queues).await;
     table.one_node::<queue::list::GetUsed>(queues).await;
     table.one_node::<queue::priorities::GetPriorities>(queues).await;
     table.row(queues, sample::<queue::legacy::changes::Configure>(), &QUEUE).await;
@@ -304,6 +306,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<PollEvents>(&*broker).await;
     table.one_node::<gateway::produce::ForwardProduce>(&*broker.gateway).await;
     table.one_node::<gateway::fetch::ForwardFetch>(&*broker.gateway).await;
+    table.one_node::<gateway::fetch::PackedFetch>(&*broker.gateway).await;
     table.one_node::<gateway::fetch::ForwardOffsets>(&*broker.gateway).await;
     table.one_node::<gateway::receive::OpenStream>(&*broker.gateway).await;
     table.one_node::<gateway::receive::PollStream>(&*broker.gateway).await;

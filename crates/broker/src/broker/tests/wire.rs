@@ -191,6 +191,8 @@ impl Samples {
         let replica = json!({"shard": 1024, "log_start": 4, "bytes_logged": 900, "purged_bytes": 100});
         let find = membership::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
         self.add("FindTrims", find, [1024]);
+        self.add("InSync", control::in_sync::GetInSync, json!([[1024, [2, 3]]]));
+        self.add("AnnounceStop", control::stops::AnnounceStop { node: of(2) }, ());
         self.add("Transfer", membership::leaders::TransferLeadership { shard: of(1024), to: of(2) }, &done);
         for (name, change) in access_changes() {
             self.add(&format!("Access.{name}"), of::<admin::access::Change>(change), access());
@@ -386,9 +388,14 @@ impl Samples {
             [ranked],
         );
         self.add(
-            "Queue.HoldsIsolated",
-            queue::isolation::HoldsIsolated { group: group(), holder: 7, except: shard },
-            true,
+            "Queue.GetLoad",
+            queue::isolation::GetLoad {
+                group: group(),
+                holder: 7,
+                except: Some(shard),
+                suspend: Some(Duration::ZERO),
+            },
+            "Isolated",
         );
         self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
         self.add("Queue.Sync", queue::sync::SyncGroup { group: group(), shard }, ());
@@ -753,7 +760,7 @@ impl Samples {
     }
 
     fn gateway(&mut self) {
-        use crate::gateway::fetch::{ForwardFetch, ForwardOffsets};
+        use crate::gateway::fetch::{ForwardFetch, ForwardOffsets, PackedFetch};
         use crate::gateway::produce::ForwardProduce;
         use crate::gateway::receive::{CloseStream, InterruptStream, OpenStream, PollStream};
         let header = format!("AQAAAAEA{}", "A".repeat(56));
@@ -777,6 +784,10 @@ impl Samples {
             "header": header, "body": "CgA="}], "next_offset": 6, "diverging_offset": 5, "sparse": true,
             "compacted": true, "scanned_bytes": 60, "error": failure(),
         });
+        let mut packed =
+            json!({"options": fetch, "positions": {"topics": [["orders", 7]], "numbers": "AAEEBANk"}});
+        packed["options"]["partitions"] = json!([]);
+        self.add("PackedFetch", of::<PackedFetch>(packed), json!({"idle": "AwME", "others": [[1, fetched]]}));
         self.add("Fetch", of::<ForwardFetch>(fetch), [fetched]);
         let query = json!({"topic": "orders", "partition": 1, "position": "Latest"});
         let found = json!({

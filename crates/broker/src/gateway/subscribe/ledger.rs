@@ -30,6 +30,15 @@ struct Owned {
     revoked: Option<(Position, Monotonic)>,
 }
 
+impl Owned {
+    /// What to commit when the next delivery is at `position`, unless that is committed already.
+    fn commit_at(&self, position: Position) -> Option<Position> {
+        let first = self.unacknowledged.first_key_value();
+        let offset = first.map_or(position.offset, |(_, first)| position.offset.min(*first));
+        (!position.is_start && self.committed != Some(offset)).then_some(Position { offset, ..position })
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pace {
     Open,
@@ -41,7 +50,10 @@ enum Pace {
 
 pub(crate) struct Ledger {
     pub feed: Feed,
+    /// Those that are not revoked are exactly the partitions of the feed.
     owned: BTreeMap<Partition, Owned>,
+    /// If false, no partition is revoked.
+    is_revoking: bool,
     /// The partition and the delivery time of each unacknowledged record, by ID.
     outstanding: BTreeMap<u64, (Partition, Monotonic)>,
     /// The first of them, and since when it has been.
@@ -67,6 +79,7 @@ impl Ledger {
         Self {
             feed: Feed::new(None, request.limits),
             owned: BTreeMap::new(),
+            is_revoking: false,
             outstanding: BTreeMap::new(),
             oldest: None,
             max_outstanding: if is_adaptive { DEFAULT_UNACKNOWLEDGED } else { request.max_unacknowledged },
@@ -88,6 +101,7 @@ impl Ledger {
                 && let Some(position) = self.feed.remove(partition)
             {
                 owned.revoked = Some((position, deadline));
+                self.is_revoking = true;
             }
         }
         for (partition, entry) in target {
@@ -122,10 +136,12 @@ impl Ledger {
 
     /// Releases the revoked partitions that are finished or overdue.
     pub fn release_revoked(&mut self, now: Monotonic) {
-        let is_done = |(partition, owned): &(&Partition, &Owned)| {
-            owned.revoked.is_some_and(|(_, deadline)| {
-                now >= deadline
-                    || (owned.unacknowledged.is_empty() && self.commit_of(partition, owned).is_none())
+        if !self.is_revoking {
+            return;
+        }
+        let is_done = |(_, owned): &(&Partition, &Owned)| {
+            owned.revoked.is_some_and(|(position, deadline)| {
+                now >= deadline || (owned.unacknowledged.is_empty() && owned.commit_at(position).is_none())
             })
         };
         let done: Vec<_> =
@@ -133,6 +149,7 @@ impl Ledger {
         for partition in &done {
             self.release(partition);
         }
+        self.is_revoking = self.revocation_deadline().is_some();
     }
 
     fn release(&mut self, partition: &Partition) {
@@ -144,6 +161,9 @@ impl Ledger {
 
     /// The earliest deadline of a revoked partition.
     pub fn revocation_deadline(&self) -> Option<Monotonic> {
+        if !self.is_revoking {
+            return None;
+        }
         self.owned.values().filter_map(|owned| Some(owned.revoked?.1)).min()
     }
 
@@ -246,8 +266,12 @@ impl Ledger {
 
     /// The offsets that differ from the committed ones.
     pub fn commits(&self) -> impl Iterator<Item = Commit> {
-        self.owned.iter().filter_map(|(partition, owned)| {
-            let Position { offset, epoch, .. } = self.commit_of(partition, owned)?;
+        let mut active = self.feed.entries();
+        self.owned.iter().filter_map(move |(partition, owned)| {
+            let (of, position) =
+                owned.revoked.map(|(position, _)| (partition, position)).or_else(|| active.next())?;
+            let Position { offset, epoch, .. } = owned.commit_at(position)?;
+            assert_eq!(of, partition, "the feed has the partitions that are not revoked");
             let commit = OffsetCommit {
                 topic: partition.0.to_string(),
                 partition: partition.1.get() as i32,
@@ -258,14 +282,6 @@ impl Ledger {
             };
             Some((partition.clone(), owned.assignment_epoch, commit))
         })
-    }
-
-    fn commit_of(&self, partition: &Partition, owned: &Owned) -> Option<Position> {
-        let position =
-            owned.revoked.map(|(position, _)| position).or_else(|| self.feed.position(partition))?;
-        let offset =
-            owned.unacknowledged.values().next().map_or(position.offset, |first| position.offset.min(*first));
-        (!position.is_start && owned.committed != Some(offset)).then_some(Position { offset, ..position })
     }
 
     pub fn set_committed(&mut self, (partition, assignment_epoch, commit): &Commit) {

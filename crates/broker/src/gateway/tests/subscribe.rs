@@ -15,7 +15,7 @@ struct Caller {
     partitions: Vec<u32>,
 }
 
-fn request() -> Subscribe {
+pub(super) fn request() -> Subscribe {
     Subscribe {
         group: group(),
         topics: vec![orders()],
