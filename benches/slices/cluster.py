@@ -6,7 +6,7 @@ import json
 import shutil
 import subprocess
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,7 +21,7 @@ node_id = {node_id}
 cluster_id = "{cluster_id}"
 data_dir = "{data}"
 initial_nodes = [{initial_nodes}]
-listen = {{ client = "{client}", peer = "{peer}", http = "{http}", kafka = "{kafka}", web = "" }}
+listen = {{ client = "{client}", peer = "{peer}", http = "{http}", kafka = "{kafka}", web = "{web}" }}
 kafka.advertise = "{advertised_kafka}"
 broker.disk = {{ soft_free_percent = 0, soft_free_bytes = 0, hard_free_percent = 0, hard_free_bytes = 0 }}
 store.ballast_max_bytes = 0
@@ -48,18 +48,27 @@ class Conditions:
 
 
 class Cluster:
-    def __init__(self, run: Run, build: Build, conditions: Conditions, placement: Placement) -> None:
+    def __init__(
+        self,
+        run: Run,
+        build: Build,
+        conditions: Conditions,
+        placement: Placement,
+        launchers: Mapping[int, Sequence[str]] | None = None,
+    ) -> None:
+        """A node's launcher is a command that executes its arguments."""
+        self.launchers = launchers or {}
         self.run, self.build, self.placement = run, build, placement
         cluster_id = uuid.uuid4()
         self.directory = run.directory / str(cluster_id)
         self.directory.mkdir()
         self.topic_numbers = itertools.count()
-        client, peer, kafka, self.http = ([free_address() for _ in NODES] for _ in range(4))
+        client, peer, kafka, self.http, self.web = ([free_address() for _ in NODES] for _ in range(5))
         proxied = tools.delayed(run, client + kafka, conditions.client_delay_ms)
         self.addresses, self.kafka_addresses = proxied[: len(NODES)], proxied[len(NODES) :]
-        peers = tools.delayed(run, peer, conditions.peer_delay_ms)
+        self.peers = tools.delayed(run, peer, conditions.peer_delay_ms)
         initial_nodes = ", ".join(
-            f'{{ node_id = {n + 1}, peer = "{peers[n]}", client = "{self.addresses[n]}" }}' for n in NODES
+            f'{{ node_id = {n + 1}, peer = "{self.peers[n]}", client = "{self.addresses[n]}" }}' for n in NODES
         )
         for n in NODES:
             config = CONFIG.format(
@@ -70,6 +79,7 @@ class Cluster:
                 client=client[n],
                 peer=peer[n],
                 http=self.http[n],
+                web=self.web[n],
                 kafka=kafka[n],
                 advertised_kafka=self.kafka_addresses[n],
             )
@@ -92,7 +102,7 @@ class Cluster:
 
     def flotilla(self, *words: object, placement: Placement = "anywhere") -> Any:
         """The JSON output of a command of this build's CLI."""
-        return json.loads(output_of(self._command(*words, "-o", "json"), placement))
+        return json.loads(output_of(self.command(*words, "-o", "json"), placement))
 
     def bench(self, *words: object, placement: Placement = "anywhere") -> Mapping[str, Any]:
         """The report of `flotilla bench` at its maximum rate."""
@@ -112,7 +122,7 @@ class Cluster:
         """Limits the disk usage of batched workloads."""
         topic = self.create_topic(partitions)
         yield topic
-        output_of(self._command("topic", "delete", topic, "--yes"))
+        output_of(self.command("topic", "delete", topic, "--yes"))
 
     def leader_ids(self, topic: str) -> list[int]:
         return [state["leader_node_id"] for state in self.flotilla("topic", "describe", topic, "--partitions")]
@@ -121,10 +131,16 @@ class Cluster:
         leaders = [f"{self.addresses[node_id - 1]}/{topic}" for node_id in self.leader_ids(topic)]
         return tools.Load(self.run, "flotilla", producers, leaders, placement)
 
-    def metric(self, name: str, label: str = "") -> float:
-        """The sum over all nodes of the series that have `label`; 0 if the build lacks the metric."""
-        lines = (line for n in NODES for line in self._get(n, "/metrics")[1].splitlines())
+    def metric(self, name: str, label: str = "", nodes: Iterable[int] = NODES) -> float:
+        """The sum over the nodes of the series that have `label`; 0 if the build lacks the metric."""
+        lines = (line for n in nodes for line in self.get(n, "/metrics")[1].splitlines())
         return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")) and label in line)
+
+    def restart(self, n: int) -> None:
+        self.processes[n].kill()
+        self.processes[n].wait()
+        self.processes[n] = self._start(n)
+        wait_until(self._is_ready, f"a node of {self.build.name} to restart")
 
     def replace_disk(self, n: int) -> None:
         """Restarts a node without its data, and waits until it has healed."""
@@ -134,7 +150,7 @@ class Cluster:
         self.processes[n] = self._start(n)
         wait_until(self._is_ready, f"a node of {self.build.name} to heal")
 
-    def _command(self, *words: object) -> list[object]:
+    def command(self, *words: object) -> list[object]:
         return [self.build.directory / "flotilla", "--endpoints", ",".join(self.addresses), "--no-progress", *words]
 
     def _path(self, n: int, suffix: str) -> Path:
@@ -143,18 +159,18 @@ class Cluster:
     def _start(self, n: int, *flags: str) -> subprocess.Popen[str]:
         settings = (word for setting in self.build.settings for word in ("--set", setting))
         command = [self.build.directory / "flotilla-server", "--config", self._path(n, "toml"), *settings, *flags]
-        return self.run.start(command, self.placement, self.environment, self._path(n, "log"))
+        return self.run.start([*self.launchers.get(n, ()), *command], self.placement, self.environment, self._path(n, "log"))
 
     def _is_ready(self) -> bool:
         for n, process in enumerate(self.processes):
             if process.poll() is not None:
                 raise BenchmarkError(f"node {n + 1} of {self.build.name} exited:\n{self._path(n, 'log').read_text()[-2000:]}")
         try:
-            return all(self._get(n, "/readyz")[0] == 200 for n in NODES)
+            return all(self.get(n, "/readyz")[0] == 200 for n in NODES)
         except OSError:
             return False
 
-    def _get(self, n: int, path: str) -> tuple[int, str]:
+    def get(self, n: int, path: str) -> tuple[int, str]:
         with closing(http.client.HTTPConnection(self.http[n], timeout=60)) as connection:
             connection.request("GET", path)
             response = connection.getresponse()
