@@ -1,10 +1,10 @@
 //! Mixed builds: nodes are upgraded and rolled back when they restart, while the feature level rises.
 //!
-//! An old build is this build with the range of level 0.
+//! An old build is this build with the range of level 0, or of the previous release.
 
 use crate::calls::context;
 use crate::cluster::Cluster;
-use crate::params::WITH_RECOVERY;
+use crate::params::{WITH_RECOVERY, WITH_STALLS};
 use flotilla_broker::membership::FeatureUpdate;
 use flotilla_tests::dice::Dice;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
@@ -21,6 +21,8 @@ const FINALIZE_INTERVAL: Duration = Duration::from_secs(4);
 pub struct Builds {
     /// False in two of three seeds, and once the faults have ended.
     is_mixed: AtomicBool,
+    /// Whether nodes start with the feature levels of the previous release.
+    is_previous: AtomicBool,
     dice: Mutex<Dice>,
 }
 
@@ -30,12 +32,21 @@ impl Builds {
         Self {
             // A forced recovery requires the current build on all survivors.
             is_mixed: AtomicBool::new(seed.is_multiple_of(3) && seed < WITH_RECOVERY),
+            is_previous: AtomicBool::new(seed.is_multiple_of(5) && seed >= WITH_STALLS),
             dice: Mutex::new(Dice::new(seed ^ 0x001e_7e15)),
         }
     }
 
+    /// Upgrades each node at its next start. Returns whether the nodes run the previous release.
+    pub fn start_upgrade(&self) -> bool {
+        self.is_previous.swap(false, Ordering::Relaxed)
+    }
+
     /// The range of the build that starts on a disk of this level. An old build refuses a raised disk format.
     pub fn choose(&self, disk: FeatureLevel) -> LevelRange {
+        if self.is_previous.load(Ordering::Relaxed) {
+            return LevelRange::up_to(FeatureLevel::V0_2);
+        }
         let may_be_old = self.is_mixed.load(Ordering::Relaxed) && disk == FeatureLevel::BASE;
         if may_be_old && self.dice.lock().below(3) == 0 { LevelRange::BASE } else { LevelRange::SUPPORTED }
     }

@@ -108,13 +108,13 @@ impl Caller {
         // A server accepts no clients before it has the cluster's metadata.
         let serving = self.cluster.net.broker(node).filter(|(broker, _)| broker.has_metadata());
         let Some((broker, life)) = serving else { return Err(Unanswered::Unreachable) };
-        let work = work(broker);
+        let work = Box::pin(work(broker));
         let trace = self.cluster.trace.clone();
         let task = tokio::spawn(async move {
             let answer = tokio::select! {
                 biased;
                 () = life.ended() => Err(Unanswered::NoAnswer),
-                answer = work => answer.map_err(Unanswered::Refused),
+                answer = life.on_request_threads(work) => answer.map_err(Unanswered::Refused),
             };
             if life.is_over() { Err(Unanswered::NoAnswer) } else { answer }
         });

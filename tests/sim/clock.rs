@@ -1,6 +1,8 @@
-//! Simulated time: tokio's paused clock, and a wall clock per node that can be wrong.
+//! Simulated time: tokio's paused clock, and clocks per node that can be wrong.
 
+use crate::life::Life;
 use flotilla_types::{Clock, Monotonic, TimestampMs};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,23 +24,26 @@ pub struct SimClock {
     /// When this life began.
     born: Instant,
     /// By how much the wall clock is off. Outlives the node's lives.
-    off_ms: std::sync::Arc<AtomicI64>,
+    off_ms: Arc<AtomicI64>,
+    /// Milliseconds of the monotonic clock per simulated second.
+    rate: u32,
+    life: Arc<Life>,
 }
 
 impl SimClock {
     /// The clocks of a life that begins now.
-    pub fn new(origin: Instant, off_ms: std::sync::Arc<AtomicI64>) -> Self {
-        Self { origin, born: now(), off_ms }
+    pub fn new(origin: Instant, off_ms: Arc<AtomicI64>, rate: u32, life: Arc<Life>) -> Self {
+        Self { origin, born: now(), off_ms, rate, life }
     }
 }
 
 impl Clock for SimClock {
     fn monotonic(&self) -> Monotonic {
-        Monotonic(now() - self.born + Duration::from_secs(1))
+        Monotonic((self.life.last_run() - self.born) * self.rate / 1000 + Duration::from_secs(1))
     }
 
     fn wall(&self) -> TimestampMs {
-        let passed = (now() - self.origin).as_millis() as i64;
+        let passed = (self.life.last_run() - self.origin).as_millis() as i64;
         BEGUN_AT + passed + self.off_ms.load(Ordering::Relaxed)
     }
 }

@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::losses::{self, Outage};
 use crate::network::{Net, Running, Wire};
-use crate::params::{Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_JOBS};
+use crate::params::{Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_JOBS, WITH_PROCESSORS, WITH_RECOVERY};
 use crate::peers;
 use crate::redundancy::RecentTargets;
 use crate::registration::{self, Origin, Status};
@@ -269,7 +269,7 @@ impl Cluster {
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the task that follows the routes ends with the life")]
+    #[expect(clippy::disallowed_methods, reason = "the tasks end with the life")]
     async fn start_with_retries(self: Arc<Self>, id: NodeId) {
         let node = &self.nodes[&id];
         let registration = tokio::select! {
@@ -289,7 +289,8 @@ impl Cluster {
                 Arc::new(Life::new(id, *lives))
             };
             self.trace.note(format_args!("node {id} starts its life {}", life.number));
-            let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
+            let (off_ms, rate) = (node.wall_off_ms.clone(), self.params.clock_rate(id));
+            let clock = Arc::new(SimClock::new(self.trace.origin(), off_ms, rate, life.clone()));
             match Box::pin(self.compose(id, &life, registration, clock.clone())).await {
                 Ok((host, broker)) if !life.is_over() => {
                     let (weak, answers) = (Arc::downgrade(&host), Arc::downgrade(&broker));
@@ -297,6 +298,7 @@ impl Cluster {
                     let follow =
                         peers::follow(self.net.clone(), life.clone(), known.clone(), broker.watch_routes());
                     tokio::spawn(follow);
+                    tokio::spawn(watch_requests(host.clone(), life.clone()));
                     let kafka = self.params.has_kafka.then(|| Listener::start(&broker, clock));
                     *node.now.lock() = Some(Lived { life: life.clone(), broker, host, kafka });
                     self.net.start(Running { host: weak, broker: answers, life, epoch, peers: known });
@@ -434,6 +436,7 @@ impl Cluster {
                     let is_new = leaders.len() > count;
                     drop(leaders);
                     self.note_term(shard.id(), term);
+                    self.check_lease(&shard);
                     if known != leader {
                         self.find(format!(
                             "shard {} had leaders {known} and {leader} in term {term}",
@@ -449,6 +452,30 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Read safety: no replica has a lease after a leader of a later term has been elected.
+    pub fn check_lease(&self, shard: &Shard) {
+        let (id, node, term) = (shard.id(), shard.replica_id().node, shard.leadership().term);
+        let Some(latest) = self.latest_term(id).filter(|latest| *latest > term) else { return };
+        let runs = self.net.running(node).is_some_and(|running| !running.life.is_paused());
+        // A forced recovery replaces a leader without the votes of its majority.
+        let is_forced = (WITH_RECOVERY..WITH_PROCESSORS).contains(&self.params.seed);
+        if runs && !is_forced && shard.has_lease() {
+            self.find(format!(
+                "lease: node {node} has a lease of shard {id} in term {term}, but term {latest} has a leader"
+            ));
+        }
+    }
+
+    /// The latest term in which a shard had a leader.
+    pub fn latest_term(&self, shard: ShardId) -> Option<Term> {
+        self.latest.lock().get(&shard).map(|latest| latest.term)
+    }
+
+    /// The latest leader of each shard, and its term.
+    pub fn latest_leaders(&self) -> BTreeMap<ShardId, (NodeId, Term)> {
+        self.leaders.lock().iter().map(|((shard, term), node)| (*shard, (*node, *term))).collect()
     }
 
     /// Counts a new leader whose predecessor is reachable and still votes, but is not in the shard's placement.
@@ -536,6 +563,14 @@ impl Cluster {
     }
 }
 
+async fn watch_requests(host: Arc<Host>, life: Arc<Life>) {
+    tokio::select! {
+        biased;
+        () = life.ended() => {}
+        () = life.on_request_threads(host.watch_requests()) => {}
+    }
+}
+
 fn config(params: &Params) -> Config {
     let mut config = Config {
         retention_interval: Duration::from_secs(1),
@@ -576,7 +611,6 @@ fn config(params: &Params) -> Config {
 fn raft_config(params: &Params) -> flotilla_raft::Config {
     flotilla_raft::Config {
         rest_after_ms: params.rest_after_ms,
-        heartbeats_per_thread: 1,
         handover_timeout_ms: 1000,
         cache_shard_bytes: 2_000,
         cache_node_bytes: 10_000,

@@ -63,6 +63,7 @@ mod scenario;
 mod seeds;
 mod selection;
 mod settings;
+mod stalls;
 mod streams;
 mod subscribers;
 mod trace;

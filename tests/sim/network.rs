@@ -4,10 +4,13 @@
 //! arrives in order and perhaps late, as over TCP, unless the connection breaks. A cut is noticed after a while only;
 //! a process that died is noticed at once, because its machine says so; a machine without power says nothing.
 
+pub mod blockage;
+
 use crate::clock::now;
 use crate::life::Life;
 use crate::peers::KnownPeers;
 use crate::trace::Trace;
+use blockage::{Blockage, Channel, Path};
 use bytes::Bytes;
 use flotilla_broker::{Broker, Forward, ForwardError};
 use flotilla_raft::{Frame, Host, Inbound, PeerState, Transport, Unreachable};
@@ -76,6 +79,9 @@ struct State {
     running: BTreeMap<NodeId, Running>,
     /// What goes this way vanishes.
     cut: BTreeSet<(NodeId, NodeId)>,
+    blocked: BTreeMap<Path, Blockage>,
+    /// The paths that a keepalive has closed, with the number of their pair's connections.
+    closed: BTreeSet<(Path, u64)>,
     /// What goes this way takes so much longer.
     slow: BTreeMap<(NodeId, NodeId), Duration>,
     /// Of a thousand frames, so many are lost and sent again.
@@ -123,6 +129,8 @@ impl Net {
             dice: Dice::new(seed ^ 0x0e7),
             running: BTreeMap::new(),
             cut: BTreeSet::new(),
+            blocked: BTreeMap::new(),
+            closed: BTreeSet::new(),
             slow: BTreeMap::new(),
             loss: 0,
             delay_us,
@@ -227,6 +235,7 @@ impl Net {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cut.clear();
+        state.blocked.clear();
         state.slow.clear();
         state.loss = 0;
     }
@@ -323,6 +332,9 @@ impl Net {
     #[expect(clippy::disallowed_methods, reason = "each lane delivers beside its sender")]
     fn send(self: &Arc<Self>, from: NodeId, to: NodeId, frame: Frame) -> Result<(), &'static str> {
         let number = self.connection(from, to).ok_or("not connected")?;
+        if self.state.lock().closed.contains(&(Path { from, to, channel: frame.lane.into() }, number)) {
+            return Err("the connection timed out");
+        }
         self.trace.note(format_args!(
             "{from} to {to}: shard {} kind {} call {:x} bytes {}",
             frame.shard,
@@ -354,6 +366,12 @@ impl Net {
     ) {
         while let Some((at, number, frame)) = frames.recv().await {
             tokio::time::sleep_until(at).await;
+            let path = Path { from, to, channel: frame.lane.into() };
+            if self.times_out(path, number, frame.weight()).await {
+                while frames.try_recv().is_ok() {}
+                self.reconnect(path, number).await;
+                continue;
+            }
             let arrives = self.arrives(from, to, number).await;
             if let Some(host) = arrives.and_then(|running| running.host.upgrade()) {
                 host.receive(from, frame);
@@ -366,6 +384,9 @@ impl Net {
     async fn arrives(&self, from: NodeId, to: NodeId, number: u64) -> Option<Running> {
         let mut is_late = false;
         loop {
+            if let Some(receiver) = self.running(to) {
+                receiver.life.resumed().await;
+            }
             let again = {
                 let mut state = self.state.lock();
                 let found = &state.pairs[&pair(from, to)];
@@ -416,6 +437,7 @@ pub struct Wire {
 impl Transport for Wire {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>> {
         Box::pin(async move {
+            self.life.resumed().await;
             let sent = if self.life.is_over() {
                 Err("the process is gone")
             } else {
@@ -428,6 +450,7 @@ impl Transport for Wire {
     fn state(&self, peer: NodeId) -> PeerState {
         let state = self.net.state.lock();
         match state.pairs.get(&pair(self.life.node, peer)) {
+            Some(Pair { number, .. }) if state.has_closed(self.life.node, peer, *number) => PeerState::Down,
             Some(Pair { up: Some(_), .. }) if !self.life.is_over() => PeerState::Up,
             Some(Pair { refused: true, .. }) => PeerState::Refused,
             _ => PeerState::Down,
@@ -455,12 +478,17 @@ impl Forward for Wire {
             let from = self.life.node;
             let unreachable = || ForwardError::Unreachable { node: to, why: "not connected".to_owned() };
             let no_answer = || ForwardError::NoAnswer { node: to, why: "the connection broke".to_owned() };
+            self.life.on_request_threads(std::future::ready(())).await;
             if self.life.is_over() {
                 return Err(unreachable());
             }
             let number = self.net.connection(from, to).ok_or_else(unreachable)?;
             self.net.trace.note(format_args!("{from} to {to}: call of {} bytes", request.len()));
             tokio::time::sleep(self.net.one_way(from, to)).await;
+            let channel = Channel::Calls;
+            if self.net.times_out(Path { from, to, channel }, number, request.len()).await {
+                return Err(no_answer());
+            }
             let Some(running) = self.net.arrives(from, to, number).await else {
                 self.net.breaks(from, to, number).await;
                 return Err(no_answer());
@@ -471,9 +499,12 @@ impl Forward for Wire {
                 biased;
                 () = running.life.ended() => return Err(no_answer()),
                 () = self.life.ended() => return Err(no_answer()),
-                answer = broker.answer_forward(from, request, carried) => answer,
+                answer = running.life.on_request_threads(broker.answer_forward(from, request, carried)) => answer,
             };
             tokio::time::sleep(self.net.one_way(to, from)).await;
+            if self.net.times_out(Path { from: to, to: from, channel }, number, answer.len()).await {
+                return Err(no_answer());
+            }
             if self.net.arrives(to, from, number).await.is_none() {
                 self.net.breaks(from, to, number).await;
                 return Err(no_answer());

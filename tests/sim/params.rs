@@ -2,6 +2,7 @@
 
 use crate::{losses, nemesis, nodes};
 use flotilla_tests::dice::Dice;
+use flotilla_types::NodeId;
 use std::time::Duration;
 
 /// Added to a seed, it selects workers of a queue group, and fewer other clients.
@@ -28,6 +29,8 @@ pub const WITH_DAMAGED_ARCHIVE: u64 = WITH_ARCHIVE + WITH_WORKERS;
 pub const WITH_SUBSCRIBERS: u64 = WITH_DAMAGED_ARCHIVE + WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::jobs`].
 pub const WITH_JOBS: u64 = WITH_SUBSCRIBERS + WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::stalls`].
+pub const WITH_STALLS: u64 = WITH_JOBS + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -141,6 +144,16 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_STALLS {
+            // That scenario chooses its own clients and faults. Each node leads one partition.
+            return Self {
+                partitions: params.nodes,
+                coordinators: 1,
+                retention_bytes: None,
+                faults: Vec::new(),
+                ..params
+            };
+        }
         if seed >= WITH_JOBS {
             return params.with_jobs();
         }
@@ -167,6 +180,14 @@ impl Params {
         }
         let params = if seed >= WITH_NODE_CHANGES { params.with_node_changes() } else { params };
         if seed % WITH_NODE_CHANGES >= WITH_WORKERS { params.with_workers() } else { params }
+    }
+
+    /// Milliseconds of a node's monotonic clock per simulated second. Read leases tolerate a difference below 10%.
+    pub fn clock_rate(&self, node: NodeId) -> u32 {
+        if self.seed < WITH_STALLS {
+            return 1000;
+        }
+        Dice::new(self.seed ^ (u64::from(node.get()) << 48) ^ 0xd21f).one_of(&[953, 1000, 1047])
     }
 
     /// Whether the nemesis draws this kind of fault.

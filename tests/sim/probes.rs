@@ -45,9 +45,9 @@ impl Probe {
                 Ok(match kind {
                     0 => latest_offset(&broker, topic).await,
                     // Served under the lease.
-                    1 => fetch_end(&broker, topic, Offset(0)).await,
+                    1 => fetch_end(&broker, topic, PARTITION, Offset(0)).await,
                     // Out of range, which takes a read barrier.
-                    _ => fetch_end(&broker, topic, Offset(1 << 40)).await,
+                    _ => fetch_end(&broker, topic, PARTITION, Offset(1 << 40)).await,
                 })
             });
             match response.await.ok().flatten() {
@@ -70,10 +70,16 @@ async fn latest_offset(broker: &Broker, topic: TopicName) -> Option<Offset> {
     broker.list_offsets(&context(), request).await.ok()?.pop()?.offset
 }
 
-async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<Offset> {
+/// The high watermark that a fetch returns.
+pub async fn fetch_end(
+    broker: &Broker,
+    topic: TopicName,
+    partition: PartitionId,
+    offset: Offset,
+) -> Option<Offset> {
     let partition = FetchPartition {
         topic,
-        partition: PARTITION,
+        partition,
         topic_id: None,
         offset,
         leader_epoch: None,

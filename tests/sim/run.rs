@@ -7,7 +7,7 @@ use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
 use crate::params::{
     Params, WITH_ARCHIVE, WITH_COMPACTION, WITH_JOBS, WITH_LINKS, WITH_PROCESSORS, WITH_RECOVERY,
-    WITH_SETTINGS, WITH_SUBSCRIBERS,
+    WITH_SETTINGS, WITH_STALLS, WITH_SUBSCRIBERS,
 };
 use crate::probes::Probe;
 use crate::producers::Producer;
@@ -49,7 +49,8 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
     match seed {
-        WITH_JOBS.. => return Box::pin(crate::jobs::run(params, is_traced)).await,
+        WITH_STALLS.. => return Box::pin(crate::stalls::run(params, is_traced)).await,
+        WITH_JOBS..WITH_STALLS => return Box::pin(crate::jobs::run(params, is_traced)).await,
         WITH_ARCHIVE..WITH_SUBSCRIBERS => return Box::pin(crate::archive::run(params, is_traced)).await,
         WITH_LINKS..WITH_ARCHIVE => return Box::pin(crate::links::run(params, is_traced)).await,
         WITH_SETTINGS..WITH_LINKS => return Box::pin(crate::settings::run(params, is_traced)).await,

@@ -2,7 +2,8 @@
 
 use crate::params::{
     WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_JOBS, WITH_KAFKA, WITH_LINKS,
-    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
+    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_STALLS, WITH_SUBSCRIBERS,
+    WITH_WORKERS,
 };
 use crate::selection::Selection;
 use crate::trace;
@@ -88,6 +89,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_DAMAGED_ARCHIVE,
         WITH_SUBSCRIBERS,
         WITH_JOBS,
+        WITH_STALLS,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

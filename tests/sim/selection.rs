@@ -2,16 +2,18 @@
 
 use crate::params::{
     WITH_ARCHIVE, WITH_COMPACTION, WITH_DAMAGED_ARCHIVE, WITH_JOBS, WITH_KAFKA, WITH_LINKS,
-    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_SUBSCRIBERS, WITH_WORKERS,
+    WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_SETTINGS, WITH_STALLS, WITH_SUBSCRIBERS,
+    WITH_WORKERS,
 };
-use crate::{archive, compaction, jobs, rounds, settings};
+use crate::{archive, compaction, jobs, rounds, settings, stalls};
 
 /// The seeds that have found a bug. Every tier runs them.
 const REGRESSIONS: [u64; 7] =
     [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702, 13_155_153_211, 100_000_000_026];
 
 /// Each family of seeds: its base, the number of its seeds in [`Selection::all`], and how many of those run twice.
-const FAMILIES: [(u64, u64, u64); 13] = [
+const FAMILIES: [(u64, u64, u64); 14] = [
+    (WITH_STALLS, 18, 1),
     (WITH_JOBS, 8, 1),
     (WITH_SUBSCRIBERS, 6, 1),
     (WITH_DAMAGED_ARCHIVE, 4, 1),
@@ -53,8 +55,15 @@ impl Selection {
         Self {
             seeds,
             repeated: with_regressions(FAMILIES.map(|(base, _, repeated)| (base, repeated))),
-            probes: [archive::PROBES, compaction::PROBES, jobs::PROBES, rounds::PROBES, settings::PROBES]
-                .concat(),
+            probes: [
+                archive::PROBES,
+                compaction::PROBES,
+                jobs::PROBES,
+                rounds::PROBES,
+                settings::PROBES,
+                stalls::PROBES,
+            ]
+            .concat(),
         }
     }
 }

@@ -94,6 +94,7 @@ pub fn counters() -> BTreeMap<&'static str, u64> {
         .chain(crate::jobs::PROBES)
         .chain(crate::rounds::PROBES)
         .chain(crate::settings::PROBES)
+        .chain(crate::stalls::PROBES)
         .map(|name| (*name, 0))
         .collect()
 }
