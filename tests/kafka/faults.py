@@ -40,6 +40,15 @@ def kill_node(nodes: Nodes, node: str) -> Iterator[None]:
         nodes.start()
 
 
+def kill_all_nodes(nodes: Nodes) -> None:
+    """Kills the nodes at the same time, with unread requests in their sockets."""
+    for node in NODES:
+        os.kill(_pid(nodes, node), signal.SIGSTOP)
+    time.sleep(STALL_SECONDS)
+    for node in NODES:
+        nodes.control("kill", node)
+
+
 @contextmanager
 def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
     """The block runs when the node has resumed, and handles the requests that it received as a leader."""

@@ -69,11 +69,14 @@ class Nodes(Cluster):
         self.write(topic, [Row(partition, 0, FIRST_TIMESTAMP, None, END, []) for partition in range(PARTITIONS)])
 
     def final_values(self, topic: str) -> list[bytes | None]:
-        """Marks the end of the topic, and returns the committed values before it, by partition."""
+        return [row.value for row in self.final_rows(topic)]
+
+    def final_rows(self, topic: str) -> list[Row]:
+        """Marks the end of the topic, and returns the committed rows before it, by partition."""
         self.mark_end(topic)
         with closing(self.follow(topic)) as rows:
             found = [row for _ in range(PARTITIONS) for row in takewhile(lambda row: row.value != END, rows)]
-        return [row.value for row in by_partition(found)]
+        return by_partition(found)
 
     def _connect(self) -> flotilla_client.Client:
         endpoints, cafile, token = (self.variables[f"FLOTILLA_{name}"] for name in ("ENDPOINTS", "CAFILE", "TOKEN"))

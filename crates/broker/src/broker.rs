@@ -197,6 +197,7 @@ impl Broker {
         self.tasks.lock().abort_all();
         if let Ok(serving) = self.core.serving() {
             serving.host.shutdown().await;
+            self.core.announce_stop().await;
         }
         self.core.background.stop();
         tracing::info!(node = %self.core.info.id, "stopped");
@@ -252,6 +253,8 @@ impl Broker {
             metrics,
             pool,
             lags: LagClock::default(),
+            in_sync: Default::default(),
+            stops: Default::default(),
             silent_since: Silences::default(),
             draining: watch::Sender::new(false),
             runtime: Handle::current(),

@@ -4,6 +4,7 @@ use crate::authentication::Authentication;
 use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
+use crate::fetch_sessions::Slot;
 use crate::output::Output;
 use crate::service::Service;
 use crate::share;
@@ -42,6 +43,7 @@ pub(crate) struct Call<'a> {
     pub authentication: &'a Authentication<'a>,
     pub session: &'a KafkaSession,
     pub share_session: &'a Mutex<Option<share::Session>>,
+    pub fetch_session: &'a Slot<'a>,
     pub context: Context,
     pub version: i16,
     /// The name of the listener that received the request, whose addresses the response has.

@@ -9,6 +9,7 @@ use crate::budget::Reservation;
 use crate::call::{Call, Reply};
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
+use crate::fetch_sessions::Slot;
 use crate::frame;
 use crate::metrics::{ApiLabel, ReasonLabel, RequestLabels};
 use crate::output::Output;
@@ -57,6 +58,7 @@ struct Connection<'a> {
     authentication: Authentication<'a>,
     session: KafkaSession,
     share_session: Mutex<Option<share::Session>>,
+    fetch_session: Slot<'a>,
     listener: Arc<str>,
     slots: &'a Semaphore,
     is_closing: watch::Sender<bool>,
@@ -95,6 +97,7 @@ impl Service {
             authentication: Authentication::new(&self.broker, authenticator),
             session: KafkaSession::default(),
             share_session: Mutex::default(),
+            fetch_session: self.fetch_sessions.slot(),
             listener: listener.into(),
             slots: &slots,
             is_closing: watch::Sender::new(false),
@@ -218,6 +221,7 @@ impl<'a> Connection<'a> {
             authentication: &self.authentication,
             session: &self.session,
             share_session: &self.share_session,
+            fetch_session: &self.fetch_session,
             context: Context { trace: trace.clone(), ..context },
             version: header.version,
             listener: &self.listener,

@@ -26,6 +26,7 @@ mod configs;
 mod connection;
 mod connection_error;
 mod errors;
+mod fetch_sessions;
 mod frame;
 mod groups;
 mod guard;

@@ -22,6 +22,12 @@ flotilla_types::metrics! {
         register_with_unit("request_buffer", "Memory reserved for Kafka requests in flight", Unit::Bytes);
     response_buffer: Gauge =
         register_with_unit("response_buffer", "Memory reserved for unsent Kafka fetch responses", Unit::Bytes);
+    fetch_session: Gauge =
+        register_with_unit("fetch_session", "Memory reserved for Kafka fetch sessions", Unit::Bytes);
+    fetch_sessions_evicted: Counter =
+        register("fetch_sessions_evicted", "Unused Kafka fetch sessions that were closed to free memory");
+    fetch_sessions_declined: Counter =
+        register("fetch_sessions_declined", "Kafka fetches whose session did not fit in memory");
     connection_errors: Family<ReasonLabel, Counter> =
         register("connection_errors", "Kafka connections closed because of an error, by reason"),
         with_series(ReasonLabel { reason: "io" });

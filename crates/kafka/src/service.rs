@@ -1,6 +1,7 @@
 //! The state that all Kafka connections of a node share.
 
 use crate::budget::Budget;
+use crate::fetch_sessions::Cache;
 use crate::ids::TopicIndex;
 use crate::metrics::{Metrics, UnsupportedLabels};
 use flotilla_broker::Broker;
@@ -13,6 +14,8 @@ use std::time::Duration;
 /// Clients choose these labels, so the number of series and the length of a client id are limited.
 const UNSUPPORTED_SERIES_MAX: usize = 100;
 const LABEL_MAX_CHARS: usize = 64;
+/// Fetch sessions may use this fraction of `buffer_bytes`, in addition to it.
+const FETCH_SESSIONS_SHARE: usize = 16;
 
 /// Settings of the Kafka protocol.
 #[derive(Clone, Debug)]
@@ -35,6 +38,7 @@ pub struct Service {
     pub(crate) tracer: Tracer,
     pub(crate) metrics: Metrics,
     pub(crate) budget: Budget,
+    pub(crate) fetch_sessions: Cache,
     pub(crate) topics: TopicIndex,
     pub(crate) unsupported_series: Mutex<HashSet<UnsupportedLabels>>,
 }
@@ -49,6 +53,8 @@ impl Service {
         metrics: Metrics,
     ) -> Self {
         let budget = Budget::new(options.buffer_bytes, metrics.request_buffer.clone());
+        let fetch_sessions =
+            Cache::new(options.buffer_bytes / FETCH_SESSIONS_SHARE, Arc::clone(&clock), metrics.clone());
         Self {
             broker,
             options,
@@ -56,7 +62,7 @@ impl Service {
             tracer,
             metrics,
             budget,
-
+            fetch_sessions,
             topics: TopicIndex::default(),
             unsupported_series: Mutex::default(),
         }

@@ -11,6 +11,7 @@ mod configs;
 mod connection;
 mod consumers;
 mod effects;
+mod fetch_sessions;
 mod groups;
 mod metadata;
 mod quotas;

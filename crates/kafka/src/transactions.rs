@@ -88,6 +88,8 @@ impl From<kafka::Error> for Error {
             kafka::Error::Group(error) => return error.into(),
             kafka::Error::Other(failure) => return coordinator_error(failure),
             kafka::Error::StaleConnection => Code::NetworkException,
+            // librdkafka recovers from this code with a new epoch, whereas `INVALID_TXN_STATE` is fatal.
+            kafka::Error::NothingToAbort => Code::InvalidProducerIdMapping,
             kafka::Error::Partitions(_) => Code::OperationNotAttempted,
         };
         Self { code, failure: Box::new(error.describe()) }

@@ -1,11 +1,13 @@
 //! What the control requests of all components share: their error, the controller's state and leader, and node reports.
 
 mod error;
+pub(crate) mod in_sync;
 mod proposals;
 pub(crate) mod replicas;
 pub(crate) mod reports;
 pub(crate) mod routing;
 pub(crate) mod shard_state;
+pub(crate) mod stops;
 pub(crate) mod version;
 
 pub use error::Error;
@@ -28,6 +30,8 @@ pub(crate) const HANDLERS: &[Handler<Core>] = &[
     Handler::of::<version::GetVersion>(),
     Handler::of::<version::AwaitVersion>(),
     Handler::of::<reports::GetReport>(),
+    Handler::of::<in_sync::GetInSync>(),
+    Handler::of::<stops::AnnounceStop>(),
 ];
 
 impl Core {

@@ -6,6 +6,9 @@
 //!
 //! A batch that is out of order only because its predecessor failed gets the predecessor's error. After
 //! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka raises its epoch and resends all unacknowledged batches as new ones.
+//!
+//! A batch that is stored although its predecessor failed must be retried too. librdkafka would take its success as an
+//! acknowledgement of the predecessor, and report those records without offsets.
 
 use super::{Answer, Error};
 use crate::transactions::kafka::Connection;
@@ -45,6 +48,8 @@ struct Unacknowledged {
     latest: Sequence,
     /// The retriable error of the oldest batch, and the number of successors that may still get it.
     failure: Option<(Box<Error>, u8)>,
+    /// The sequence after the last batch if that must be retried, and the number of successes that may still be withheld.
+    after_retry: Option<(Sequence, u8)>,
 }
 
 /// A batch in a session. It remains unacknowledged if it is dropped.
@@ -76,6 +81,7 @@ impl KafkaSession {
             oldest: base,
             latest: base,
             failure: None,
+            after_retry: None,
         });
         entry.latest = base;
         let (next, is_oldest) = (next_sequence(base, header), entry.oldest == base);
@@ -87,12 +93,16 @@ impl TrackedBatch {
     /// Records the batch's result, and returns the result for the client. Call it in the order of the requests.
     pub fn finish(self, result: Result<Answer, Error>) -> Result<Answer, Error> {
         let Err(error) = result else {
+            if self.must_follow_retry() {
+                return Err(Error::outcome_unknown("the previous batch must be retried first".to_owned()));
+            }
             self.acknowledge();
             return result;
         };
         let mut entries = self.session.entries.lock();
         let Some(entry) = entries.get_mut(&self.key) else { return Err(error) };
         let reason = error.describe().reason;
+        entry.after_retry = is_retriable(reason).then_some((self.next, SUCCESSORS_MAX));
         if entry.oldest == self.base {
             entry.failure = is_retriable(reason).then(|| (Box::new(error.clone()), SUCCESSORS_MAX));
         } else if matches!(reason, Reason::OutOfOrderSequence | Reason::ProducerStateExpired)
@@ -102,6 +112,16 @@ impl TrackedBatch {
             return Err(Error::clone(cause));
         }
         Err(error)
+    }
+
+    fn must_follow_retry(&self) -> bool {
+        let mut entries = self.session.entries.lock();
+        let Some(entry) = entries.get_mut(&self.key) else { return false };
+        entry.after_retry = match entry.after_retry {
+            Some((sequence, left @ 1..)) if sequence == self.base => Some((self.next, left - 1)),
+            _ => None,
+        };
+        entry.after_retry.is_some()
     }
 
     fn acknowledge(self) {
@@ -136,7 +156,7 @@ const fn is_retriable(reason: Reason) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flotilla_types::ProducerStamp;
+    use flotilla_types::{Offset, ProducerStamp};
 
     fn track(session: &KafkaSession, id: u64, sequence: u64) -> TrackedBatch {
         let stamp =
@@ -187,6 +207,29 @@ mod tests {
             assert_eq!(results, expected, "{cause:?}");
             let other_producer = track(&session, 2, 1).finish(Err(failed(Reason::OutOfOrderSequence)));
             assert_eq!(reason(other_producer), Reason::OutOfOrderSequence);
+        }
+    }
+
+    #[test]
+    fn a_stored_batch_is_not_acknowledged_before_its_predecessor() {
+        let stored = Answer { base_offset: Offset(0), append_time: 0, log_start: Offset(0), duplicate: true };
+        // The error of batch 0, the batches that succeed after it, and how many of them must be retried.
+        for (cause, sequences, withheld) in [
+            (Reason::NotLeader, vec![1, 2, 0, 1, 2, 3], 2),
+            (Reason::RequestTimedOut, vec![1, 1, 2], 1),
+            (Reason::NotLeader, vec![0, 1], 0),
+            (Reason::NotLeader, vec![8, 9], 0),
+            (Reason::NotLeader, vec![1, 2, 3, 4, 5, 6, 7], 5),
+            (Reason::InvalidRecord, vec![1], 0),
+        ] {
+            let session = KafkaSession::default();
+            let error = Error::Transaction(Box::new(flotilla_types::Failure::new(cause, "failed")));
+            track(&session, 1, 0).finish(Err(error)).unwrap_err();
+            for (index, sequence) in sequences.iter().enumerate() {
+                let error = track(&session, 1, *sequence).finish(Ok(stored.clone())).err();
+                let is_unknown = error.map(|error| error.is_outcome_unknown());
+                assert_eq!(is_unknown, (index < withheld).then_some(true), "{sequences:?}, {index}");
+            }
         }
     }
 

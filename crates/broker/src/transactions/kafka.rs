@@ -112,8 +112,11 @@ impl TransactionCoordinator {
         let started = self.clock.monotonic();
         let shard = self.transaction_coordinator(&holder.id)?;
         self.confirmed(&holder.id, &shard).await?;
-        let open =
-            self.counted_transaction(resolve(&shard, |all| all.kafka_epoch_to_end(sender(holder), commit)))?;
+        let open = resolve(&shard, |all| all.kafka_epoch_to_end(sender(holder), commit));
+        let open = self.counted_transaction(open).map_err(|error| match error.describe().reason {
+            Reason::InvalidTxnState if !commit => Error::NothingToAbort,
+            _ => Error::from(error),
+        })?;
         // After the lookup: the request that opened this transaction has registered its connection by now.
         let is_first = open == Some(holder.epoch);
         let is_current = self.local.connections.admit(leadership(&shard), holder, None, connection, is_first);

@@ -1,9 +1,9 @@
-//! Fetch: a long poll over partitions. Fetch sessions are declined, so every request lists all of its partitions.
+//! Fetch: a long poll over the partitions of a request, or of its session.
 
 mod response;
 
 use crate::call::{Call, Handler, Reply};
-use crate::errors::{Code, Error, Scope};
+use crate::errors::{Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
@@ -54,23 +54,28 @@ const WAITING_MAX_BYTES: usize = 1 << 20;
 type Results = Vec<Result<FetchedPartition, Error>>;
 
 impl Handler for FetchRequest {
-    async fn handle(self, mut call: Call<'_>) -> Reply {
-        // Epoch 0 requests a session, -1 uses none, and any other continues one.
-        if !matches!(self.session_epoch, -1 | 0) {
-            let code =
-                call.report(Error::new(Code::FetchSessionIdNotFound, "fetch sessions are not supported"));
-            let response =
-                FetchResponse::default().with_throttle_time_ms(call.throttle_ms()).with_error_code(code);
-            return call.respond(&response);
-        }
-        let results = tokio::select! {
+    async fn handle(mut self, mut call: Call<'_>) -> Reply {
+        let session = match call.fetch_session.open(&mut self, &call.context.principal, call.version >= 13) {
+            Ok(session) => session,
+            Err(error) => {
+                let response = FetchResponse::default().with_throttle_time_ms(call.throttle_ms());
+                let response = response.with_error_code(call.report(error));
+                return call.respond(&response);
+            }
+        };
+        let mut results = tokio::select! {
             biased;
             results = read(&call, &self, call.frame_bytes <= WAITING_MAX_BYTES) => results,
             () = call.closing() => read(&call, &self, false).await,
         };
         let throttle = call.service.broker.charge_fetch(&call.context, results.iter().flatten());
         call.throttle = call.throttle.max(throttle);
-        let body = response::encode(&mut call, &self.topics, results)
+        let session_id = session.as_ref().map_or(0, |session| session.id);
+        if let Some(mut session) = session {
+            results = session.partitions.retain_changed(&mut self.topics, results);
+            call.fetch_session.store(session);
+        }
+        let body = response::encode(&mut call, session_id, &self.topics, results)
             .map(|output| output.with_records(call.service));
         call.respond_with(body)
     }

@@ -11,7 +11,7 @@ use flotilla_broker::routes::{PartitionRoute, TopicRoute};
 use flotilla_broker::{Denied, KafkaMetadata};
 use flotilla_types::error::Describe;
 use flotilla_types::name::KAFKA_INTERNAL_TOPICS;
-use flotilla_types::{NodeId, Operation, Reason, Resource, TopicName};
+use flotilla_types::{NodeId, Operation, Reason, Resource, ShardId, TopicName};
 use futures::future::join_all;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -51,6 +51,7 @@ const RECORD_OPERATIONS: &[(u8, Operation)] =
 
 /// The reachable nodes that have a Kafka listener.
 type Brokers = BTreeMap<NodeId, Endpoint>;
+type InSync = BTreeMap<ShardId, Vec<NodeId>>;
 
 impl Handler for MetadataRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
@@ -90,14 +91,19 @@ pub(super) async fn metadata(
     if service.options.auto_create_topics && request.allow_auto_topic_creation {
         create_missing(call, &names, &valid, &mut found).await;
     }
+    let in_sync = service.broker.in_sync_replicas(&found).await;
     let (routes, own) = (&found.routes, service.broker.node());
     let online = routes.nodes.iter().filter(|(id, node)| node.online || **id == own);
+    // Clients reject a response without brokers.
+    let has_others = online.clone().any(|(id, _)| !found.stopped.contains(id));
+    let has_stopped = |id: &NodeId| has_others && found.stopped.contains(id);
+    let online = online.filter(|(id, _)| !has_stopped(id));
     let brokers: Brokers =
         online.filter_map(|(id, _)| Some((*id, Endpoint::find(routes, *id, call.listener)?))).collect();
     let mut response = MetadataResponse::default();
     for (index, topic) in found.topics.into_iter().enumerate() {
         match topic {
-            Ok(topic) => response.topics.push(describe_topic(call, request, &topic, &brokers)),
+            Ok(topic) => response.topics.push(describe_topic(call, request, &topic, &brokers, &in_sync)),
             Err(failure) => {
                 response.topics.push(failed(call, valid[index], Scope::Metadata.failure(failure)));
             }
@@ -110,7 +116,9 @@ pub(super) async fn metadata(
     // Every node forwards requests to the controller.
     let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
     let is_recent = |id: &NodeId| found.silences.get(id).is_none_or(|silence| *silence < OUTAGE_GRACE);
-    let listed = routes.nodes.keys().copied().filter(|id| brokers.contains_key(id) || is_recent(id));
+    // Producers, which need the grace period, name their topics. Admin clients that query every broker name none.
+    let has_grace = |id: &NodeId| is_recent(id) && !(names.is_empty() && has_stopped(id));
+    let listed = routes.nodes.keys().copied().filter(|id| brokers.contains_key(id) || has_grace(id));
     let listed = listed.filter_map(|id| Endpoint::find(routes, id, call.listener)).map(|node| {
         MetadataResponseBroker::default()
             .with_node_id(node.id)
@@ -196,9 +204,10 @@ fn describe_topic(
     request: &MetadataRequest,
     topic: &TopicRoute,
     brokers: &Brokers,
+    in_sync: &InSync,
 ) -> MetadataResponseTopic {
     let partitions =
-        (0..).zip(&topic.partitions).map(|(index, route)| describe_partition(index, route, brokers));
+        (0..).zip(&topic.partitions).map(|(index, route)| describe_partition(index, route, brokers, in_sync));
     let mut described = MetadataResponseTopic::default()
         .with_name(Some(ids::topic_name(&topic.name)))
         .with_topic_id(ids::topic_uuid(call.service.broker.cluster(), topic.id))
@@ -211,19 +220,24 @@ fn describe_topic(
     described
 }
 
-fn describe_partition(index: i32, route: &PartitionRoute, brokers: &Brokers) -> MetadataResponsePartition {
+fn describe_partition(
+    index: i32,
+    route: &PartitionRoute,
+    brokers: &Brokers,
+    in_sync: &InSync,
+) -> MetadataResponsePartition {
     let mut partition = MetadataResponsePartition::default().with_partition_index(index);
     let leader = route.leader.filter(|(node, _)| brokers.contains_key(node));
     // During a move, the leader may not be among the target replicas.
     let leaving = leader.map(|(node, _)| node).filter(|node| !route.replicas.contains(node));
+    let in_sync = leader.and(in_sync.get(&route.shard));
     for node in route.replicas.iter().copied().chain(leaving) {
         partition.replica_nodes.push(ids::broker_id(node));
-        let list = if brokers.contains_key(&node) {
-            &mut partition.isr_nodes
-        } else {
-            &mut partition.offline_replicas
-        };
-        list.push(ids::broker_id(node));
+        if !brokers.contains_key(&node) {
+            partition.offline_replicas.push(ids::broker_id(node));
+        } else if in_sync.is_some_and(|nodes| nodes.contains(&node)) {
+            partition.isr_nodes.push(ids::broker_id(node));
+        }
     }
     match leader {
         Some((node, term)) => {

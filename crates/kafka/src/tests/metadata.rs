@@ -3,8 +3,8 @@
 use super::*;
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::Cluster;
-use flotilla_types::{NodeId, Principal};
-use kafka_protocol::messages::{FindCoordinatorRequest, MetadataResponse};
+use flotilla_types::{FeatureLevel, LevelRange, NodeId, Principal};
+use kafka_protocol::messages::{FindCoordinatorRequest, ListGroupsRequest, MetadataResponse};
 
 /// Creates a replicated partition, and connects to its leader or to a follower. Returns the leader too.
 pub(super) async fn connect_to_cluster(cluster: &Cluster, to_leader: bool) -> (NodeId, Client) {
@@ -146,4 +146,68 @@ async fn every_version_finds_the_coordinator() {
     let found: Vec<_> =
         response.coordinators.iter().map(|found| (found.error_code, found.node_id.0)).collect();
     assert_eq!(found, [(0, 1), (24, -1)]);
+}
+
+/// Waits until every node reports all replicas as online, and all but `lagging` as in sync.
+async fn await_in_sync(cluster: &Cluster, lagging: Option<NodeId>) {
+    let expected: Vec<_> =
+        cluster.ids().into_iter().filter(|node| Some(*node) != lagging).map(crate::ids::broker_id).collect();
+    for broker in cluster.brokers() {
+        let mut client = Client::connect(service(broker).await, testing::context());
+        for attempt in 1..=600 {
+            let mut partition =
+                client.call(12, &metadata_request(&[TOPIC])).await.topics[0].partitions.remove(0);
+            partition.isr_nodes.sort();
+            if partition.isr_nodes == expected && partition.offline_replicas.is_empty() {
+                break;
+            }
+            assert!(attempt < 600, "node {} reports {partition:?}", broker.node());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+/// A follower with a full disk is online, but appends nothing.
+#[tokio::test(start_paused = true)]
+async fn no_node_reports_a_lagging_replica_as_in_sync() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let (leader, mut client) = connect_to_cluster(&cluster, true).await;
+    await_in_sync(&cluster, None).await;
+    let follower = NodeId(leader.get() % 3 + 1);
+    cluster.store(follower).set_disk_bytes(1);
+    for _ in 0..20 {
+        assert_eq!(client.produce(&produce_request(0, batch("a"))).await.0, 0);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    await_in_sync(&cluster, Some(follower)).await;
+    cluster.store(follower).set_disk_bytes(1 << 40);
+    await_in_sync(&cluster, None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn admin_clients_do_not_see_a_stopped_node_until_it_returns() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    let (stopped, mut client) = connect_to_cluster(&cluster, false).await;
+    eventually("the level", || cluster.brokers().all(|broker| broker.has_level(FeatureLevel::LATEST))).await;
+    await_in_sync(&cluster, None).await;
+    cluster.broker(stopped).shutdown().await;
+    for _ in ["before the process exits", "after it"] {
+        for (request, count) in [
+            (metadata_request(&[]), 2),
+            (MetadataRequest::default().with_topics(None), 2),
+            (metadata_request(&[TOPIC]), 3),
+        ] {
+            let response = client.call(12, &request).await;
+            assert_eq!(response.brokers.len(), count);
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+                assert_eq!(partition.offline_replicas, [crate::ids::broker_id(stopped)]);
+            }
+        }
+        cluster.kill(stopped);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+    }
+    assert_eq!(client.call(4, &ListGroupsRequest::default()).await.error_code, 0);
+    cluster.restart(stopped, LevelRange::SUPPORTED).await;
+    await_in_sync(&cluster, None).await;
+    assert_eq!(client.call(12, &metadata_request(&[])).await.brokers.len(), 3);
 }

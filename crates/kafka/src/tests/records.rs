@@ -79,15 +79,11 @@ async fn the_batch_that_contains_the_offset_is_returned_despite_size_limits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn fetch_errors_are_per_partition_and_sessions_are_declined() {
+async fn fetch_errors_are_per_partition() {
     let (_node, mut client) = start().await;
     let request = fetch_request(&[(-1, 0), (0, 0), (1, 5), (2, -1), (3, 0)]);
     let codes: Vec<_> = client.fetch(&request).await.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [3, 0, 1, 1, 3]);
-    for (id, epoch, code) in [(0, 0, 0), (5, -1, 0), (5, 1, 70)] {
-        let response = client.call(12, &request.clone().with_session_id(id).with_session_epoch(epoch)).await;
-        assert_eq!((response.error_code, response.session_id), (code, 0));
-    }
 }
 
 #[tokio::test(start_paused = true)]

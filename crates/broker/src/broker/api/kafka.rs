@@ -7,13 +7,13 @@ use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::produce::{KafkaRequest, KafkaSession, Pending, Permit};
-use crate::routes::{RouteError, Routes, TopicRoute};
+use crate::routes::{PartitionRoute, RouteError, Routes, TopicRoute};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, FeatureLevel, GroupId, NodeId, Operation, ProducerId, Reason, Resource, TopicName,
+    Failure, FeatureLevel, GroupId, NodeId, Operation, ProducerId, Reason, Resource, ShardId, TopicName,
     TransactionalId,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub struct KafkaMetadata {
     pub topics: Vec<Result<Arc<TopicRoute>, Failure>>,
     /// The unreachable nodes, each with the duration of its outage.
     pub silences: BTreeMap<NodeId, Duration>,
+    /// The nodes that have recently stopped gracefully.
+    pub stopped: BTreeSet<NodeId>,
 }
 
 /// The name whose coordinator is requested.
@@ -98,7 +100,20 @@ impl Broker {
             Some(names) => names.iter().map(find).collect(),
             None => routes.topics.values().cloned().map(Ok).collect(),
         };
-        Ok(KafkaMetadata { routes, topics, silences: self.core.silences() })
+        Ok(KafkaMetadata {
+            routes,
+            topics,
+            silences: self.core.silences(),
+            stopped: self.core.stopped_nodes(),
+        })
+    }
+
+    /// The in-sync replicas of the partitions in `metadata` that have a leader. Waits briefly for the leaders' responses.
+    #[crate::boxed]
+    pub async fn in_sync_replicas(&self, metadata: &KafkaMetadata) -> BTreeMap<ShardId, Vec<NodeId>> {
+        let partitions: Vec<&PartitionRoute> =
+            metadata.topics.iter().flatten().flat_map(|topic| &topic.partitions).collect();
+        self.core.in_sync_replicas(&partitions).await
     }
 
     /// Returns the leader of a coordinator and its Kafka address. Requires `describe` on the key.

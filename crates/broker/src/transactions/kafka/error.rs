@@ -11,6 +11,9 @@ pub enum Error {
     /// The request had no effect. Close the connection, so that a client that still uses it retries on a new one.
     #[error("the request may belong to an earlier transaction; retry it on a new connection")]
     StaleConnection,
+    /// An abort follows a commit. The request that would have opened another transaction may have been lost.
+    #[error("the last transaction has committed, and no other is open; initialize the producer again")]
+    NothingToAbort,
     /// No partition was added. Has an element for each partition of the request, which is `None` for a valid one.
     #[error("no partition was added to the transaction, because some are unknown or not authorized")]
     Partitions(Vec<Option<Failure>>),
@@ -38,6 +41,7 @@ impl Describe for Error {
     fn describe(&self) -> Failure {
         match self {
             Self::StaleConnection => Failure::new(Reason::NotCoordinator, self.to_string()),
+            Self::NothingToAbort => Failure::new(Reason::InvalidTxnState, self.to_string()),
             Self::Partitions(failures) => {
                 let first = failures.iter().flatten().next().cloned();
                 first.unwrap_or_else(|| Failure::new(Reason::InvalidArgument, self.to_string()))

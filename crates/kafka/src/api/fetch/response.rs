@@ -19,6 +19,7 @@ const PREFIX_BYTES: usize = 16;
 /// `results` has one entry for each partition of `topics`.
 pub(super) fn encode(
     call: &mut Call<'_>,
+    session_id: i32,
     topics: &[FetchTopic],
     results: Vec<Result<FetchedPartition, Error>>,
 ) -> Result<Output, ConnectionError> {
@@ -26,7 +27,7 @@ pub(super) fn encode(
     encoder.output.tail.put_i32(call.throttle_ms());
     if call.version >= 7 {
         encoder.output.tail.put_i16(0); // error_code
-        encoder.output.tail.put_i32(0); // session_id
+        encoder.output.tail.put_i32(session_id);
     }
     let mut results = results.into_iter();
     encoder.length(topics.len());

@@ -54,7 +54,7 @@ async fn repeated_requests_have_no_second_effect() {
         producer.write(&mut client, sequence, value).await;
         producer.write(&mut client, sequence, value).await;
         assert_eq!(client.produce(&producer.record(0, "a")).await, (0, 0));
-        for (decision, code) in [(commit, 0), (commit, 0), (!commit, 48)] {
+        for (decision, code) in [(commit, 0), (commit, 0), (!commit, if commit { 49 } else { 48 })] {
             assert_eq!(client.call(3, &producer.end(decision)).await.error_code, code);
         }
         producer.complete(&mut client, commit).await;
@@ -94,4 +94,17 @@ async fn near_the_timeout_exactly_the_acknowledged_commits_are_read() {
     producer.await_state(&mut client, "CompleteAbort").await;
     assert_eq!(committed[0], "0");
     assert_eq!(read(&mut client, 1).await, committed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_recovers_from_aborting_a_transaction_that_the_coordinator_has_not_seen() {
+    let (_node, mut client, producer) = start().await;
+    producer.write(&mut client, 0, "a").await;
+    producer.complete(&mut client, true).await;
+    assert_eq!(client.call(3, &producer.end(false)).await.error_code, 49);
+    let next = producer.init(&mut client, TIMEOUT_MS).await;
+    assert_eq!(add_codes(&mut client, 3, &producer.partitions(&[0])).await, [90], "a delayed request");
+    next.write(&mut client, 0, "b").await;
+    next.complete(&mut client, true).await;
+    assert_eq!(read(&mut client, 1).await, ["a", "b"]);
 }
