@@ -428,6 +428,11 @@ impl Cluster {
         self.net.raft.report(id, PeerState::Down);
     }
 
+    /// Its peers lose their connections to it. It is not notified.
+    pub fn report_down(&self, id: NodeId) {
+        self.net.raft.report(id, PeerState::Down);
+    }
+
     /// It stands still, for all that others see.
     pub fn silence(&self, id: NodeId) {
         self.net.raft.isolate(id);

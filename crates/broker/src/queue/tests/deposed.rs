@@ -10,6 +10,9 @@ use crate::groups::{FetchOffsets, Heartbeat, ListGroups, Subscription};
 use crate::testing::{Cluster, create, fetch_request, group_heartbeat};
 use flotilla_types::NodeId;
 
+/// A liveness timeout that outlasts a test.
+const NEVER_MS: u64 = 3_600_000;
+
 /// A cluster in which one node led all shards and was then cut off.
 struct Deposed {
     _cluster: Cluster,
@@ -70,7 +73,11 @@ async fn depose(liveness_timeout_ms: u64) -> Deposed {
 
     cluster.silence(NodeId(1));
     let others = [NodeId(2), NodeId(3)].map(|id| cluster.broker(id).clone());
-    let all_replaced = |_: &Cluster| {
+    let all_replaced = |cluster: &Cluster| {
+        if liveness_timeout_ms == NEVER_MS {
+            // Repeated, because a frame that was in flight restores the connection.
+            cluster.report_down(NodeId(1));
+        }
         shards(&old).iter().all(|shard| others.iter().any(|broker| broker.core.led(shard.id()).is_some()))
     };
     cluster.until("new leaders", all_replaced).await;
@@ -192,7 +199,7 @@ async fn assert_all_refused(deposed: &Deposed) {
 /// Like a process that resumes after a pause.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_has_not_noticed_its_isolation_refuses_every_read() {
-    let deposed = depose(3_600_000).await;
+    let deposed = depose(NEVER_MS).await;
     assert_all_refused(&deposed).await;
     assert!(shards(&deposed.old).iter().all(|shard| shard.leadership().can_serve()), "it has not noticed");
 }
