@@ -83,7 +83,9 @@ async fn hostile_text_stays_text_on_terminals_and_in_the_audit_log() {
     let denied = Shell { endpoint: admin.endpoint.clone(), token }.piped("topic delete orders --yes");
     assert_eq!(denied.code, Some(4), "{denied:?}");
     admin.piped("topic delete orders --yes").succeeded();
-    let log = std::fs::read_to_string(cluster.nodes[0].log()).unwrap();
+    let read_log = || std::fs::read_to_string(cluster.nodes[0].log()).unwrap();
+    until("both deletions are logged", async || deletions(&read_log()).len() >= 2).await;
+    let log = read_log();
     assert_eq!(deletions(&log).len(), 2, "{log}");
     assert_eq!(deletions(&log), deletions(LOGS_PAGE));
 }

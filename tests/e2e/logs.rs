@@ -3,7 +3,7 @@
 
 use flotilla_client::{Client, Options, ProducerOptions, Record};
 use flotilla_proto::v1;
-use flotilla_testkit::PROGRESS;
+use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command;
 use flotilla_tests::node::{LOOK, Node};
@@ -59,7 +59,7 @@ fn is_refusal(line: &Value) -> bool {
     text(line, "call") == "GetTopic"
 }
 
-/// A call that fails, about which a node says something where it says everything. Answered once it is said.
+/// A call that fails, about which a node says something where it says everything.
 async fn refused(node: &Node) {
     let absent = v1::GetTopicRequest { topic: "nowhere".to_owned() };
     Wire::to(&node.client()).admin.get_topic(absent).await.expect_err("there is no such topic");
@@ -232,6 +232,8 @@ async fn every_line_is_one_json_object_and_names_its_trace() {
         }
         tokio::time::sleep(LOOK).await;
     }
+    let refusal_count = || lines(&cluster.nodes[0]).into_iter().filter(is_refusal).count();
+    until("the refusals are logged", async || refusal_count() >= 4).await;
     let [sampled, plain] = [1, 2].map(|number| created(&cluster, number).expect("it is told"));
     assert_eq!(text(&sampled, "trace_id"), TRACE, "{sampled}");
     assert_eq!(text(&sampled, "span_id").len(), 16, "{sampled}");

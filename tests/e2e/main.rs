@@ -47,6 +47,7 @@ mod jaeger;
 mod jaeger_ui;
 mod lag;
 mod large_records;
+mod log_output;
 mod logs;
 mod metrics;
 mod mixed_load;

@@ -171,7 +171,8 @@ async fn nodes_return_after_missed_changes_a_removal_and_a_disk_loss() {
     wait_healthy(&cluster);
     wait_for_state(&cluster, 2, "removed").await;
     not_ready(&mut cluster, 2, REMOVED).await;
-    assert!(std::fs::read_to_string(cluster.node(2).log()).unwrap().contains(REMOVED));
+    let log = cluster.node(2).log();
+    until("the removal is logged", async || std::fs::read_to_string(&log).unwrap().contains(REMOVED)).await;
     assert_eq!(cluster.node(2).store_id(), removed_store);
 
     flotilla(&cluster, "node add 2", "").succeeded();

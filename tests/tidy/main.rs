@@ -19,6 +19,7 @@ mod markup;
 mod metrics;
 mod mutants;
 mod names;
+mod output;
 mod owners;
 mod protocols;
 mod repository;
@@ -66,6 +67,11 @@ fn tests_share_one_wait_helper() {
 #[test]
 fn the_console_escapes_all_text() {
     holds(markup::check);
+}
+
+#[test]
+fn a_node_writes_to_stdout_and_stderr_through_one_module() {
+    holds(output::check);
 }
 
 #[test]

@@ -4,7 +4,9 @@ const CFG_TEST: [&str; 7] = ["#", "[", "cfg", "(", "test", ")", "]"];
 
 /// Whether a file contains only tests or their support code.
 pub fn is_test_file(path: &str) -> bool {
-    path.trim_end_matches(".rs").split('/').any(|name| matches!(name, "tests" | "testing"))
+    path.trim_end_matches(".rs")
+        .split('/')
+        .any(|name| matches!(name, "tests" | "testing") || name.ends_with("_tests"))
 }
 
 /// Splits code into words, `::` and single characters. Omits comments, string and character literals, and items with

@@ -3,6 +3,7 @@
 use crate::config::{Config, LoadError, Overrides, ignored_variables, load};
 use crate::exit;
 use crate::node::{Node, StartError, Startup, restore};
+use crate::output;
 use crate::reload;
 use crate::shutdown::Signals;
 use crate::telemetry::{Levels, escape};
@@ -10,7 +11,6 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flotilla_broker::store::Identity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 /// A node of a Flotilla cluster.
@@ -91,6 +91,12 @@ fn setting(text: &str) -> Result<(String, String), String> {
 
 /// Does what the command line says; the process's exit code.
 pub fn run(arguments: Arguments) -> u8 {
+    let code = execute(arguments);
+    output::flush();
+    code
+}
+
+fn execute(arguments: Arguments) -> u8 {
     for name in ignored_variables(environment()) {
         report(&format!(
             "ignoring {name}, which is not a setting (see deploy/config/node.toml; \
@@ -105,7 +111,11 @@ pub fn run(arguments: Arguments) -> u8 {
         Err(error) => return refused(&error.to_string(), exit::USAGE),
     };
     if arguments.check_config {
-        print!("{}", config.to_toml());
+        if let Err(error) = output::command_result(&config.to_toml())
+            && error.kind() != std::io::ErrorKind::BrokenPipe
+        {
+            return refused(&format!("cannot write the settings to stdout: {error}"), exit::FAILED);
+        }
         for warning in config
             .tls_warnings()
             .into_iter()
@@ -322,9 +332,7 @@ fn announce(node: &Node, scheme: &str, config: &Config) {
         addresses.http,
         config.data_dir.display()
     );
-    // If the output is closed, the node serves all the same.
-    std::io::stdout().write_all(text.as_bytes()).ok();
-    std::io::stdout().flush().ok();
+    output::banner(text);
 }
 
 fn refused(why: &str, code: u8) -> u8 {
@@ -335,10 +343,8 @@ fn refused(why: &str, code: u8) -> u8 {
 /// Prints one line to stderr, outside the log. The message may contain text from a peer or a certificate.
 fn report(message: &str) {
     const MAX_BYTES: usize = 4096;
-    eprintln!(
-        "flotilla-server: {}",
-        escape(&flotilla_types::text::abbreviate(message, MAX_BYTES), usize::MAX)
-    );
+    let message = flotilla_types::text::abbreviate(message, MAX_BYTES);
+    output::diagnostic(&format!("flotilla-server: {}", escape(&message, usize::MAX)));
 }
 
 #[cfg(test)]

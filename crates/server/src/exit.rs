@@ -1,5 +1,6 @@
 //! How the process ends: exit codes, and the hook that makes a failed assertion end it at once.
 
+use crate::output;
 use crate::telemetry::escape;
 use std::time::Duration;
 
@@ -20,35 +21,43 @@ pub fn on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let what = panic.payload_as_str().unwrap_or("no message");
-        let trace = std::backtrace::Backtrace::force_capture();
+        let trace = std::backtrace::Backtrace::force_capture().to_string();
+        start_deadline();
         // Both: the log may have no subscriber yet, and the backtrace has several lines.
         tracing::error!(place, "panicked: {what}");
-        eprintln!("panicked at {place}: {}\n{trace}", escape(what, usize::MAX));
+        output::diagnostic(&format!("panicked at {place}: {}\n{trace}", escape(what, usize::MAX)));
         now(FATAL);
     }));
 }
 
-/// How long the last words may take.
-const WORDS_MAX: Duration = Duration::from_secs(5);
-
-/// A storage error after which nothing may be written or acknowledged: says why and ends the process, also where the log
-/// is on the disk that hangs.
+/// Logs a storage error after which nothing may be written or acknowledged, and ends the process.
 pub fn fatal(why: &str) -> ! {
-    std::thread::spawn(end_soon);
+    start_deadline();
     tracing::error!("fatal: {why}");
-    eprintln!("fatal: {}", escape(why, usize::MAX));
+    output::diagnostic(&format!("fatal: {}", escape(why, usize::MAX)));
     now(FATAL)
 }
 
-fn end_soon() {
-    std::thread::sleep(WORDS_MAX);
-    now(FATAL);
+/// Flushes the log for a bounded time, and ends the process without running destructors.
+pub fn now(code: u8) -> ! {
+    output::flush();
+    terminate(code)
+}
+
+/// Ends the process even if logging deadlocks, as after a panic inside the logger.
+fn start_deadline() {
+    const DEADLINE: Duration = Duration::from_secs(5);
+    let wait = || {
+        std::thread::sleep(DEADLINE);
+        terminate(FATAL);
+    };
+    std::thread::Builder::new().spawn(wait).ok();
 }
 
 /// Ends the process without running anything that belongs to it: destructors of a database that has just
 /// failed must not write.
 #[expect(unsafe_code, reason = "the C library's exit without its hooks has no safe name")]
-pub fn now(code: u8) -> ! {
+fn terminate(code: u8) -> ! {
     // SAFETY: ends the process; no memory is touched.
     unsafe { libc::_exit(i32::from(code)) }
 }

@@ -33,6 +33,7 @@ mod kafka;
 pub mod listener;
 pub mod metrics;
 pub mod node;
+mod output;
 pub mod peer;
 pub mod permissions;
 pub mod reload;

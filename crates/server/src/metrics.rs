@@ -145,6 +145,8 @@ flotilla_types::metrics! {
         register("flotilla_trace_spans_dropped", "Spans dropped because of the rate limit, a full queue or a failed export");
     trace_malformed: Counter = register("flotilla_trace_malformed", "Trace contexts that were malformed and ignored");
     trace_queue: Gauge = register("flotilla_trace_queue_spans", "Spans queued for export");
+    log_lines_dropped: Counter =
+        register("flotilla_log_lines_dropped", "Log lines, including audit lines, dropped because standard error was too slow or returned an error"), crate::output::dropped_lines();
     metrics_exports: Family<ResultLabel, Counter> =
         register("flotilla_metrics_exports", "Metric exports to the collector, by result");
     peer_received: Counter =

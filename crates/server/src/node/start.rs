@@ -17,6 +17,7 @@ use crate::config::{AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
+use crate::shutdown::{Phase, Phases};
 use flotilla_broker::store::Store;
 use flotilla_broker::{Broker, BrokerObserver, NodeInfo, NodeSpec, OnFatal, Parts, Registration, Serving};
 use flotilla_raft::{Host, Inbound, Transport};
@@ -75,13 +76,16 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let damage = damage.transpose().map_err(StartError::System)?;
 
     let raft = start_raft(&context, &storage, &peers, &transport, &mut registry).await?;
+    let mut tasks = JoinSet::new();
+    if let Ok(serving) = &raft.serving {
+        tasks.spawn(watch_requests(Arc::clone(&serving.host), context.phases.clone()));
+    }
     let (registry, own) = (Arc::new(registry), info.own.clone());
     context.pages.show(Arc::clone(&registry));
     let broker = start_broker(&context, raft, &peers, &transport, info, is_exposed).await?;
     broker.advertise_kafka(context.kafka_address.clone());
     broker.set_security_summary(ports::security_summary(config, &addresses));
 
-    let mut tasks = JoinSet::new();
     if let Some(damage) = damage {
         start_serving(&context, damage, &peers, &broker, &transport, &mut tasks);
     }
@@ -171,6 +175,14 @@ async fn start_raft(
     let host = peers.handle.spawn(host).await.map_err(StartError::system)??;
     host.metrics().register(registry);
     Ok(Raft { observer, serving: Ok(Serving { host, store }) })
+}
+
+/// Reports the progress of the request threads to Raft, and must therefore run on their runtime.
+async fn watch_requests(host: Arc<Host>, phases: Phases) {
+    tokio::select! {
+        () = host.watch_requests() => {}
+        () = phases.reached(Phase::Closing) => {}
+    }
 }
 
 /// Connects Raft to the other nodes and starts the broker, which then handles the requests that they forward.

@@ -6,10 +6,13 @@ use super::moved_targets;
 use super::rate_limit::RateLimited;
 use super::text::TextFields;
 use crate::config::{Log, LogFormat};
+use crate::output::{self, LogWriter};
 use std::fmt;
 use tracing::Subscriber;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// The levels there are, the quietest first.
@@ -91,9 +94,28 @@ impl Levels {
 pub fn start(log: &Log) -> Result<Levels, String> {
     let filter = filter(&log.level)?;
     // A second start, in tests that share a process, keeps the first.
-    let (subscriber, levels) = subscriber(filter, log.format, std::io::stderr);
+    let (subscriber, levels) = subscriber(filter, log.format, || LogWriter);
     subscriber.try_init().ok();
+    output::set_drop_notice(match log.format {
+        LogFormat::Text => |lines: u64| drop_notice(LogFormat::Text, lines),
+        LogFormat::Json => |lines: u64| drop_notice(LogFormat::Json, lines),
+    });
     Ok(levels)
+}
+
+/// The line that marks a gap in the log. It is not an event, so that no filter, rate limit or full buffer can hide it.
+fn drop_notice(format: LogFormat, lines: u64) -> String {
+    let (mut time, target, message) = (String::new(), module_path!(), "log lines dropped");
+    SystemTime.format_time(&mut Writer::new(&mut time)).ok();
+    match format {
+        LogFormat::Text => format!("{time}  WARN {target}: {message} lines={lines}\n"),
+        LogFormat::Json => {
+            let line = serde_json::json!({
+                "level": "WARN", "lines": lines, "message": message, "target": target, "timestamp": time
+            });
+            format!("{line}\n")
+        }
+    }
 }
 
 fn subscriber<W>(

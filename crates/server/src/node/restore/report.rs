@@ -1,16 +1,16 @@
 //! The output of a restore. Progress goes to stderr, and everything else to stdout.
 
 use crate::config::Config;
+use crate::output;
 use flotilla_broker::NodeSpec;
 use flotilla_broker::archive::restore::cluster::{ClusterPlan, RestoreProgress};
 use flotilla_types::format::{rfc3339, size};
 use flotilla_types::{ClusterId, NodeId};
-use std::io::Write as _;
 use std::time::Duration;
 
 /// The restore continues if the output is closed.
 pub(super) fn print(text: &str) {
-    writeln!(std::io::stdout(), "{text}").ok();
+    output::command_result(&format!("{text}\n")).ok();
 }
 
 pub(super) fn plan(plan: &ClusterPlan) -> String {
@@ -45,8 +45,7 @@ fn losses<'a>(losses: impl Iterator<Item = &'a String>) -> String {
 pub(super) fn progress(progress: &RestoreProgress, plan: &ClusterPlan, elapsed: Duration) {
     let (seconds, partitions, bytes) =
         (elapsed.as_secs(), plan.point.partitions, size(plan.downloaded_bytes()));
-    writeln!(std::io::stderr(), "{seconds} s: {} of {partitions} partitions, {bytes}", progress.partitions)
-        .ok();
+    output::diagnostic(&format!("{seconds} s: {} of {partitions} partitions, {bytes}", progress.partitions));
 }
 
 pub(super) fn result(plan: &ClusterPlan, restored: &RestoreProgress) -> String {
