@@ -13,7 +13,7 @@ use flotilla_raft::{Frame, FrameKind, Host, PeerState, Transport, Unreachable};
 use flotilla_store::{Bucket, Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
-use flotilla_types::{Clock, ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
+use flotilla_types::{Clock, ClusterId, GroupId, LevelRange, NodeId, ShardId, TransactionalId};
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +121,7 @@ impl Transport for Links {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>> {
         let replicates =
             matches!(FrameKind::from_number(frame.kind), Some(FrameKind::Append | FrameKind::Snapshot));
-        if replicates && self.net.unreplicated.lock().contains(&to) {
+        if replicates && frame.shard != ShardId::CONTROLLER && self.net.unreplicated.lock().contains(&to) {
             return Box::pin(std::future::ready(Ok(())));
         }
         self.transport.send(to, frame)
@@ -302,6 +302,16 @@ impl Cluster {
         (self.bucket, self.config.archive) = before;
     }
 
+    /// Restarts one node so that it notices a silent peer after `timeout_ms`, and waits until it has caught up.
+    #[crate::boxed]
+    pub async fn restart_with_liveness(&mut self, id: NodeId, timeout_ms: u64) {
+        let before = std::mem::replace(&mut self.raft.liveness_timeout_ms, timeout_ms);
+        self.restart(id, LevelRange::SUPPORTED).await;
+        self.raft.liveness_timeout_ms = before;
+        let is_back = |broker: &Arc<Broker>| broker.catching_up() == Some(0) && broker.faults().is_empty();
+        self.until("a node that has caught up", |cluster| cluster.brokers().all(is_back)).await;
+    }
+
     /// Delays each request that another node sends to this one, and each response.
     pub fn delay_requests(&self, to: NodeId, delay: Duration) {
         self.net.delays.lock().insert(to, delay);
@@ -449,7 +459,7 @@ impl Cluster {
         self.net.raft.stall_data(b, a);
     }
 
-    /// Drops the entries and snapshots for a node, which still counts as working.
+    /// Drops the entries and snapshots for a node, except the controller's. The node still counts as working.
     pub fn stall_replication(&self, id: NodeId) {
         self.net.unreplicated.lock().insert(id);
     }
