@@ -1,3 +1,5 @@
+//! Tests of the failure detector.
+
 use super::*;
 use crate::wire::liveness::probe;
 use flotilla_types::ShardId;
