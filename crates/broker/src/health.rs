@@ -496,9 +496,6 @@ fn check_upgrade(admin: &Admin) -> Check {
 }
 
 #[cfg(test)]
-mod fault_tests;
-
-#[cfg(test)]
 mod tests {
     use super::*;
 

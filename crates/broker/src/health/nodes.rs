@@ -65,3 +65,6 @@ pub(super) const fn remedy(fault: Fault) -> &'static str {
         Fault::RequestsStalled => "check its CPU and memory, and restart it if it does not recover",
     }
 }
+
+#[cfg(test)]
+mod tests;

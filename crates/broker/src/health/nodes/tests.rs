@@ -1,8 +1,8 @@
 //! Routing, readiness, metrics, the balancer, the stop check and health agree on a faulty node.
 
-use super::{Check, Health, ISOLATION, Status};
 use crate::admin::CreateTopic;
 use crate::broker::Broker;
+use crate::health::{Check, Health, ISOLATION, Status};
 use crate::produce::{self, Answer};
 use crate::testing::{Cluster, batch, context, create, create_on};
 use flotilla_raft::Fault;
