@@ -302,16 +302,6 @@ impl Cluster {
         (self.bucket, self.config.archive) = before;
     }
 
-    /// Restarts one node so that it notices a silent peer after `timeout_ms`, and waits until it has caught up.
-    #[crate::boxed]
-    pub async fn restart_with_liveness(&mut self, id: NodeId, timeout_ms: u64) {
-        let before = std::mem::replace(&mut self.raft.liveness_timeout_ms, timeout_ms);
-        self.restart(id, LevelRange::SUPPORTED).await;
-        self.raft.liveness_timeout_ms = before;
-        let is_back = |broker: &Arc<Broker>| broker.catching_up() == Some(0) && broker.faults().is_empty();
-        self.until("a node that has caught up", |cluster| cluster.brokers().all(is_back)).await;
-    }
-
     /// Delays each request that another node sends to this one, and each response.
     pub fn delay_requests(&self, to: NodeId, delay: Duration) {
         self.net.delays.lock().insert(to, delay);

@@ -49,8 +49,7 @@ async fn produce(broker: &Broker, values: &[&str]) -> Option<()> {
 
 async fn depose(liveness_timeout_ms: u64) -> Deposed {
     let config = |config: &mut crate::Config| config.balance_delay = Duration::from_secs(3600);
-    let mut cluster = Cluster::start(3, config).await;
-    cluster.restart_with_liveness(NodeId(1), liveness_timeout_ms).await;
+    let cluster = Cluster::start_with_liveness(3, liveness_timeout_ms, config).await;
     let old = cluster.broker(NodeId(1)).clone();
     old.create_topic(&context(), CreateTopic { replication_factor: 3, ..create("orders") }).await.unwrap();
     let leads_all = async || {
