@@ -98,6 +98,13 @@ impl Call<'_> {
         self.respond_with(body)
     }
 
+    /// Clients keep querying a node that responds, even with an error. A closed connection sends them to another.
+    pub fn close_as_isolated(self) -> Reply {
+        self.respond_with(Err(ConnectionError::Unavailable(
+            "this node cannot reach a majority of the nodes".to_owned(),
+        )))
+    }
+
     pub fn respond_with(mut self, body: Result<Output, ConnectionError>) -> Reply {
         let response = Response { body: body.map(Some), error: self.error.take() };
         self.respond_later(std::future::ready(response))

@@ -4,7 +4,7 @@ use crate::call::{Call, Handler, Reply};
 use crate::errors::{self, Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
-use crate::ids::Endpoint;
+use crate::ids::{self, Endpoint};
 use flotilla_broker::CoordinatorKey;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -31,9 +31,19 @@ impl Handler for FindCoordinatorRequest {
                 .with_host(coordinator.host)
                 .with_port(coordinator.port)
         };
+        if call.service.broker.is_isolated() && !names_working_node(&call, &response) {
+            return call.close_as_isolated();
+        }
         let response = response.with_throttle_time_ms(call.throttle_ms());
         call.respond(&response)
     }
+}
+
+/// The last leader that an isolated node knows may have been replaced.
+fn names_working_node(call: &Call<'_>, response: &FindCoordinatorResponse) -> bool {
+    let routes = call.service.broker.routes();
+    let mut working = routes.nodes.iter().filter(|(_, node)| node.online).map(|(id, _)| ids::broker_id(*id));
+    working.any(|id| id == response.node_id || response.coordinators.iter().any(|found| found.node_id == id))
 }
 
 fn describe(call: &mut Call<'_>, key_type: i8, key: &StrBytes) -> Coordinator {

@@ -58,6 +58,9 @@ impl Handler for MetadataRequest {
         // Version 0 has no null array, and requests all topics with an empty one.
         let requested = self.topics.as_deref().filter(|topics| call.version > 0 || !topics.is_empty());
         match metadata(&mut call, &self, requested).await {
+            Ok(response) if call.service.broker.is_isolated() && is_leaderless(&response) => {
+                call.close_as_isolated()
+            }
             Ok(response) => call.respond(&response),
             // An empty response would mean that all topics were deleted.
             Err(denied) => {
@@ -66,6 +69,12 @@ impl Handler for MetadataRequest {
             }
         }
     }
+}
+
+/// An isolated node may still lead partitions that have no other replica.
+fn is_leaderless(response: &MetadataResponse) -> bool {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    !response.topics.is_empty() && partitions.all(|partition| partition.leader_id.0 < 0)
 }
 
 /// Describes the cluster and the `requested` topics, by default all.
@@ -115,7 +124,10 @@ pub(super) async fn metadata(
     }
     // Every node forwards requests to the controller.
     let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
-    let is_recent = |id: &NodeId| found.silences.get(id).is_none_or(|silence| *silence < OUTAGE_GRACE);
+    // An isolated node cannot know that the others are down, and its clients need their addresses.
+    let is_isolated = service.broker.is_isolated();
+    let is_recent =
+        |id: &NodeId| is_isolated || found.silences.get(id).is_none_or(|silence| *silence < OUTAGE_GRACE);
     // Producers, which need the grace period, name their topics. Admin clients that query every broker name none.
     let has_grace = |id: &NodeId| is_recent(id) && !(names.is_empty() && has_stopped(id));
     let listed = routes.nodes.keys().copied().filter(|id| brokers.contains_key(id) || has_grace(id));

@@ -211,3 +211,26 @@ async fn admin_clients_do_not_see_a_stopped_node_until_it_returns() {
     await_in_sync(&cluster, None).await;
     assert_eq!(client.call(12, &metadata_request(&[])).await.brokers.len(), 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_sends_clients_to_the_others() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let (_, mut client) = connect_to_cluster(&cluster, false).await;
+    let service = client.service.clone();
+    let own = service.broker.node();
+    testing::create_on(&service.broker, testing::create("local"), vec![own]).await;
+    cluster.silence(own);
+    for _ in 0..2 {
+        tokio::time::sleep(Duration::from_secs(31)).await;
+        assert_eq!(client.call(12, &metadata_request(&[])).await.brokers.len(), 3);
+    }
+    let local = client.call(12, &metadata_request(&["local"])).await;
+    assert_eq!(local.topics[0].partitions[0].leader_id, crate::ids::broker_id(own));
+
+    client.send(12, &metadata_request(&[TOPIC])).await;
+    let mut member = Client::connect(service, testing::context());
+    member.send(3, &FindCoordinatorRequest::default().with_key("billing".into())).await;
+    for client in [client, member] {
+        assert_eq!(client.closed().await.unwrap_err().reason(), "unavailable");
+    }
+}
