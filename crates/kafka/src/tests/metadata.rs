@@ -150,6 +150,7 @@ async fn every_version_finds_the_coordinator() {
 
 /// Waits until every node reports all replicas as online, and all but `lagging` as in sync.
 async fn await_in_sync(cluster: &Cluster, lagging: Option<NodeId>) {
+    eventually("connected nodes", || !cluster.brokers().any(|broker| broker.is_isolated())).await;
     let expected: Vec<_> =
         cluster.ids().into_iter().filter(|node| Some(*node) != lagging).map(crate::ids::broker_id).collect();
     for broker in cluster.brokers() {
