@@ -82,7 +82,9 @@ pub(in crate::node::tests) async fn topic_id(node: &Node, topic: &str) -> Vec<u8
 
 /// These versions have compact lengths, and end each structure with a zero.
 pub(super) async fn share_fetch(node: &Node, topic: &str) -> Result<Received, String> {
-    let (name, id) = (compact(topic), topic_id(node, topic).await);
+    // An isolated node does not respond to Metadata.
+    let id = [node.broker.cluster().0.as_u64_pair().0, node.broker.routes().topics[topic].id.get()];
+    let (name, id) = (compact(topic), id.map(u64::to_be_bytes).concat());
     let limits = [0, WAIT_MS, 1, MAX_BYTES as i32, 10, 10].map(i32::to_be_bytes).concat();
     let response =
         call(node, (78, 1), &[&[0], &name, b"\x02m", &limits, &[2], &id, &[2, 0, 0, 0, 0, 1, 0, 0, 1, 0]])
