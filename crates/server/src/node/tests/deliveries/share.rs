@@ -26,7 +26,7 @@ impl Session {
         let mut session = Self {
             connection: TcpStream::connect(address).await.map_err(|error| error.to_string())?,
             identity: [compact(&cell.name), compact(member)].concat(),
-            topic_id: topic_id(cell.node, &cell.name).await,
+            topic_id: topic_id(cell.node, &cell.name),
             partition,
             epoch: 0,
         };

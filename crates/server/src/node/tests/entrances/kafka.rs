@@ -73,18 +73,16 @@ pub(in crate::node::tests) fn compact(text: &str) -> Vec<u8> {
     [&[text.len() as u8 + 1], text.as_bytes()].concat()
 }
 
-pub(in crate::node::tests) async fn topic_id(node: &Node, topic: &str) -> Vec<u8> {
-    let name = compact(topic);
-    let metadata = call(node, (3, 11), &[&[0, 2], &[0; 16], &name, &[0; 4]]).await;
-    metadata[metadata.windows(name.len()).position(|found| found == name).unwrap() + name.len()..][..16]
-        .to_vec()
+/// Nil for an unknown topic. An isolated node would not respond to Metadata.
+pub(in crate::node::tests) fn topic_id(node: &Node, topic: &str) -> Vec<u8> {
+    let cluster = node.broker.cluster().0.as_u64_pair().0;
+    let id = node.broker.routes().topics.get(topic).map(|route| [cluster, route.id.get()]);
+    id.unwrap_or_default().map(u64::to_be_bytes).concat()
 }
 
 /// These versions have compact lengths, and end each structure with a zero.
 pub(super) async fn share_fetch(node: &Node, topic: &str) -> Result<Received, String> {
-    // An isolated node does not respond to Metadata.
-    let id = [node.broker.cluster().0.as_u64_pair().0, node.broker.routes().topics[topic].id.get()];
-    let (name, id) = (compact(topic), id.map(u64::to_be_bytes).concat());
+    let (name, id) = (compact(topic), topic_id(node, topic));
     let limits = [0, WAIT_MS, 1, MAX_BYTES as i32, 10, 10].map(i32::to_be_bytes).concat();
     let response =
         call(node, (78, 1), &[&[0], &name, b"\x02m", &limits, &[2], &id, &[2, 0, 0, 0, 0, 1, 0, 0, 1, 0]])
