@@ -158,7 +158,8 @@ pub struct ConsumerOptions {
     /// Maximum bytes per partition in one fetch. A single batch may exceed it. Default: zero, which means the
     /// node's `broker.fetch_partition_bytes` (1 MiB), up to 3 MiB.
     pub partition_bytes: usize,
-    /// How long the leader holds a fetch when there are no new records. Default 500 ms.
+    /// How long the leader holds a fetch when there are no new records. Default 500 ms. From 32 partitions per node,
+    /// idle ones wait longer, up to 10 s. That does not delay their records.
     pub max_wait: Duration,
     /// The isolation level. Default: read committed.
     pub isolation: Isolation,

@@ -5,6 +5,7 @@ use crate::addresses::Addresses;
 use crate::cluster_id::{ClusterPin, ConnectOnce};
 use crate::config::Options;
 use crate::error::{Error, Result};
+use crate::fetch_slots::FetchSlots;
 use crate::resolver::Resolver;
 use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
@@ -27,7 +28,8 @@ pub(crate) enum Lane {
     /// metadata, so this connection is given up soonest.
     Metadata,
     Produce,
-    Fetch,
+    /// With the connection of a fetch slot.
+    Fetch(usize),
 }
 
 /// HTTP/2's own 64 KiB would hold a fetch or an append back for a round trip every 64 KiB.
@@ -67,6 +69,7 @@ impl Connection {
 pub(crate) struct Pool {
     pub(crate) cluster: ClusterPin,
     pub(crate) addresses: Addresses,
+    pub(crate) fetches: FetchSlots,
     /// Whether every connection goes to a seed, whichever node it is for.
     forwarding: bool,
     options: Options,
@@ -100,6 +103,7 @@ impl Pool {
         Self {
             cluster: ClusterPin::default(),
             addresses: Addresses::new(seeds),
+            fetches: FetchSlots::default(),
             forwarding: false,
             options,
             tls,

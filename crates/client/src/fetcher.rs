@@ -9,6 +9,7 @@ use crate::connection::Lane;
 use crate::consumer::{Position, Truncation};
 use crate::error::{Class, Error, Result};
 use crate::fetch_call;
+use crate::fetch_slots::FetchSlot;
 use crate::offsets::{self, OffsetQuery};
 use crate::record::ConsumedRecord;
 use crate::retry::Backoff;
@@ -120,6 +121,8 @@ pub(crate) struct Progress {
     pub(crate) end: Option<Offset>,
     /// The next offset of the last response, if that response reached the end of the log.
     pub(crate) caught_up_at: Option<Offset>,
+    /// Whether the last response did not advance.
+    pub(crate) is_idle: bool,
     /// The era in which `end` was reported.
     pub(crate) end_era: u64,
     /// The leader epoch of the first response, in which `start` is valid.
@@ -462,6 +465,8 @@ impl Fetcher {
         let filter = self.filter.lock().clone();
         // A long poll would delay the report that no record up to the end matches.
         let is_scanning = filter.is_some() && self.progress.lock().caught_up_at != Some(position);
+        let slot = self.client.pool.fetches.take(&leader.endpoint);
+        let max_wait = self.max_wait(&slot);
         let request = v1::FetchRequest {
             partitions: vec![v1::FetchPartition {
                 topic: self.topic.as_str().to_owned(),
@@ -474,16 +479,21 @@ impl Fetcher {
             }],
             min_bytes: 1,
             max_bytes,
-            max_wait_ms: if is_scanning { 0 } else { call::wire_ms(self.options.max_wait) },
+            max_wait_ms: if is_scanning { 0 } else { call::wire_ms(max_wait) },
             isolation_level: isolation_to_wire(self.options.isolation),
             filter: filter.map(filter_to_wire),
             sparse: true,
         };
-        let timeout = self.options.max_wait.saturating_add(ANSWER_SLACK);
+        let timeout = max_wait.saturating_add(ANSWER_SLACK);
         let stamp = around.map(|around| &around.stamp);
-        let answer = call::at(&self.client, &leader.endpoint, Lane::Fetch, timeout, stamp, |channel| {
-            fetch_call::fetch(channel, request.clone())
-        });
+        let answer = call::at(
+            &self.client,
+            &leader.endpoint,
+            Lane::Fetch(slot.connection),
+            timeout,
+            stamp,
+            |channel| fetch_call::fetch(channel, request.clone()),
+        );
         let moved = self.moved(&mut routes, &leader);
         let answer = tokio::select! {
             answer = answer => answer?,
@@ -498,8 +508,22 @@ impl Fetcher {
         *self.read_from.lock() = topic_id.map(|id| (order.chosen, id));
         let is_caught_up = fetched.next_offset >= self.visible_end(&fetched);
         let next = Offset(fetched.next_offset.max(0) as u64);
-        self.note(order, |progress| progress.caught_up_at = is_caught_up.then_some(next));
+        self.note(order, |progress| {
+            progress.caught_up_at = is_caught_up.then_some(next);
+            progress.is_idle = next == position;
+        });
         Ok(fetched)
+    }
+
+    /// The wait of an idle partition is randomized, so that its fetches do not arrive in bursts with those of the others.
+    fn max_wait(&self, slot: &FetchSlot<'_>) -> Duration {
+        let is_idle = std::mem::take(&mut self.progress.lock().is_idle);
+        let longest = slot.idle_wait(self.options.max_wait);
+        if !is_idle || longest == self.options.max_wait {
+            return self.options.max_wait;
+        }
+        let jitter = Duration::from_millis(self.client.options.random.below(longest.as_millis() as u64 / 2));
+        longest.saturating_sub(jitter).max(self.options.max_wait)
     }
 
     fn visible_end(&self, fetched: &v1::FetchedPartition) -> i64 {

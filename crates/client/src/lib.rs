@@ -56,6 +56,7 @@ mod connection;
 pub mod consumer;
 pub mod error;
 mod fetch_call;
+mod fetch_slots;
 mod fetcher;
 pub mod groups;
 mod identity;

@@ -591,7 +591,7 @@ fn level_16_partition_commands() -> Vec<Command> {
     let settle = |settlements| Queue::Settle { group: group.clone(), settlements, reach: Offset(10), now };
     [
         Queue::Define { group: group.clone(), definition, start: Offset(1), now },
-        settle(vec![Settlement::Reschedule { offset: Offset(5), delay_ms: 50 }]),
+        settle(vec![Settlement::Reschedule { offset: Offset(5), ready_at: now + 50 }]),
         settle(settlements),
     ]
     .map(Command::Queue)

@@ -413,7 +413,7 @@ impl Inbound for Host {
             return;
         }
         if frame.lane == Lane::Data {
-            self.links.detector.lock().record_data(from, &frame);
+            self.links.detector.lock().record_data(from, frame.shard, frame.weight());
         }
         match FrameKind::from_number(frame.kind) {
             None => {
@@ -426,6 +426,10 @@ impl Inbound for Host {
             Some(FrameKind::Resume) => host.receive_resume(from, &frame),
             Some(kind) => host.dispatch(from, kind, frame),
         }
+    }
+
+    fn receive_part(&self, from: NodeId, shard: ShardId, bytes: usize) {
+        self.links.detector.lock().record_data(from, shard, bytes);
     }
 
     fn room(&self, from: NodeId) -> BoxFuture<'_, ()> {

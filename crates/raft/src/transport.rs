@@ -111,6 +111,11 @@ pub trait Inbound: Send + Sync + 'static {
     /// A frame arrived. Must not block.
     fn receive(&self, from: NodeId, frame: Frame);
 
+    /// Some bytes of an incomplete frame arrived on the data connection of `shard`.
+    fn receive_part(&self, from: NodeId, shard: ShardId, bytes: usize) {
+        let _ = (from, shard, bytes);
+    }
+
     /// Waits while this node's disk is far behind what `from` has sent. To be called before the data lane is
     /// read on: then the sender waits, and memory stays bounded.
     fn room(&self, from: NodeId) -> BoxFuture<'_, ()> {

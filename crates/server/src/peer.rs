@@ -13,6 +13,7 @@ mod frames;
 mod lanes;
 mod link;
 pub(crate) mod parallelism;
+mod progress;
 mod queue;
 mod register;
 pub(crate) mod seeds;

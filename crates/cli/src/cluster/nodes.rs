@@ -50,6 +50,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let printer = arguments.output.printer(&NODE)?;
     let admin = session.client().await?.admin();
     let cluster = admin.cluster().await?;
+    if cluster.controller.is_none() && !printer.format.is_json() {
+        warn("no node that responded knows a controller leader, so this list may be outdated");
+    }
     let details = if arguments.all {
         Some(admin.list_nodes().await?)
     } else {

@@ -26,8 +26,22 @@ impl Admin {
         let call = |channel: TracedChannel| async move {
             cluster(channel).get_health(v1::GetHealthRequest {}).await
         };
-        let first = Health::from_wire(anywhere(&self.client, Repeat::Freely, call).await?);
-        if !first.is_isolated() {
+        self.ask_past_isolated(call, Health::from_wire, Health::is_isolated).await
+    }
+
+    /// Asks any node, and all others if its response is that of an isolated node.
+    pub(super) async fn ask_past_isolated<W, T, F>(
+        &self,
+        call: impl Fn(TracedChannel) -> F + Copy + Send + Sync,
+        convert: fn(W) -> T,
+        is_isolated: fn(&T) -> bool,
+    ) -> Result<T>
+    where
+        W: Send + 'static,
+        F: Future<Output = std::result::Result<tonic::Response<W>, tonic::Status>> + Send,
+    {
+        let first = convert(anywhere(&self.client, Repeat::Freely, call).await?);
+        if !is_isolated(&first) {
             return Ok(first);
         }
         let (endpoints, timeout) =
@@ -37,9 +51,8 @@ impl Admin {
             responses.push(at(&self.client, endpoint, Lane::Control, timeout, None, call));
         }
         while let Some(response) = responses.next().await {
-            if let Some(health) = response.ok().map(Health::from_wire).filter(|health| !health.is_isolated())
-            {
-                return Ok(health);
+            if let Some(other) = response.ok().map(convert).filter(|other| !is_isolated(other)) {
+                return Ok(other);
             }
         }
         Ok(first)

@@ -82,10 +82,22 @@ impl Admin {
     /// Lists the members and the nodes that are approved or removed, sorted by ID. Unlike [`Admin::cluster`], it
     /// requires `describe` on the cluster.
     pub async fn list_nodes(&self) -> Result<Vec<NodeDescription>> {
-        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+        let call = |channel: TracedChannel| async move {
             cluster(channel).list_nodes(v1::ListNodesRequest {}).await
-        });
-        Ok(response.await?.nodes.into_iter().filter_map(NodeDescription::from_wire).collect())
+        };
+        let convert = |response: v1::ListNodesResponse| {
+            response.nodes.into_iter().filter_map(NodeDescription::from_wire).collect()
+        };
+        let lacks_majority = |nodes: &Vec<NodeDescription>| {
+            let members = |online| {
+                nodes
+                    .iter()
+                    .filter(|listed| listed.controller_role.is_some() && listed.node.online == online)
+                    .count()
+            };
+            members(false) >= members(true).max(1)
+        };
+        self.ask_past_isolated(call, convert, lacks_majority).await
     }
 
     /// Checks whether these nodes can stop at the same time without making a shard unavailable. The result reserves

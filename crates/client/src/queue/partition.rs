@@ -80,7 +80,8 @@ async fn follow_leaders(shared: &Shared, key: &Key) -> Error {
 /// release was still in flight, go to other workers at once.
 async fn end(shared: &Shared, key: &Key) -> Result<()> {
     let Some(to) = leader(&shared.client.metadata.routes(), key).cloned() else { return Ok(()) };
-    let connection = shared.client.pool.connect(&to.endpoint, Lane::Fetch).await?;
+    let slot = shared.client.pool.fetches.take(&to.endpoint);
+    let connection = shared.client.pool.connect(&to.endpoint, Lane::Fetch(slot.connection)).await?;
     let held = shared.look(|inside| inside.leases.in_work(key));
     let (requests, mut answers) = open(shared, key, &connection, held).await?;
     drop(requests);
@@ -117,7 +118,8 @@ async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Back
     })?;
     *asked = to.term;
     let pool = &shared.client.pool;
-    let connection = pool.connect(&to.endpoint, Lane::Fetch).await?;
+    let slot = pool.fetches.take(&to.endpoint);
+    let connection = pool.connect(&to.endpoint, Lane::Fetch(slot.connection)).await?;
     let ended = tokio::select! {
         ended = talk(shared, key, &connection, backoff) => ended,
         moved = moved(&mut routes, key, &to) => return Err(moved),
@@ -125,7 +127,7 @@ async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Back
     let Err(error) = ended else { return Ok(()) };
     if error.is_outcome_unknown() && error.action() == Action::Retry {
         // The node gave no reason: the connection may be half dead, so the next stream has another.
-        pool.discard(&to.endpoint, Lane::Fetch, &connection).await;
+        pool.discard(&to.endpoint, Lane::Fetch(slot.connection), &connection).await;
     }
     Err(error.context(format!("node at {}", to.endpoint)))
 }

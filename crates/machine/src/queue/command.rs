@@ -176,8 +176,8 @@ pub enum Settlement {
     },
     /// Grants or extends the leases of these deliveries.
     Lease { records: Vec<(Offset, LogIndex)>, lease: Arc<Lease> },
-    /// Makes a record that no worker holds due after a delay, regardless of its earlier delay or backoff.
-    Reschedule { offset: Offset, delay_ms: u64 },
+    /// Makes a record that no worker holds due at this log time, regardless of its earlier delay or backoff.
+    Reschedule { offset: Offset, ready_at: TimestampMs },
     /// A settled record is handed out again, with no failures.
     Reopen {
         /// The record.
@@ -395,7 +395,7 @@ impl Field for Settlement {
             Self::Finish { from, to } => put!(out, 2, from, to),
             Self::Reopen { offset } => put!(out, 3, offset),
             Self::Lease { records, lease } => put!(out, 4, records, lease),
-            Self::Reschedule { offset, delay_ms } => put!(out, 5, offset, delay_ms),
+            Self::Reschedule { offset, ready_at } => put!(out, 5, offset, ready_at),
         }
     }
 
@@ -405,7 +405,7 @@ impl Field for Settlement {
             2 => Self::Finish { from: Field::take(r)?, to: Field::take(r)? },
             3 => Self::Reopen { offset: Field::take(r)? },
             4 => Self::Lease { records: Field::take(r)?, lease: Field::take(r)? },
-            5 => Self::Reschedule { offset: Field::take(r)?, delay_ms: Field::take(r)? },
+            5 => Self::Reschedule { offset: Field::take(r)?, ready_at: Field::take(r)? },
             _ => return Err(Bad("a settlement unknown to this build")),
         })
     }

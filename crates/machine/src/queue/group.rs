@@ -254,7 +254,7 @@ impl Queue {
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),
             Settlement::Reopen { offset } => self.reopen(step, *offset, touched),
             Settlement::Lease { records, lease } => self.grant(step, records, lease, touched),
-            Settlement::Reschedule { offset, delay_ms } => self.reschedule(step, *offset, *delay_ms, touched),
+            Settlement::Reschedule { offset, ready_at } => self.reschedule(step, *offset, *ready_at, touched),
         }
     }
 

@@ -60,7 +60,7 @@ fn only_open_records_have_leases_and_a_cancelled_one_never_returns() {
                     );
                 }
                 12 => _ = world.end(offset.get(), delivery.1, End::Acknowledged),
-                13 | 14 => _ = world.settle(Settlement::Reschedule { offset, delay_ms: 5 }),
+                13 | 14 => _ = world.settle(Settlement::Reschedule { offset, ready_at: world.time + 5 }),
                 15 | 16 => {
                     world.tell(Command::Cancel {
                         group: group(),

@@ -4,16 +4,16 @@
 
 use crate::config::Config;
 use crate::status::Fault;
-use crate::transport::{Frame, PeerState, data_connection};
+use crate::transport::{PeerState, data_connection};
 use crate::wire::liveness::{LARGE_PROBE_BYTES, Report, Requests};
-use flotilla_types::{Monotonic, Mutant, NodeId, planted};
+use flotilla_types::{Monotonic, Mutant, NodeId, ShardId, planted};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The delay of a link is averaged over about this many intervals.
 const DELAY_INTERVALS: u32 = 32;
 
-/// The timeouts of a node that sends huge frames are this many times as long.
+/// A node that sends huge frames may be silent for this many liveness timeouts.
 const HUGE_FRAME_FACTOR: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -248,12 +248,12 @@ impl Detector {
             .is_zero()
     }
 
-    /// Records a frame from a data connection.
-    pub fn record_data(&mut self, from: NodeId, frame: &Frame) {
+    /// Records a frame, or a part of one, from the data connection of `shard`.
+    pub fn record_data(&mut self, from: NodeId, shard: ShardId, bytes: usize) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let connection = data_connection(frame.shard, peer.data_idle.len());
+        let connection = data_connection(shard, peer.data_idle.len());
         if let Some(idle) = peer.data_idle.get_mut(connection)
-            && (*idle < doubt_after(&self.config) || frame.weight() >= LARGE_PROBE_BYTES)
+            && (*idle < doubt_after(&self.config) || bytes >= LARGE_PROBE_BYTES)
         {
             *idle = Duration::ZERO;
         }
@@ -300,13 +300,14 @@ impl Detector {
         }
         for (id, peer) in &mut self.peers {
             peer.is_member = members.contains(id);
-            let factor = if peer.report.as_ref().is_some_and(|report| report.sends_huge_frames) {
-                HUGE_FRAME_FACTOR
+            // Nothing arrives while a huge frame is encoded or verified.
+            let (factor, step) = if peer.report.as_ref().is_some_and(|report| report.sends_huge_frames) {
+                (HUGE_FRAME_FACTOR, interval * 3 / 4)
             } else {
-                1
+                (1, interval)
             };
             if peer.silence <= interval && !is_throttled(*id) {
-                peer.data_idle.iter_mut().for_each(|idle| *idle += interval / factor);
+                peer.data_idle.iter_mut().for_each(|idle| *idle += step);
             }
             peer.silence += interval;
             let is_overdue = peer.heard_at.is_none_or(|at| now.since(at) > timeout + 2 * self.lateness);

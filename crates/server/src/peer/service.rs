@@ -5,6 +5,7 @@ use crate::grpc::transport::frames::{encoded, put_prefix};
 use crate::identity::{Refused, Synced};
 use crate::peer::callers::Callers;
 use crate::peer::link::PACKET_MAX_BYTES;
+use crate::peer::progress::{Progress, WithProgress};
 use crate::peer::{PeerTransport, REMOVED_AT, frames};
 use bytes::Bytes;
 use flotilla_broker::Broker;
@@ -12,7 +13,7 @@ use flotilla_proto::peer::v1 as wire;
 use flotilla_proto::peer::v1::peer_server::{Peer, PeerServer};
 use flotilla_raft::Lane;
 use flotilla_types::trace::Carried;
-use flotilla_types::{LogIndex, NodeId};
+use flotilla_types::{LogIndex, NodeId, ShardId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -82,10 +83,12 @@ impl PeerService {
     }
 
     /// Ready for a listener.
-    pub fn into_server(self) -> PeerServer<Self> {
-        PeerServer::new(self)
-            .max_decoding_message_size(PACKET_MAX_BYTES)
-            .max_encoding_message_size(PACKET_MAX_BYTES)
+    pub fn into_server(self) -> WithProgress<PeerServer<Self>> {
+        WithProgress(
+            PeerServer::new(self)
+                .max_decoding_message_size(PACKET_MAX_BYTES)
+                .max_encoding_message_size(PACKET_MAX_BYTES),
+        )
     }
 
     pub(super) fn greet(&self, hello: Option<&wire::Hello>) -> Result<NodeId, Status> {
@@ -122,6 +125,7 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<wire::Packet>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let progress: Progress = request.extensions().get().cloned().unwrap_or_default();
         let mut packets = request.into_inner();
         let timeout =
             self.transport.get().map_or(HELLO_TIMEOUT, |transport| transport.shared.settings.connect_timeout);
@@ -147,25 +151,34 @@ impl Peer for PeerService {
         let arrived = transport.arrive(from);
         // The answer's stream reads the packets: it is dropped with its connection, and nothing is left behind.
         let receipts = futures::stream::unfold(Some((packets, Some(greeting), arrived)), move |state| {
-            let shared = Arc::clone(&shared);
+            let (shared, progress) = (Arc::clone(&shared), progress.clone());
             async move {
                 let (mut packets, greeting, arrived) = state?;
                 if let Some(greeting) = greeting {
                     return Some((Ok(greeting), Some((packets, None, arrived))));
                 }
+                // The shard of any earlier frame identifies a data connection.
+                let mut shard: Option<ShardId> = None;
                 loop {
                     if lane == Lane::Data
                         && let Some(inbound) = shared.inbound()
                     {
                         inbound.room(from).await;
                     }
-                    match packets.message().await {
+                    let shared = &shared;
+                    let report = move |bytes| {
+                        if let (Lane::Data, Some(shard), Some(inbound)) = (lane, shard, shared.inbound()) {
+                            inbound.receive_part(from, shard, bytes);
+                        }
+                    };
+                    match progress.watch(packets.message(), report).await {
                         Ok(Some(packet)) => {
                             let synced = Synced { incarnation, batch: packet.synced_batch };
                             if let Err(refused) = shared.registry.check_packet(from, epoch, synced) {
                                 return Some((Err(Status::failed_precondition(refused.to_string())), None));
                             }
-                            deliver(&shared, from, lane, packet);
+                            shard = shard.or(packet.frames.first().map(|frame| ShardId(frame.shard)));
+                            deliver(shared, from, lane, packet);
                         }
                         Ok(None) => return None,
                         Err(status) => return Some((Err(status), None)),

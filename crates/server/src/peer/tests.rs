@@ -28,11 +28,16 @@ mod tls;
 struct Ear {
     frames: Mutex<Vec<(NodeId, Frame)>>,
     states: Mutex<Vec<(NodeId, PeerState)>>,
+    parts: Mutex<Vec<(NodeId, ShardId)>>,
 }
 
 impl Inbound for Ear {
     fn receive(&self, from: NodeId, frame: Frame) {
         self.frames.lock().push((from, frame));
+    }
+
+    fn receive_part(&self, from: NodeId, shard: ShardId, _: usize) {
+        self.parts.lock().push((from, shard));
     }
 
     fn peer_changed(&self, peer: NodeId, state: PeerState) {
@@ -187,6 +192,10 @@ async fn frames_arrive_as_they_were_and_in_order_per_lane() {
 
     let answer = one.transport.call(TWO, Bytes::from_static(b"hello"), None).await.unwrap();
     assert_eq!(answer, "1: hello");
+
+    two.ear.parts.lock().clear();
+    one.transport.send(TWO, frame(500, Lane::Data, 1 << 20)).await.unwrap();
+    eventually("a part is reported", || two.ear.parts.lock().contains(&(NodeId(1), ShardId(1024)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]

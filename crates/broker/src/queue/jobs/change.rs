@@ -183,7 +183,7 @@ impl QueuePartition {
     ) -> Result<(Cancelled, Option<Offset>), Error> {
         let (mut counts, mut free, mut stopped) = (Cancelled::default(), Vec::new(), None);
         let held: BTreeSet<Offset> = self.table.lock().leased().collect();
-        let delay_ms = due.saturating_sub(self.now()).max(0).unsigned_abs();
+        let ready_at = due.saturating_add(self.log_time_ahead(self.now()));
         self.read_state(|state| {
             let is_open = |offset: &Offset| {
                 !state.is_settled(*offset) && state.record(*offset).is_none_or(|of| of.dead.is_none())
@@ -192,7 +192,7 @@ impl QueuePartition {
                 if held.contains(&offset) {
                     counts.leased += 1;
                 } else if free.len() < RESCHEDULED_MAX {
-                    free.push(Settlement::Reschedule { offset, delay_ms });
+                    free.push(Settlement::Reschedule { offset, ready_at });
                 } else {
                     stopped = Some(offset);
                     break;

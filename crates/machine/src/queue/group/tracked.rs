@@ -3,7 +3,7 @@
 use super::{Queue, Touched};
 use crate::queue::runs::Run;
 use crate::queue::{End, Fate, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash};
-use flotilla_types::{LogIndex, Offset};
+use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -114,7 +114,7 @@ impl Queue {
         &mut self,
         step: &Step<'_>,
         offset: Offset,
-        delay_ms: u64,
+        ready_at: TimestampMs,
         touched: &mut Touched,
     ) -> Result<Settled, Refusal> {
         if offset >= step.next_offset {
@@ -127,7 +127,7 @@ impl Queue {
         }
         // It needs a row even without a delay.
         self.check_room(offset, &record, &End::Released { delay_ms: 1 })?;
-        (record.since, record.ready_at) = (step.at, step.now.saturating_add_unsigned(delay_ms));
+        (record.since, record.ready_at) = (step.at, ready_at.max(step.now));
         record.details_mut().due = Some(record.ready_at);
         touched.records.insert(offset);
         self.returned.insert(offset, record.clone());

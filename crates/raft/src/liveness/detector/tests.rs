@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::wire::liveness::probe;
-use flotilla_types::ShardId;
 
 const PEER: NodeId = NodeId(2);
 
@@ -37,7 +36,8 @@ impl Fixture {
                 self.now,
             );
             for (shard, is_large) in probes {
-                self.detector.record_data(PEER, &probe(ShardId(*shard), *is_large));
+                let frame = probe(ShardId(*shard), *is_large);
+                self.detector.record_data(PEER, frame.shard, frame.weight());
             }
         }
         self.detector.fault(PEER)
@@ -93,4 +93,20 @@ fn a_node_that_sends_huge_frames_gets_more_time() {
     assert_eq!((0..20).position(|_| fixture.tick(300, false).is_some()), Some(11));
     fixture.run(48, &[], false);
     assert!(!fixture.detector.report(PEER, 2).sends_huge_frames);
+}
+
+#[test]
+fn a_huge_frame_stalls_a_connection_only_if_its_parts_stop_arriving() {
+    for (is_arriving, intervals) in [(true, None), (false, Some(21))] {
+        let mut fixture = Fixture::new();
+        let report = Report { data_connections: 1, sends_huge_frames: true, ..Report::default() };
+        let stalled = (0..100).position(|_| {
+            fixture.detector.hear(PEER, Some(report.clone()), true, fixture.now);
+            if is_arriving {
+                fixture.detector.record_data(PEER, ShardId(0), 1 << 16);
+            }
+            fixture.tick(300, false).is_some()
+        });
+        assert_eq!(stalled, intervals);
+    }
 }
