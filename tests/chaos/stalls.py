@@ -95,8 +95,8 @@ def log(build: Build) -> None:
 def cpu(build: Build) -> None:
     """With 3,000 partitions and half the CPU time, a failover takes at most three times as long."""
     percent = int(os.environ.get("FLOTILLA_TEST_CPU_PERCENT", "12"))
-    # Its transfers could not be told from lost leaderships.
-    build = replace(build, settings=["broker.balancer.enabled=false"])
+    # Transfers for balance could not be told from lost leaderships.
+    build = replace(build, settings=["broker.balancer.enabled=false", "broker.balance_moves=0"])
     fast, slow = failover_seconds(build, 2 * percent), failover_seconds(build, percent)
     assert slow <= 3 * fast, f"{slow:.1f} s with {percent}% of a core, and {fast:.1f} s with twice that"
 
