@@ -14,6 +14,8 @@ from .processes import TIMEOUT_SECONDS, cpu_seconds, wait_until
 
 FRAMES = "flotilla_server_link_frames_total"
 READERS = (NONE, "Fetch", "Read", "Subscribe", "Kafka")
+# After the creation of a large topic, leadership transfers would count towards the first consumers.
+SETTINGS = ["broker.balance_moves=0"]
 
 
 def frames(options: Options) -> Figures:
@@ -21,7 +23,7 @@ def frames(options: Options) -> Figures:
     seconds = options.size(10, quick=3)
     for partitions in [options.partitions] if options.partitions else [100] if options.quick else [100, 1000]:
         with options.run("memory") as run:
-            clients = [Client(cluster, partitions) for cluster in start_clusters(run, options, [])]
+            clients = [Client(cluster, partitions) for cluster in start_clusters(run, options, SETTINGS)]
             for kind in KINDS:
                 for client in clients:
                     with consuming(kind, client):
@@ -30,7 +32,7 @@ def frames(options: Options) -> Figures:
                     yield f"frames/s, {partitions:,} partitions, {kind}", client.cluster.build.name, rate
                     yield f"% of a core, {partitions:,} partitions, {kind}", client.cluster.build.name, 100 * cpu
     with options.run("memory") as run:
-        for cluster in start_clusters(run, options, []):
+        for cluster in start_clusters(run, options, SETTINGS):
             client = Client(cluster, options.partitions or 100)
             _send(client, range(client.partitions), rate=25)  # warm-up
             before = cluster.metric(FRAMES)
@@ -48,7 +50,7 @@ def beside(options: Options) -> Figures:
             return _send(client, [0] * options.size(310, quick=160), rate=50)[10:]
 
     with options.run("disk") as run:
-        clients = [Client(cluster, options.partitions or 1000) for cluster in start_clusters(run, options, [])]
+        clients = [Client(cluster, options.partitions or 1000) for cluster in start_clusters(run, options, SETTINGS)]
         slices = alternate([(client, kind) for kind in READERS for client in clients], options.size(3, quick=1), measure)
     for percent in (99, 50):
         ms = {key: 1000 * median(quantiles(one, n=100)[percent - 1] for one in each) for key, each in slices.items()}
