@@ -46,7 +46,11 @@ async fn programs_do_what_an_administrator_allows_until_their_token_ends() {
     for endpoint in cluster.endpoints() {
         run_with(token, &endpoint, describe, "").succeeded();
     }
-    admin(&format!("token revoke {id} --yes"));
+    run_with(token, &all, "schedule create daily --topic orders --every 1d", "").succeeded();
+    run(&cluster, &["access", "password", "set", "billing", "--token-file", &file], "a-password").succeeded();
+    let warnings =
+        run(&cluster, &["token", "revoke", id, "--yes", "--token-file", &file], "").succeeded().errors;
+    assert!(warnings.contains("with a password") && warnings.contains("daily"), "{warnings}");
     for endpoint in cluster.endpoints() {
         let refused = run_with(token, &endpoint, describe, "");
         assert_eq!(refused.refused(), ("UNAUTHENTICATED".to_owned(), 4), "{refused:?}");

@@ -95,3 +95,26 @@ fn deletions(log: &str) -> Vec<&str> {
     let lines = log.lines().filter(|line| line.contains("call=\"delete_topic\""));
     lines.filter_map(|line| Some(line.split_once('Z')?.1.split_once(" client=")?.0)).collect()
 }
+
+#[test]
+fn the_password_prompt_does_not_echo_and_restores_the_terminal() {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::process::Stdio;
+    // Both inputs end the command before it connects.
+    for (typed, expected) in [(b"secret\x03\n", "code 130"), (b"secret\xff\n", "is not UTF-8")] {
+        let line = r#"a=$(stty -g); "$CLI" access password set a; echo code $?; [ $a = $(stty -g) ] && echo restored"#;
+        let mut command = binaries::command(Path::new("script"));
+        command.args(["-qec", line, "/dev/null"]).env("CLI", &binaries::plain().cli).env("SHELL", "/bin/sh");
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let (mut output, mut shown) = (BufReader::new(child.stdout.take().unwrap()), Vec::new());
+        output.read_until(b':', &mut shown).unwrap();
+        child.stdin.as_mut().unwrap().write_all(typed).unwrap();
+        output.read_to_end(&mut shown).unwrap();
+        child.wait().unwrap();
+        let shown = String::from_utf8_lossy(&shown);
+        assert!(
+            shown.contains(expected) && shown.contains("restored") && !shown.contains("secret"),
+            "{shown}"
+        );
+    }
+}

@@ -18,8 +18,23 @@ from typing import Any
 import pytest
 
 from apache import start_kafka
-from differential import command_list, commands, configs, defaults, effects, limits, outage, output, retention, reviewed, shares
+from differential import (
+    access,
+    access_requests,
+    command_list,
+    commands,
+    configs,
+    defaults,
+    effects,
+    limits,
+    outage,
+    output,
+    retention,
+    reviewed,
+    shares,
+)
 from differential.server import Server
+from messages import Connection, values
 from nodes import Nodes
 from scripts import Scripts, admin_properties
 from wire import Wire
@@ -27,9 +42,9 @@ from wire import Wire
 # The outage is last, because its node stays stopped.
 SECTIONS = {
     module.__name__.split(".")[1]: module
-    for module in (commands, configs, effects, retention, defaults, limits, shares, outage)
+    for module in (commands, configs, effects, retention, defaults, limits, shares, access, outage)
 }
-HELPERS = {commands: (command_list, output)}
+HELPERS = {commands: (command_list, output), access: (access_requests,)}
 # Only the timers differ from the defaults.
 KAFKA_SETTINGS = {
     "log.retention.check.interval.ms": 500,
@@ -76,7 +91,8 @@ def reference(tmp_path_factory: pytest.TempPathFactory, scripts: Scripts) -> Ite
 
         def start() -> Server:
             kafka = stack.enter_context(start_kafka(directory, scripts, 3, KAFKA_SETTINGS))
-            return Server(stack.enter_context(closing(Wire(kafka.bootstrap))), scripts, directory, "", kafka.stop)
+            wire = stack.enter_context(closing(Wire(kafka.bootstrap)))
+            return Server(wire, scripts, directory, "", kafka.stop, kafka.scram_bootstrap)
 
         yield Reference(start)
 
@@ -90,12 +106,20 @@ def flotilla(tmp_path_factory: pytest.TempPathFactory, scripts: Scripts) -> Iter
         nodes.start()
         # The cases depend on the leaders and the placement that they request.
         nodes.cli("cluster balance off")
+        token = nodes.variables["FLOTILLA_TOKEN"]
         with closing(Wire(nodes.bootstrap)) as wire:
-            yield Server(wire, scripts, nodes.directory, login, lambda node: nodes.control("kill", str(node)))
+            yield Server(
+                wire, scripts, nodes.directory, login, lambda node: nodes.control("kill", str(node)), nodes.bootstrap, token
+            )
     finally:
         nodes.control("down")
         for data in nodes.directory.glob("state/node-*/data"):
             shutil.rmtree(data)
+
+
+def test_the_access_matrix_has_every_api(flotilla: Server) -> None:
+    with closing(Connection(flotilla.wire.addresses[1])) as connection:
+        assert set(values(connection.call("ApiVersions", 2, {}), "ApiKey")) == access.covered_keys()
 
 
 @pytest.mark.timeout(900)
@@ -113,6 +137,8 @@ def test_only_reviewed_differences_exist(
         print(f"\n{section}: {len(differing)} of {len(expected)} cases differ")
         for case in differing:
             print("NEW   " if case in unlisted else "listed", case, contrast(expected.get(case, ""), actual.get(case, "")))
+    if section == "access":
+        assert [case for case in differing if access.is_wider(expected[case], actual[case])] == [], "wider than in Kafka"
     if unlisted or obsolete:
         pytest.fail(f"{len(unlisted)} differences are not in {reviewed.PAGE}; listed, but equal: {obsolete}", pytrace=False)
 

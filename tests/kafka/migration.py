@@ -33,12 +33,14 @@ INSTALLATION = [
     ),
     f"configs --alter --user {REMOVED.user} --delete-config {REMOVED.mechanism}",
     "configs --alter --user shop --add-config producer_byte_rate=10485760,request_percentage=200",
+    "configs --alter --user shop --client export --add-config consumer_byte_rate=1048576",
     "configs --alter --user-defaults --add-config producer_byte_rate=20971520,consumer_byte_rate=52428800",
     "acls --add --allow-principal User:shop --topic orders --topic prices --operation Write",
     "acls --add --allow-principal User:shop --cluster --operation IdempotentWrite",
     "acls --add --allow-principal User:shop --transactional-id * --operation Write",
     "acls --add --allow-principal User:billing --topic orders --operation Read --operation DescribeConfigs",
     "acls --add --allow-principal User:billing --group bill --resource-pattern-type prefixed --operation Read",
+    "acls --add --deny-principal User:billing --group billing-audit --operation Read",
     "acls --add --allow-principal User:billing --group shipping --operation Read",
     "configs --alter --group shipping --add-config share.auto.offset.reset=earliest,share.record.lock.duration.ms=45000",
 ]
@@ -177,6 +179,7 @@ def test_an_application_continues_after_the_migration(
             )
 
         found = re.findall(r"\w+_byte_rate=[\d.E]+|SCRAM-SHA-\S+", run("configs --describe --entity-type users"))
+        found += run("configs --describe --user shop --client export").splitlines()
         found += re.findall(r"(?m)^ +(share\.\S+)", run("configs --describe --group shipping"))
         for section in run("acls --list").strip().split("\n\n"):
             resource, *entries = section.splitlines()

@@ -67,11 +67,11 @@ def test_producer_and_consumer_acls_allow_an_application(secured: Nodes, tool: T
 @pytest.mark.parametrize(
     "options",
     [
-        "--deny-principal User:{0} --topic {0}",
+        "--deny-principal User:{0} --deny-host 127.0.0.9 --topic {0}",
         "--allow-principal User:{0} --allow-host 127.0.0.9 --topic {0}",
         "--allow-principal User:{0} --topic {0}*",
         "--allow-principal Group:{0} --topic {0}",
-        "--allow-principal User:{0}-allowed --deny-principal User:{0} --topic {0}",
+        "--allow-principal User:{0}-allowed --deny-principal User:{0} --deny-host 127.0.0.9 --topic {0}",
     ],
 )
 def test_an_inexpressible_acl_is_refused(secured: Nodes, scripts: Scripts, connection: str, options: str) -> None:
@@ -81,15 +81,15 @@ def test_an_inexpressible_acl_is_refused(secured: Nodes, scripts: Scripts, conne
     assert secured.cli("access list -o csv") == before
 
 
-def test_a_deny_entry_rejects_the_allow_entries_of_its_request(secured: Nodes) -> None:
+def test_a_refused_deny_entry_rejects_the_allow_entries_of_its_request(secured: Nodes) -> None:
     topic, variables = secured.create_topic(), secured.variables
     credentials = Credentials(variables["FLOTILLA_CAFILE"], mechanism="PLAIN", token=variables["FLOTILLA_TOKEN"])
     admin = AdminClient(Confluent(secured.bootstrap, topic, credentials).config({}))
     entries = [
-        AclBinding(ResourceType.TOPIC, name, pattern, f"User:{topic}", "*", AclOperation.READ, permission)
-        for name, pattern, permission in (
-            (topic[:4], ResourcePatternType.PREFIXED, AclPermissionType.ALLOW),
-            (topic, ResourcePatternType.LITERAL, AclPermissionType.DENY),
+        AclBinding(ResourceType.TOPIC, name, pattern, f"User:{topic}", host, AclOperation.READ, permission)
+        for name, pattern, host, permission in (
+            (topic[:4], ResourcePatternType.PREFIXED, "*", AclPermissionType.ALLOW),
+            (topic, ResourcePatternType.LITERAL, "127.0.0.9", AclPermissionType.DENY),
         )
     ]
     for creation in admin.create_acls(entries).values():

@@ -27,6 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "archive",
             "console",
             "export",
+            "input",
             "kafka",
             "broker",
             "raft",

@@ -9,6 +9,7 @@ mod cycles;
 mod dependencies;
 mod deploy;
 mod elapsed;
+mod gate;
 mod headers;
 mod imports;
 mod kubernetes;
@@ -57,6 +58,11 @@ fn the_listener_and_authentication_depend_on_no_protocol() {
 #[test]
 fn no_test_asserts_an_upper_bound_on_real_time() {
     holds(elapsed::check);
+}
+
+#[test]
+fn no_operation_bypasses_the_gate() {
+    holds(gate::check);
 }
 
 #[test]

@@ -11,10 +11,7 @@ import (
 	pb "peerprobe/contract"
 )
 
-const (
-	fetchBytes = 1 << 20 // per partition, as in the Kafka driver
-	fetchWait  = 500 * time.Millisecond
-)
+const fetchWait = 500 * time.Millisecond
 
 // Consume reads each partition by long polls of its leader; the next one is on its way while the records
 // of the last are handed out.
@@ -107,8 +104,8 @@ func (d *flotillaDrv) offset(ctx context.Context, r *routes, topic string, part 
 func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (got *fetchResponse, err error) {
 	err = r.at(ctx, part, func(ctx context.Context, cc *grpc.ClientConn, l *pb.Leader) error {
 		request := &pb.FetchRequest{
-			Partitions: []*pb.FetchPartition{{Topic: topic, Partition: int32(part), FetchOffset: from, CurrentLeaderEpoch: &l.LeaderEpoch, MaxBytes: fetchBytes}},
-			MinBytes:   1, MaxBytes: fetchBytes, MaxWaitMs: int32(fetchWait.Milliseconds())}
+			Partitions: []*pb.FetchPartition{{Topic: topic, Partition: int32(part), FetchOffset: from, CurrentLeaderEpoch: &l.LeaderEpoch, MaxBytes: int32(*fetchBytes)}},
+			MinBytes:   1, MaxBytes: int32(*fetchBytes), MaxWaitMs: int32(fetchWait.Milliseconds())}
 		got = &fetchResponse{}
 		if err := cc.Invoke(ctx, pb.Log_Fetch_FullMethodName, request, got, grpc.ForceCodecV2(newFetchCodec())); err != nil {
 			return err

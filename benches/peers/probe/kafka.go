@@ -14,7 +14,7 @@ type kafkaDrv struct{ us []string }
 func newKafka(us []string) (Driver, error) { return &kafkaDrv{us}, nil }
 
 func (d *kafkaDrv) Create(topic string, parts, replicas int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(d.us...))
+	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (d *kafkaDrv) Create(topic string, parts, replicas int) error {
 
 // Drop deletes the topic.
 func (d *kafkaDrv) Drop(topic string, _ int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(d.us...))
+	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (d *kafkaDrv) Drop(topic string, _ int) error {
 
 // Ready waits until n brokers are registered and a topic with n replicas can be made.
 func (d *kafkaDrv) Ready(n int, limit time.Duration) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(d.us...), kgo.MetadataMinAge(50*time.Millisecond),
+	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.DialTimeout(time.Second), kgo.RetryTimeout(time.Second))
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (d *kafkaDrv) Ready(n int, limit time.Duration) error {
 }
 
 func (d *kafkaDrv) Leader(topic string) (int, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(d.us...))
+	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
 	if err != nil {
 		return 0, err
 	}
@@ -97,7 +97,7 @@ func (d *kafkaDrv) Producer(topic string, parts int, batching bool) (Producer, e
 	} else {
 		o = append(o, kgo.ProducerLinger(0))
 	}
-	cl, err := kgo.NewClient(o...)
+	cl, err := newKafkaClient(o...)
 	return &kafkaProd{cl, topic}, err
 }
 func (p *kafkaProd) Send(k int, b []byte, done func(error)) {
@@ -116,8 +116,8 @@ func (d *kafkaDrv) Consume(ctx context.Context, topic string, parts int, fromEnd
 	if fromEnd {
 		off = kgo.NewOffset().AtEnd()
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(d.us...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(off),
-		kgo.FetchMinBytes(1))
+	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(off),
+		kgo.FetchMinBytes(1), kgo.FetchMaxPartitionBytes(int32(*fetchBytes)))
 	if err != nil {
 		return err
 	}

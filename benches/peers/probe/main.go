@@ -42,7 +42,7 @@ var (
 	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
 	isQueue  = flag.Bool("queue", false, "create a work queue for -mode queue, which deletes acknowledged records (nats)")
 	replicas = flag.Int("replicas", 3, "replicas for -mode create")
-	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover")
+	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover | acls")
 	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = unlimited")
 	secs     = flag.Float64("secs", 30, "seconds to run")
 	size     = flag.Int("size", 1024, "payload bytes")
@@ -53,6 +53,8 @@ var (
 	count    = flag.Int64("count", 0, "records after which the run ends early (tput, consume)")
 	killAt   = flag.Float64("kill-at", 5, "seconds into failover at which -kill-cmd runs")
 	killCmd  = flag.String("kill-cmd", "", "shell command that kills the leader")
+
+	fetchBytes = flag.Int("fetch-bytes", 1<<20, "maximum bytes per partition and fetch (kafka, flotilla)")
 )
 
 type hist struct {
@@ -151,6 +153,8 @@ func main() {
 		out["leader"] = n
 	case "rate", "failover":
 		runRate(d, out, *mode == "failover")
+	case "acls":
+		createACLs(us, out)
 	case "sync":
 		runSync(d, out)
 	case "tput":

@@ -5,16 +5,14 @@
 //! goes on with the last state that it knew, as it does with topics, because records flow without the controller. What
 //! was revoked meanwhile is refused there once the node is back; what expires does so by the node's own clock.
 
+pub(crate) mod dead_letters;
 pub(crate) mod quotas;
 pub mod scram;
 
 use crate::routes::Routes;
-use flotilla_machine::controller::{Access, EVERYBODY};
-use flotilla_types::access::KafkaOperations;
+use flotilla_types::access::Acl;
 use flotilla_types::error::Describe;
-use flotilla_types::{
-    Failure, Operation, Operations, Reason, Resource, ResourceClass, ResourcePattern, TokenId, dead_letter,
-};
+use flotilla_types::{Failure, Permission, Reason, Resource, TokenId};
 use std::time::Duration;
 
 /// The token that a protocol has extracted.
@@ -46,6 +44,9 @@ pub enum Denied {
     /// The principal has no such password. The error does not reveal whether it has any.
     #[error("the user name or the password is invalid")]
     WrongPassword,
+    /// The client's certificate is valid, but maps to no principal.
+    #[error("auth.principal_mapping_rules gives the client certificate no principal: {0}")]
+    UnmappedCertificate(String),
     /// The token was valid.
     #[error("token {0} has expired")]
     Expired(TokenId),
@@ -63,16 +64,19 @@ pub enum Denied {
     /// The token may be right, but the node cannot find out.
     #[error("node cannot fetch the OpenID provider's keys at the moment")]
     NoKeys,
+    /// The credential was valid when the request started. It is retriable, because the client may have a new one.
+    #[error("the token, certificate or password of the request is no longer valid; authenticate again")]
+    CredentialEnded,
     /// This node has just started, or serves no data.
     #[error("the cluster's tokens and ACLs are not available on this node at the moment")]
     NotReady,
     /// No rule allows it.
-    #[error("{principal} may not {operation} {resource}")]
+    #[error("{principal} may not {} {resource}", .permission.operation())]
     NotAllowed {
         /// Who calls.
         principal: String,
         /// What the call needs.
-        operation: Operation,
+        permission: Permission,
         /// As rules name it.
         resource: String,
     },
@@ -92,16 +96,23 @@ impl Denied {
         match self {
             Self::NoToken => Some("missing"),
             Self::Malformed | Self::InvalidToken(_) => Some("malformed"),
-            Self::UnknownToken | Self::WrongPassword => Some("unknown"),
+            Self::UnknownToken | Self::WrongPassword | Self::UnmappedCertificate(_) => Some("unknown"),
             Self::Expired(_) => Some("expired"),
             Self::Revoked(_) => Some("revoked"),
             Self::Provided { cause, .. } => Some(*cause),
             Self::NoKeys
             | Self::NotReady
             | Self::NotAllowed { .. }
+            | Self::CredentialEnded
             | Self::NoAdministrator
             | Self::UnsupportedId(_) => None,
         }
+    }
+}
+
+impl From<Denied> for Failure {
+    fn from(denied: Denied) -> Self {
+        denied.describe()
     }
 }
 
@@ -119,97 +130,50 @@ impl Describe for Denied {
             Self::NoKeys | Self::NotReady => with_source(
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200)),
             ),
-            Self::NotAllowed { principal, operation, resource } => {
+            Self::NotAllowed { principal, permission, resource } => {
                 Failure::new(Reason::PermissionDenied, message)
                     .with("principal", principal)
-                    .with("operation", operation)
+                    .with("operation", permission.operation())
                     .with("resource", resource)
             }
+            Self::CredentialEnded => Failure::new(Reason::LeaderNotAvailable, message).with("token", "ended"),
             Self::UnsupportedId(failure) => (**failure).clone(),
             _ => Failure::new(Reason::PermissionDenied, message),
         }
     }
 }
 
-/// One access rule: who may do what, and with which resources.
-pub(crate) type Granted<'a> = (&'a str, &'a ResourcePattern, Operations);
-
-/// Dead letters of dead letters are followed this far. Labels can form a cycle.
-const SOURCES_MAX_DEPTH: usize = 8;
-
-/// The ACL that allows a principal this, if there is one. A dead-letter topic contains copies of its source's records, so
-/// a prefix ACL allows reading it only if the principal may also read the source.
+/// The ACL that gives a principal a permission, if there is one and no ACL denies it.
 pub(crate) fn allowed_by<'a>(
     routes: &'a Routes,
-    principal: &'a str,
-    operation: Operation,
+    principal: &str,
+    permission: Permission,
     resource: &Resource<'_>,
-) -> Option<Granted<'a>> {
-    match resource.topic_name().filter(|_| operation == Operation::Read) {
-        Some(topic) => read_allowed_by(routes, principal, topic, SOURCES_MAX_DEPTH),
-        None => matching(&routes.access, principal, operation, *resource).next(),
-    }
-}
-
-fn read_allowed_by<'a>(
-    routes: &'a Routes,
-    principal: &'a str,
-    topic: &str,
-    depth: usize,
-) -> Option<Granted<'a>> {
-    let acls = || matching(&routes.access, principal, Operation::Read, Resource::topic(topic));
-    let first = acls().next()?;
-    let mut sources =
-        routes.topics.get(topic).into_iter().flat_map(|route| dead_letter::sources(&route.labels));
-    if sources.all(|source| depth > 0 && read_allowed_by(routes, principal, source, depth - 1).is_some()) {
-        return Some(first);
-    }
-    acls().find(|(_, pattern, _)| {
-        pattern.class() == ResourceClass::Cluster || [topic, "*"].contains(&pattern.name())
-    })
-}
-
-/// The ACLs of the principal and of `*` that include this operation on this resource.
-fn matching<'a>(
-    access: &'a Access,
-    principal: &'a str,
-    operation: Operation,
-    resource: Resource<'_>,
-) -> impl Iterator<Item = Granted<'a>> {
-    let of = |principal: &'a str| {
-        let rules = access.rules().get(principal).into_iter().flatten();
-        rules.map(move |(pattern, operations)| (principal, pattern, *operations))
+) -> Option<&'a Acl> {
+    let allowing = match resource.topic_name().filter(|_| permission == Permission::Read) {
+        Some(topic) => dead_letters::read_allowed_by(routes, principal, topic),
+        None => routes.acls_of(principal).allowing(permission, *resource).next(),
     };
-    let for_configs = kafka_rules(access, principal).filter(move |_| operation == Operation::Describe);
-    let for_configs =
-        for_configs.map(|(principal, pattern, operations)| (principal, pattern, operations.listed_as()));
-    of(principal).chain(of(EVERYBODY)).chain(for_configs).filter(move |(_, pattern, operations)| {
-        let is_for_all = pattern.class() == ResourceClass::Cluster && operations.has(Operation::Admin);
-        is_for_all || (pattern.covers(&resource) && operations.allow(operation))
-    })
+    allowing.filter(|_| denied_by(routes, principal, permission, resource).is_none())
 }
 
-/// Whether an ACL with Kafka's `ALTER_CONFIGS` applies.
-pub(crate) fn may_alter_configs(access: &Access, principal: &str, resource: &Resource<'_>) -> bool {
-    kafka_rules(access, principal).any(|(_, pattern, operations)| {
-        pattern.covers(resource) && operations.intersects(KafkaOperations::ALTER_CONFIGS)
-    })
-}
-
-fn kafka_rules<'a>(
-    access: &'a Access,
-    principal: &'a str,
-) -> impl Iterator<Item = (&'a str, &'a ResourcePattern, KafkaOperations)> {
-    [principal, EVERYBODY].into_iter().flat_map(move |principal| {
-        let rules = access.kafka_rules().get(principal).into_iter().flatten();
-        rules.map(move |(pattern, operations)| (principal, pattern, *operations))
-    })
+/// An ACL that denies a principal a permission.
+pub(crate) fn denied_by<'a>(
+    routes: &'a Routes,
+    principal: &str,
+    permission: Permission,
+    resource: &Resource<'_>,
+) -> Option<&'a Acl> {
+    match resource.topic_name().filter(|_| permission == Permission::Read) {
+        Some(topic) => dead_letters::read_denied_by(routes, principal, topic),
+        None => routes.acls_of(principal).denying(permission, *resource),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flotilla_machine::controller::{Command as Intent, NodeSpec};
+    use flotilla_machine::controller::{Access, Command as Intent, NodeSpec};
     use flotilla_machine::{Command, Kind, Shard};
     use flotilla_types::{ClusterId, LogId, LogIndex, NodeId, Term};
 
@@ -239,18 +203,18 @@ mod tests {
             ("*", "describe", "topic:public"),
             ("root", "admin", "cluster"),
         ]);
-        let may = |principal, operation, resource| {
-            matching(&access, principal, operation, resource).next().is_some()
-        };
+        let routes = Routes { access: access.into(), ..Routes::default() };
+        let may =
+            |principal, permission, resource| allowed_by(&routes, principal, permission, &resource).is_some();
         let (orders, bills, public) =
             (Resource::topic("orders.v1"), Resource::topic("bills"), Resource::topic("public"));
-        assert!(may("billing", Operation::Read, orders) && may("billing", Operation::Describe, orders));
-        assert!(!may("billing", Operation::Write, orders) && !may("billing", Operation::Read, bills));
-        assert!(!may("shipping", Operation::Describe, orders), "nothing by default");
-        assert!(may("shipping", Operation::Describe, public) && !may("shipping", Operation::Read, public));
-        assert!(!may("billing", Operation::Describe, Resource::CLUSTER));
-        for operation in Operation::ALL {
-            assert!(may("root", operation, bills) && may("root", operation, Resource::group("any")));
+        assert!(may("billing", Permission::Read, orders) && may("billing", Permission::Describe, orders));
+        assert!(!may("billing", Permission::Write, orders) && !may("billing", Permission::Read, bills));
+        assert!(!may("shipping", Permission::Describe, orders), "nothing by default");
+        assert!(may("shipping", Permission::Describe, public) && !may("shipping", Permission::Read, public));
+        assert!(!may("billing", Permission::Describe, Resource::CLUSTER));
+        for &permission in Permission::ALL {
+            assert!(may("root", permission, bills) && may("root", permission, Resource::group("any")));
         }
     }
 
@@ -258,7 +222,7 @@ mod tests {
     fn refusals_say_what_is_missing_and_no_secret() {
         let denied = Denied::NotAllowed {
             principal: "billing".to_owned(),
-            operation: Operation::Write,
+            permission: Permission::Write,
             resource: Resource::topic("orders").to_string(),
         };
         let failure = denied.describe();

@@ -5,6 +5,7 @@ pub(crate) mod assigned;
 pub(crate) mod clocks;
 pub(crate) mod compaction;
 pub(crate) mod controller;
+pub(crate) mod dead_letters;
 pub(crate) mod defaults;
 pub(crate) mod edit;
 pub(crate) mod log_time;
@@ -17,7 +18,7 @@ mod wire;
 pub use crate::core::AccessPage;
 pub use crate::core::control::Error;
 pub use crate::core::control::shard_state::Compacted;
-pub use access::{KafkaRule, ListAccess, NewToken, PasswordInfo, Rule, TokenInfo};
+pub use access::{ACL_CHANGES_MAX, ListAccess, NewToken, PasswordInfo, Rule, TokenInfo};
 pub use log_time::LogTimeReset;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
 
@@ -33,7 +34,7 @@ use controller::{
     UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
+use flotilla_types::{NodeId, Offset, Permission, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -149,7 +150,7 @@ impl Admin {
         let mut matching = routes.topics.iter().filter(|(name, _)| {
             name.as_str().starts_with(prefix)
                 && name.as_str() > list.page_token.as_str()
-                && self.may(context, Operation::Describe, &Resource::topic(name.as_str()))
+                && self.may(context, Permission::Describe, &Resource::topic(name.as_str()))
         });
         let topics: Vec<Topic> = matching.by_ref().take(size).map(|(_, route)| described(route)).collect();
         let more = matching.next().is_some();
@@ -164,6 +165,9 @@ impl Admin {
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<Topic, Error> {
         let constraint = assignment.map(Constraint::Assignment);
+        if update.fields.is_empty() || update.lists("labels") {
+            return self.counted(self.replace_labels(context, &update, constraint).await);
+        }
         self.counted(self.try_update(context, update, constraint).await)
     }
 
@@ -174,6 +178,7 @@ impl Admin {
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
+        self.recheck(context)?;
         let request = UpdateTopicRequest::new(&update);
         let TopicResponse { topic, version } = match constraint {
             Some(Constraint::Labels(labels)) => {
@@ -214,6 +219,7 @@ impl Admin {
             None if self.freshen().await.is_ok() => Some(find_topic(&self.routes(), name)?.id),
             id => id,
         };
+        self.recheck(context)?;
         let version = self.call(DeleteTopic { name: name.clone(), id }).await?.version;
         tracing::info!(topic = %name, client = %context.client, "topic deleted");
         self.await_version(version, self.config.create_wait).await;
@@ -236,6 +242,7 @@ impl Admin {
     }
 
     pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, Error> {
+        self.recheck(context)?;
         let log_start = self.counted(self.trim_one(trim).await)?;
         tracing::info!(topic = %trim.topic, partition = %trim.partition, %log_start, client = %context.client,
             "log trimmed");
@@ -297,7 +304,7 @@ impl Admin {
 }
 
 /// Without its partitions' states.
-fn described(route: &TopicRoute) -> Topic {
+pub(crate) fn described(route: &TopicRoute) -> Topic {
     Topic {
         name: route.name.clone(),
         id: route.id,

@@ -4,6 +4,7 @@ mod api;
 mod audit;
 mod dispatch;
 mod events;
+pub(crate) mod gate;
 mod needs;
 pub(crate) mod observer;
 mod relay;
@@ -11,7 +12,7 @@ mod subscription;
 
 pub use api::{
     AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, LocalReplicas,
-    PasswordLogin, Quorum, QuorumReplica, ShareGroup, TopicEdit, TopicUsage,
+    PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit, TopicUsage,
 };
 
 use crate::access::quotas::Quotas;
@@ -121,10 +122,10 @@ impl std::fmt::Debug for Broker {
     }
 }
 
+#[crate::operations("only the server calls these")]
 impl Broker {
     /// Starts everything, in order: the controller's shard and those of intent as the store knows it, then
     /// the routes, then the tasks that keep both true. A quarantined node only gets its tables.
-    #[crate::boxed]
     pub async fn start(config: Config, parts: Parts) -> Result<Arc<Self>, flotilla_raft::Error> {
         let observer = Arc::clone(&parts.observer);
         let broker = Arc::new(Self::new(config, parts));
@@ -185,7 +186,6 @@ impl Broker {
     /// Stops everything, in the reverse order of need: takes nothing new, lets answers in flight come (for
     /// a while), stops deciding about the cluster, hands leadership over, stops the shards. The store is
     /// the caller's to close.
-    #[crate::boxed]
     pub async fn shutdown(&self) {
         tracing::info!(node = %self.core.info.id, "draining");
         self.core.draining.send_replace(true);

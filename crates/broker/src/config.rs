@@ -89,6 +89,8 @@ pub struct Config {
     /// A partition remembers up to this many times `producers_max` while its producers are not idle, and then refuses new
     /// ones. Default 16.
     pub producers_burst: u32,
+    /// The part of each shared table that one application cannot use. Default 5, which is reached long after health warns.
+    pub reserve_percent: u32,
     /// A topic or partition is not created if a node would have more replicas than this. Default 0: the server derives the
     /// limit from its memory.
     pub replicas_max: u32,
@@ -273,6 +275,7 @@ impl Default for Config {
             producer_expiry: Duration::from_secs(7 * 24 * 3600),
             producers_max: 10_000,
             producers_burst: 16,
+            reserve_percent: 5,
             replicas_max: 0,
             link_timeout: Duration::from_secs(2),
             create_wait: Duration::from_secs(5),
@@ -371,6 +374,13 @@ impl Config {
                 let expected = "at least 8MiB and within the supported range";
                 return Err(InvalidConfig { key, value: value.to_string(), expected });
             }
+        }
+        if self.reserve_percent > 50 {
+            return Err(InvalidConfig {
+                key: "reserve_percent",
+                value: self.reserve_percent.to_string(),
+                expected: "0 to 50",
+            });
         }
         let counts = [
             ("produce_in_flight_shard_batches", self.produce_in_flight_shard_batches),

@@ -1,7 +1,7 @@
 //! The caller, its address and its deadline: travel with every call.
 
 use flotilla_types::trace::{Begun, Origin, TraceContext, Tracer, Value};
-use flotilla_types::{Failure, Monotonic, Principal, Reason, TimestampMs, TokenId};
+use flotilla_types::{Failure, Monotonic, Permission, Principal, Reason, Resource, TimestampMs, TokenId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,8 @@ pub struct Context {
     pub deadline: Option<Monotonic>,
     /// The caller's address, for logs; control characters already escaped.
     pub client: Arc<str>,
+    /// The client id of a Kafka request, which selects quotas. The client chooses it.
+    pub client_id: Option<Arc<str>>,
     /// The trace context that it brought, sampled or not.
     pub carried: Option<TraceContext>,
     /// Its trace, if that is sampled.
@@ -25,6 +27,25 @@ pub struct Context {
     pub forwarding: bool,
     /// The rest of its trace context, such as `tracestate` and `baggage`. Set only for calls that store plain records.
     pub propagated: Option<Arc<[TraceHeader]>>,
+    /// Set by the gate. A protocol uses the default.
+    pub needs: Needs,
+}
+
+/// The permissions with which an operation or stream was admitted, which are checked again after it has waited.
+#[derive(Clone, Debug, Default)]
+pub struct Needs(Option<Arc<[Need]>>);
+
+/// The resource's name is stored separately, because a [`Resource`] borrows it.
+type Need = (Permission, Resource<'static>, Box<str>);
+
+impl Needs {
+    pub(crate) fn each(&self) -> impl Iterator<Item = (Permission, Resource<'_>)> {
+        self.0
+            .as_deref()
+            .unwrap_or_default()
+            .iter()
+            .map(|(permission, resource, name)| (*permission, resource.with_name(name)))
+    }
 }
 
 /// A header that carries trace context, and its value.
@@ -40,13 +61,15 @@ pub enum ShownToken {
         /// By this node's clock.
         ends_at: TimestampMs,
     },
-    /// A password of the principal. It ends when its credential is replaced or deleted.
+    /// A password of the principal. It ends when its credential is deleted.
     Password {
         /// The mechanism of the credential.
         mechanism: flotilla_types::scram::Mechanism,
-        /// Identifies the credential.
-        fingerprint: u64,
+        /// Distinguishes it from a credential that is created later.
+        generation: u64,
     },
+    /// No credential, on a Kafka listener that gives anonymous clients full access in every `auth.mode`.
+    OpenListener,
 }
 
 /// A call whose spans are made when it is over.
@@ -135,16 +158,26 @@ impl Context {
             token: None,
             deadline: None,
             client: Arc::from("internal"),
+            client_id: None,
             carried: None,
             trace: None,
             forwarding: false,
             propagated: None,
+            needs: Needs::default(),
         }
     }
 
     /// For results that no ACL may filter.
     pub(crate) fn administrator() -> Self {
         Self { principal: Principal::Administrator, ..Self::internal() }
+    }
+
+    /// The same caller, in an operation that requires these permissions.
+    pub(crate) fn requiring(&self, needs: &[(Permission, Resource<'_>)]) -> Self {
+        let owned = needs.iter().map(|(permission, resource)| -> Need {
+            (*permission, resource.with_name(""), resource.name().into())
+        });
+        Self { needs: Needs(Some(owned.collect())), ..self.clone() }
     }
 
     /// The headers that pass the caller's trace context on to a record, the most important first.

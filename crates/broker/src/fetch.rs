@@ -173,7 +173,7 @@ impl Reader {
     ) -> Vec<FetchedPartition> {
         let came = self.clock.monotonic();
         let wait = context.remaining(came, request.max_wait.min(self.config.fetch_wait_max));
-        let pause = self.await_quota_for(&context.principal, Used::Fetched, wait).await;
+        let pause = self.await_quota_for(context, Used::Fetched, wait).await;
         let begun = self.clock.monotonic();
         let wait = wait.saturating_sub(begun.since(came));
         let asked = if request.max_bytes == 0 { default_max_bytes(&request) } else { request.max_bytes };

@@ -19,6 +19,7 @@ mod nodes;
 mod queues;
 mod redundancy;
 mod retention;
+mod schedules;
 
 pub use flotilla_types::api::HealthStatus as Status;
 pub use heal_request::HealError;
@@ -57,8 +58,8 @@ pub struct Kind {
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
-    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`. An isolated node
-    /// adds `isolation`.
+    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`, `schedules`.
+    /// An isolated node adds `isolation`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
     pub remedy: &'static str,
@@ -191,7 +192,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         addresses::check_addresses(advertised, reports),
         partial(retention::check_retention(routes, reports)),
         redundancy::check_redundancy(admin, reports),
-        partial(limits::check_limits(routes, reports)),
+        partial(limits::check_limits(routes, reports, admin.may_use_archive(viewer))),
         partial(links::check_links(reports)),
         partial(backlog::check_backlog(routes, reports, |group, topic| {
             admin.may_see_reader(viewer, group, topic)
@@ -199,6 +200,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         archive::check_archive(admin, routes, reports, admin.may_use_archive(viewer)),
         partial(commits::check_commits(routes, reports)),
         partial(fsync::check_fsync(reports)),
+        schedules::check_schedules(admin, routes),
     ]);
     Health::of(checks)
 }
@@ -516,6 +518,7 @@ mod tests {
             is_exposed: false,
             is_unoptimized: false,
             allows_anonymous: false,
+            applies_anonymous_acls: false,
             auth_error: None,
             security: None,
             address_error: None,

@@ -57,11 +57,12 @@ pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{
     AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup,
-    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ShareGroup, TopicEdit, TopicUsage,
+    LocalReplicas, Parts, PasswordLogin, Quorum, QuorumReplica, ScramChallenge, ShareGroup, TopicEdit,
+    TopicUsage,
 };
 pub use config::Config;
 pub use context::{
-    Context, ShownToken, Traced, current as current_call, sample_completed, traced, traced_now,
+    Context, Needs, ShownToken, Traced, current as current_call, sample_completed, traced, traced_now,
 };
 pub use fetch::offsets;
 pub use forward::{Forward, ForwardError};
@@ -71,4 +72,4 @@ pub use flotilla_machine::controller::NodeSpec;
 /// For callers that open the store and start the broker on it.
 pub use flotilla_store as store;
 
-pub(crate) use flotilla_macros::boxed;
+pub(crate) use flotilla_macros::{boxed, operations};

@@ -24,6 +24,7 @@ pub use crate::core::admission::Permit;
 pub use error::Error;
 pub use kafka::KafkaRequest;
 pub use pending::Pending;
+pub(crate) use request::needs;
 pub use request::{Answer, RecordError, Request};
 pub use schema::InvalidRecords;
 pub use session::KafkaSession;
@@ -45,7 +46,7 @@ use flotilla_machine::Append;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::{Error as KafkaError, codec, is_compressed};
 use flotilla_types::trace::Carried;
-use flotilla_types::{Compression, FeatureLevel, Monotonic, Operation, Resource, limits};
+use flotilla_types::{Compression, FeatureLevel, Monotonic, limits};
 use join::Prepared;
 use schema::Validator;
 use std::ops::Deref;
@@ -155,10 +156,8 @@ impl Writer {
         begun: Monotonic,
         trace: &mut ProduceTrace,
     ) -> Result<Pending, Error> {
-        let write = |resource| (Operation::Write, resource);
-        let id = request.transactional_id.as_ref().map(|id| Resource::transactional_id(id.as_str()));
-        self.permit(context, id.into_iter().chain([Resource::topic(request.topic.as_str())]).map(write))?;
         let routes = self.routes();
+        self.permit(context, needs(&request.topic, request.transactional_id.as_ref()))?;
         let located = self.locate_soon(&routes, &request.topic, request.partition, request.topic_id).await?;
         let (topic, shard, term) = (located.topic, located.shard, located.leadership.term);
         check::before(&request, topic.resolved.max_batch_bytes)?;
@@ -181,6 +180,10 @@ impl Writer {
         } else {
             self.check(request, rules, None).await?
         };
+        // The batch may have waited for a leader, memory or the work pool.
+        if !Arc::ptr_eq(&routes, &self.routes.load()) || self.has_token_ended(context) {
+            self.permit(context, needs(&request.topic, request.transactional_id.as_ref()))?;
+        }
         let checked_at = self.clock.monotonic();
         let left = timeout.saturating_sub(checked_at.since(begun));
         if left.is_zero() {

@@ -95,7 +95,7 @@ declare_request! {
         let (core, CreateSchedule { spec, topic, creator, request }) = (&scheduler.core, request);
         let next = Rule::parse(&spec.recurrence, ScheduleOptions::default())?.first(core.clock.wall());
         let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
-        core.command(Command::CreateSchedule { name, definition, next, request }).await?;
+        core.client_command(Command::CreateSchedule { name, definition, next, request }).await?;
         Ok(core.done())
     }
 }
@@ -113,7 +113,7 @@ declare_request! {
         let next = Rule::parse(&spec.recurrence, options)?.first(core.clock.wall());
         let (name, definition) = (spec.name.clone(), Arc::new(definition(spec, topic, creator)));
         let put = controller::PutSchedule { name, definition, options, next, request, replaces };
-        core.command(Command::PutSchedule(Box::new(put))).await?;
+        core.client_command(Command::PutSchedule(Box::new(put))).await?;
         Ok(core.done())
     }
 }

@@ -12,6 +12,7 @@ mod start;
 mod unchecked;
 
 pub use crate::access::quotas::Used;
+pub use crate::broker::gate::probe::{Declaration, PROBED, declarations, take_entered};
 pub use archive::{copy_bucket, restore_into, restore_store};
 pub use cluster::{Cluster, Script};
 pub use start::Setup;
@@ -297,9 +298,9 @@ pub fn administrator() -> Context {
     Context::administrator()
 }
 
-/// Adds to a principal's quota usage without a request.
-pub fn charge(broker: &Broker, principal: &str, used: Used, amount: u64) {
-    broker.core.charge(&Principal::Named(principal.into()), used, amount);
+/// Adds to a principal's quota usage without a request, and returns its throttle time.
+pub fn charge(broker: &Broker, principal: &str, used: Used, amount: u64) -> Duration {
+    broker.core.charge(&Context { principal: Principal::Named(principal.into()), ..context() }, used, amount)
 }
 
 pub fn create(name: &str) -> CreateTopic {

@@ -1,6 +1,7 @@
 //! `flotilla access`: what principals may do.
 
 pub(crate) mod checks;
+mod import;
 mod kafka_dump;
 pub mod password;
 
@@ -9,10 +10,11 @@ use crate::exit::{Failed, is_not_found};
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use flotilla_client::admin::AccessRule;
-use flotilla_input::access::principals;
-use flotilla_types::{Operation, Operations, ResourcePattern};
+use flotilla_input::access::{principals, remaining, review};
+use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, Verdict};
+use flotilla_types::{Permission, ResourcePattern};
 use serde_json::{Value, json};
 
 /// `flotilla access`.
@@ -20,30 +22,27 @@ use serde_json::{Value, json};
 pub enum Command {
     /// Grant a principal operations on a resource, in addition to its existing ACLs
     #[command(after_help = GRANT_EXAMPLES)]
-    Grant {
-        /// Principal of a token, password or certificate, or '*' for all authenticated principals
-        principal: String,
-        /// Comma-separated operations: read, write, create, delete, alter, describe, admin
-        #[arg(value_parser = operations)]
-        operations: Operations,
-        /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME. A trailing '*' matches a prefix
-        #[arg(value_parser = resource)]
-        resource: ResourcePattern,
-        #[command(flatten)]
-        output: OutputArgument,
-    },
+    Grant(NewAcl),
+    /// Deny a principal operations on a resource, regardless of the ACLs that allow them
+    ///
+    /// Requires feature level 16.
+    #[command(after_help = DENY_EXAMPLES)]
+    Deny(NewAcl),
     /// Revoke a principal's operations on a resource
     ///
-    /// Prints a warning for each ACL that still allows one of the operations.
+    /// A native operation also revokes the similar ones of Kafka: read revokes kafka:read. Prints a warning for each ACL that still allows one of the operations.
     Revoke {
         /// Principal, exactly as it appears in the ACL
         principal: String,
         /// Comma-separated operations to revoke, or 'all'
         #[arg(value_parser = revoked)]
-        operations: Operations,
+        operations: AclOperations,
         /// Resource, exactly as it appears in the ACL
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
+        /// Remove the operations from the deny ACL instead
+        #[arg(long)]
+        deny: bool,
     },
     /// List ACLs
     List {
@@ -57,12 +56,32 @@ pub enum Command {
     Check {
         /// Principal to check
         principal: String,
-        /// Operation: read, write, create, delete, alter, describe or admin
+        /// Operation: read, write, create, delete, alter, describe, admin, or a permission such as alter_configs
         #[arg(value_parser = operation)]
-        operation: Operation,
+        operation: Permission,
         /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
+    /// List the ACLs that lose a permission at feature level 16, or differ from their meaning in Kafka
+    Review {
+        /// List only the ACLs that lose a permission
+        #[arg(long)]
+        upgrade: bool,
+        #[command(flatten)]
+        output: OutputArgument,
+    },
+    /// Add all ACLs of a file in one commit, or none
+    ///
+    /// Requires feature level 16.
+    Import {
+        /// Output of `flotilla access list -o json`, or '-' for stdin
+        file: String,
+        /// Remove exactly these operations instead of adding them
+        #[arg(long)]
+        remove: bool,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -71,6 +90,29 @@ pub enum Command {
     Password(password::Command),
 }
 
+/// The arguments of `grant` and `deny`.
+#[derive(Debug, Args)]
+pub struct NewAcl {
+    /// Principal of a token, password or certificate, or '*' for all authenticated principals
+    principal: String,
+    /// Comma-separated operations: read, write, create, delete, alter, describe, admin, or one of Kafka such as kafka:read
+    #[arg(value_parser = operations)]
+    operations: AclOperations,
+    /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME. A trailing '*' matches a prefix
+    #[arg(value_parser = resource)]
+    resource: ResourcePattern,
+    /// Remove the other operations of this ACL in the same commit. Requires feature level 16
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    output: OutputArgument,
+}
+
+const DENY_EXAMPLES: &str = "Examples:
+  flotilla access deny billing read topic:orders.secret
+  # Deny every operation on every resource
+  flotilla access deny contractor admin cluster";
+
 const GRANT_EXAMPLES: &str = "Examples:
   flotilla access grant billing read 'topic:orders.*'
   flotilla access grant billing read group:billing
@@ -78,17 +120,17 @@ const GRANT_EXAMPLES: &str = "Examples:
   # Allow every operation on every resource
   flotilla access grant operations admin cluster";
 
-fn operation(text: &str) -> Result<Operation, String> {
+fn operation(text: &str) -> Result<Permission, String> {
     text.parse()
 }
 
-fn operations(text: &str) -> Result<Operations, String> {
-    let operations: Operations = text.parse()?;
+fn operations(text: &str) -> Result<AclOperations, String> {
+    let operations: AclOperations = text.parse()?;
     if operations.is_empty() { Err("expected at least one operation".to_owned()) } else { Ok(operations) }
 }
 
-fn revoked(text: &str) -> Result<Operations, String> {
-    if text.eq_ignore_ascii_case("all") { Ok(Operation::ALL.into_iter().collect()) } else { operations(text) }
+fn revoked(text: &str) -> Result<AclOperations, String> {
+    if text.eq_ignore_ascii_case("all") { Ok(AclOperations::NATIVE) } else { operations(text) }
 }
 
 fn resource(text: &str) -> Result<ResourcePattern, String> {
@@ -101,13 +143,25 @@ pub(crate) const RULE: Shape = Shape {
         Column::new("principal", "principal name, or * for all authenticated principals"),
         Column::new("operations", "allowed operations"),
         Column::new("resource", "resource or resource prefix that the ACL applies to"),
+        Column::new("denied", "denied operations"),
     ],
 };
 
-fn row(rule: &AccessRule) -> Value {
-    let operations: Vec<&str> = rule.operations.each().map(Operation::name).collect();
+pub(crate) const FINDING: Shape = Shape {
+    what: "a problem of an ACL",
+    columns: &[
+        Column::new("acl", "principal, operations and resource"),
+        Column::new("problem", "the permissions that differ"),
+        Column::new("remedy", "command that removes the difference"),
+    ],
+};
+
+/// A deny has its own field, so that a script that reads only `operations` never takes it for an allow.
+fn row(acl: &Acl) -> Value {
+    let names = |effect: Effect| if acl.effect == effect { acl.operations.names() } else { Vec::new() };
     json!({
-        "principal": rule.principal, "operations": operations, "resource": rule.resource.to_string(),
+        "principal": acl.principal, "operations": names(Effect::Allow), "resource": acl.resource.to_string(),
+        "denied": names(Effect::Deny),
     })
 }
 
@@ -115,40 +169,29 @@ fn row(rule: &AccessRule) -> Value {
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Password(command) => password::run(session, command).await,
-        Command::Grant { principal, operations, resource, output } => {
-            let printer = output.printer(&RULE)?;
-            checks::reject_token(&principal)?;
-            let admin = session.client().await?.admin();
-            let rule = AccessRule { principal, resource, operations };
-            printer.one(row(&admin.grant(&rule).await?))?;
-            checks::principal(&admin, &rule.principal).await;
-            checks::resource(&admin, &rule).await;
-            Ok(())
+        Command::Grant(new) => add(session, new, Effect::Allow).await,
+        Command::Deny(new) => add(session, new, Effect::Deny).await,
+        Command::Revoke { principal, operations, resource, deny } => {
+            let effect = if deny { Effect::Deny } else { Effect::Allow };
+            revoke(session, Acl { principal, resource, effect, operations }).await
         }
-        Command::Revoke { principal, operations, resource } => {
-            let admin = session.client().await?.admin();
-            let rule = AccessRule { principal, resource, operations };
-            let before = checks::before_change("remaining ACLs", admin.access_rules(None)).await;
-            // An ACL that was granted to a token by mistake can be removed.
-            if before.iter().all(|existing| existing.principal != rule.principal) {
-                checks::reject_token(&rule.principal)?;
-            }
-            let result = admin.revoke(&rule).await;
-            if result.as_ref().err().is_none_or(is_not_found) {
-                checks::remaining_acls(&before, &rule);
-                if result.is_err() {
-                    checks::principal(&admin, &rule.principal).await;
-                }
-                checks::anonymous_access(&admin).await;
-            }
-            warnings::of_unreachable(&result?);
-            Ok(())
+        Command::Review { upgrade, output } => {
+            let printer = output.printer(&FINDING)?;
+            printer.list(findings(session, upgrade).await?)
+        }
+        Command::Import { file, remove, output } => {
+            let printer = output.printer(&RULE)?;
+            let acls = import::read(&file)?;
+            let rows: Vec<Value> = acls.iter().map(row).collect();
+            let changes = if remove { AclChanges::removing(acls) } else { AclChanges::adding(acls) };
+            warnings::of_unreachable(&session.client().await?.admin().change_acls(&changes).await?);
+            printer.list(rows)
         }
         Command::List { principal, output } => {
             let printer = output.printer(&RULE)?;
             principal.as_deref().map_or(Ok(()), checks::reject_token)?;
             let admin = session.client().await?.admin();
-            let rules = admin.access_rules(principal.as_deref()).await?;
+            let rules = admin.acls(principal.as_deref()).await?.acls;
             if let Some(principal) = principal.filter(|_| rules.is_empty()) {
                 checks::principal(&admin, &principal).await;
             }
@@ -158,18 +201,98 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let printer = output.printer(&RULE)?;
             checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
-            match admin.check_access(&principal, operation, &resource).await? {
-                Some(rule) => printer.one(row(&rule)),
-                None => {
-                    let denied = Failed::NotAllowed(format!(
-                        "{principal} is not authorized to {operation} {resource}"
-                    ));
-                    Err(match principals::misspelling(&principal) {
-                        Some(hint) => denied.hinted(hint),
-                        None => denied,
-                    })
+            let denied = format!("{principal} is not authorized to {operation} {resource}");
+            match admin.check_permission(&principal, operation, &resource).await? {
+                Verdict::Allowed(acl) => printer.one(row(&acl)),
+                Verdict::Denied(acl) => {
+                    Err(Failed::NotAllowed(format!("{denied}, because of the ACL `{acl}`")))
                 }
+                Verdict::NoAcl => Err(match principals::misspelling(&principal) {
+                    Some(hint) => Failed::NotAllowed(denied).hinted(hint),
+                    None => Failed::NotAllowed(denied),
+                }),
             }
         }
     }
+}
+
+async fn add(session: &Session, new: NewAcl, effect: Effect) -> Result<(), Failed> {
+    let NewAcl { principal, operations, resource, replace, output } = new;
+    let printer = output.printer(&RULE)?;
+    checks::reject_token(&principal)?;
+    let admin = session.client().await?.admin();
+    let acl = Acl { principal, resource, effect, operations };
+    let before = checks::acls_before_change(&admin).await;
+    let kept = before.iter().find(|existing| !replace && existing.key() == acl.key());
+    let mut result = kept.map_or(operations, |kept| kept.operations.and(operations));
+    match AccessRule::try_from(acl.clone()) {
+        // Older nodes have only this call.
+        Ok(rule) if !replace => result = result.and(admin.grant(&rule).await?.operations.into()),
+        _ => {
+            let others = AclOperations::ALL.without(operations);
+            let remove = if replace && !others.is_empty() { vec![acl.with(others)] } else { Vec::new() };
+            warnings::of_unreachable(
+                &admin.change_acls(&AclChanges { remove, add: vec![acl.clone()] }).await?,
+            );
+        }
+    }
+    printer.one(row(&acl.with(result)))?;
+    warnings::warn_all(remaining::after_grant(&before, &acl));
+    checks::principal(&admin, &acl.principal).await;
+    checks::resource(&admin, &acl).await;
+    if effect == Effect::Deny {
+        checks::anonymous_access(&admin).await;
+    }
+    Ok(())
+}
+
+async fn revoke(session: &Session, acl: Acl) -> Result<(), Failed> {
+    let admin = session.client().await?.admin();
+    let before = checks::acls_before_change(&admin).await;
+    // An ACL that was granted to a token by mistake can be removed.
+    if before.iter().all(|existing| existing.principal != acl.principal) {
+        checks::reject_token(&acl.principal)?;
+    }
+    let result = if let Ok(rule) = AccessRule::try_from(acl.clone()) {
+        admin.revoke(&rule).await
+    } else if admin.acls(Some(&acl.principal)).await?.acls.iter().any(|existing| existing.key() == acl.key())
+    {
+        admin.change_acls(&AclChanges::removing(vec![acl.with(acl.operations.with_similar())])).await
+    } else {
+        let kind = if acl.effect == Effect::Deny { "deny ACL" } else { "ACL" };
+        return Err(Failed::NotFound(format!("{} has no {kind} for {}", acl.principal, acl.resource)));
+    };
+    if result.as_ref().err().is_none_or(is_not_found) {
+        warnings::warn_all(remaining::after_revoke(&before, &acl));
+        if result.is_err() {
+            if before.iter().any(|other| other.key() == (acl.principal.as_str(), &acl.resource, Effect::Deny))
+            {
+                warnings::warn("to remove the deny ACL for this resource, add --deny");
+            }
+            checks::principal(&admin, &acl.principal).await;
+        }
+        if acl.effect == Effect::Allow {
+            checks::anonymous_access(&admin).await;
+        }
+    }
+    warnings::of_unreachable(&result?);
+    Ok(())
+}
+
+/// Losses come first.
+async fn findings(session: &Session, only_losses: bool) -> Result<Vec<Value>, Failed> {
+    let list = session.client().await?.admin().acls(None).await?;
+    if !list.is_exact {
+        let failed = Failed::Conflict("the node is too old to list ACLs as they are stored".to_owned());
+        return Err(
+            failed.hinted("hold the feature level, upgrade the nodes, and run this command again".to_owned())
+        );
+    }
+    let losses = list.acls.iter().filter_map(|acl| Some((acl, review::loss(acl)?)));
+    let compared = list.acls.iter().filter(|_| !only_losses);
+    let differences = compared.filter_map(|acl| Some((acl, review::difference_from_kafka(acl)?)));
+    let rows = losses.chain(differences).map(|(acl, finding)| {
+        json!({"acl": acl.to_string(), "problem": finding.problem, "remedy": finding.remedy})
+    });
+    Ok(rows.collect())
 }

@@ -6,6 +6,7 @@ use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand};
+use flotilla_input::principal_mapping::MappingRules;
 use flotilla_tls::CertificateInfo;
 use flotilla_tls::issue::{Authority, Issued, days};
 use flotilla_types::TimestampMs;
@@ -24,6 +25,9 @@ pub enum Command {
         /// PEM file with one or more certificates
         #[arg(value_name = "FILE", value_hint = clap::ValueHint::FilePath)]
         file: PathBuf,
+        /// Show the principal on nodes that have this value as auth.principal_mapping_rules
+        #[arg(long, value_name = "RULES")]
+        mapping_rules: Option<MappingRules>,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -122,13 +126,15 @@ pub(crate) const DETAILS: Shape = Shape {
 pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Create(command) => create(session, command),
-        Command::Show { file, output } => {
-            output.printer(&DETAILS)?.list(details(&path(&file), session.clock.wall())?)
-        }
+        Command::Show { file, mapping_rules, output } => output.printer(&DETAILS)?.list(details(
+            &path(&file),
+            &mapping_rules.unwrap_or_default(),
+            session.clock.wall(),
+        )?),
     }
 }
 
-fn details(file: &Path, now: TimestampMs) -> Result<Vec<Value>, Failed> {
+fn details(file: &Path, rules: &MappingRules, now: TimestampMs) -> Result<Vec<Value>, Failed> {
     let (certificates, warnings) =
         CertificateInfo::read(file).map_err(|error| Failed::Input(error.to_string()))?;
     for warning in warnings {
@@ -145,8 +151,14 @@ fn details(file: &Path, now: TimestampMs) -> Result<Vec<Value>, Failed> {
             now if now < info.not_before => "not_yet_valid",
             _ => "current",
         };
+        let mapped = info.principal.as_deref().map(|subject| rules.apply(subject));
+        if let Some(Err(why)) = &mapped
+            && !info.is_ca
+        {
+            warn(why);
+        }
         json!({
-            "principal": info.principal, "names": info.names, "issuer": info.issuer,
+            "principal": mapped.and_then(Result::ok), "names": info.names, "issuer": info.issuer,
             "not_before": time(info.not_before), "not_after": time(info.not_after), "status": status,
             "subject": info.subject, "ca": info.is_ca, "usages": info.usages, "key_type": info.key_type(),
             "signature_algorithm": info.signature_algorithm,
@@ -230,7 +242,7 @@ mod tests {
         std::fs::write(&file, [node.certificate.trim_end(), &node.key, &ca.own().certificate].concat())
             .unwrap();
         for (now, status) in [(0, "not_yet_valid"), (120_000, "current"), (121_000, "expired")] {
-            let rows = details(file.path(), now).unwrap();
+            let rows = details(file.path(), &MappingRules::default(), now).unwrap();
             let expected = json!({
                 "principal": r"CN=a\, b", "names": ["*.example.org", "localhost", "127.0.0.1", "::1"],
                 "issuer": "CN=Flotilla CA", "not_before": "1970-01-01T00:01:00Z", "not_after": "1970-01-01T00:02:00Z",

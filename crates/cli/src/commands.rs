@@ -78,7 +78,7 @@ pub enum Command {
     /// Grant, revoke, list and check ACLs
     #[command(subcommand)]
     Access(access::Command),
-    /// Set, list and remove rate quotas for principals
+    /// Set, list and remove rate quotas for principals and client IDs
     #[command(subcommand)]
     Quota(quota::Command),
     /// Run benchmarks that also check for lost, duplicate and reordered records

@@ -66,6 +66,7 @@ fn is_numeric(argument: &Arg) -> bool {
         TypeId::of::<f64>(),
         TypeId::of::<Duration>(),
         TypeId::of::<ByteSize>(),
+        TypeId::of::<flotilla_input::quota::Limit>(),
         TypeId::of::<flotilla_types::Rate>(),
         TypeId::of::<flotilla_types::Share>(),
     ];

@@ -72,6 +72,7 @@ mod runtime;
 mod saved_files;
 pub mod schedules;
 pub mod schema;
+mod secret_prompt;
 mod send_target;
 pub mod session;
 mod signals;

@@ -1,4 +1,4 @@
-//! `flotilla quota`: how much principals may use a second.
+//! `flotilla quota`: rate limits of principals and Kafka client IDs.
 
 use crate::access::checks;
 use crate::args::OutputArgument;
@@ -7,18 +7,18 @@ use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use flotilla_input::access::remaining;
-use flotilla_types::Quota;
-use flotilla_types::bytesize::ByteSize;
+use flotilla_input::quota::{self, Limit};
+use flotilla_types::quota::{QuotaEntity, QuotaLimits};
 use serde_json::{Value, json};
 
 /// `flotilla quota`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Set a principal's rate limits, which apply per node. Omitted limits are unlimited
+    /// Set rate limits, which apply per node. Omitted limits are unlimited, or inherited with --client-id
     #[command(after_help = SET_EXAMPLES)]
     Set {
-        /// Principal of a token or certificate, or '*' for every principal without its own quota
-        principal: String,
+        #[command(flatten)]
+        entity: Entity,
         #[command(flatten)]
         limits: Limits,
         #[command(flatten)]
@@ -29,114 +29,140 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
-    /// Remove a principal's quota
+    /// Remove a quota
     Remove {
-        /// Principal whose quota to remove
-        principal: String,
+        #[command(flatten)]
+        entity: Entity,
     },
 }
 
 const SET_EXAMPLES: &str = "Examples:
   flotilla quota set billing --produce 10MiB --fetch 50MiB
-  flotilla quota set '*' --requests 1000";
+  flotilla quota set '*' --requests 1000
+  flotilla quota set reports --fetch 5MiB --produce inherit --requests inherit
+  flotilla quota set --client-id backfill --produce 1MiB";
+
+/// The clients that a quota applies to.
+#[derive(Debug, Args)]
+pub struct Entity {
+    /// Principal of a token or certificate, or '*' for every principal without its own limit
+    #[arg(required_unless_present = "client_id")]
+    principal: Option<String>,
+    /// Client ID of Kafka clients, or '*' for each client ID
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    client_id: Option<String>,
+}
+
+impl From<Entity> for QuotaEntity {
+    fn from(Entity { principal, client_id }: Entity) -> Self {
+        Self { principal: principal.unwrap_or_default(), client_id: client_id.unwrap_or_default() }
+    }
+}
 
 /// How much, at least one of them.
 #[derive(Clone, Copy, Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct Limits {
-    /// Maximum bytes produced per second, such as 10MiB
-    #[arg(long, value_parser = size, value_name = "SIZE")]
-    produce: Option<ByteSize>,
-    /// Maximum bytes fetched per second, such as 50MiB
-    #[arg(long, value_parser = size, value_name = "SIZE")]
-    fetch: Option<ByteSize>,
-    /// Maximum requests per second. Each produced batch counts as a request
-    #[arg(long, value_name = "N", value_parser = flotilla_input::rate::requests)]
-    requests: Option<u32>,
-}
-
-impl Limits {
-    fn quota(self) -> Quota {
-        let bytes = |size: Option<ByteSize>| size.map_or(0, |size| size.0);
-        Quota {
-            produce_bytes: bytes(self.produce),
-            fetch_bytes: bytes(self.fetch),
-            requests: self.requests.map_or(0, u64::from),
-        }
-    }
-}
-
-fn size(text: &str) -> Result<ByteSize, String> {
-    let size = ByteSize(flotilla_input::rate::bytes(text)?);
-    if size.0 == 0 {
-        Err("expected a size greater than 0; use `flotilla quota remove` to remove a quota".to_owned())
-    } else {
-        Ok(size)
-    }
+    /// Maximum bytes produced per second, such as 10MiB, or `inherit` or `unlimited`
+    #[arg(long, value_parser = quota::bytes, value_name = "SIZE")]
+    produce: Option<Limit>,
+    /// Maximum bytes fetched per second, such as 50MiB, or `inherit` or `unlimited`
+    #[arg(long, value_parser = quota::bytes, value_name = "SIZE")]
+    fetch: Option<Limit>,
+    /// Maximum requests per second, or `inherit` or `unlimited`. Each produced batch counts as a request
+    #[arg(long, value_name = "N", value_parser = quota::requests)]
+    requests: Option<Limit>,
 }
 
 pub(crate) const QUOTA: Shape = Shape {
-    what: "a principal's quota, which applies per node",
+    what: "a quota, which applies per node",
     columns: &[
-        Column::new("principal", "principal name, or * for every principal without its own quota"),
-        Column::new("produce_bytes_per_second", "maximum bytes produced per second; empty if unlimited"),
-        Column::new("fetch_bytes_per_second", "maximum bytes fetched per second; empty if unlimited"),
+        Column::new(
+            "principal",
+            "principal name, or * for every principal without its own limit; empty for a client ID alone",
+        ),
+        Column::new(
+            "produce_bytes_per_second",
+            "maximum bytes produced per second; empty if unlimited or inherited",
+        ),
+        Column::new(
+            "fetch_bytes_per_second",
+            "maximum bytes fetched per second; empty if unlimited or inherited",
+        ),
         Column::new(
             "requests_per_second",
-            "maximum requests and produced batches per second; empty if unlimited",
+            "maximum requests and produced batches per second; empty if unlimited or inherited",
         ),
+        Column::new(
+            "client_id",
+            "Kafka client ID, or * for each one; empty for all clients of the principal",
+        ),
+        Column::new("inherited", "limits that come from a less specific quota"),
     ],
 };
 
-fn row(principal: &str, quota: Quota) -> Value {
-    let limit = |limit: u64| (limit > 0).then_some(limit);
+fn row(entity: &QuotaEntity, limits: QuotaLimits) -> Value {
+    let [produce, fetch, requests] = limits.each().map(|limit| limit.filter(|rate| *rate > 0));
+    let inherited = quota::NAMES.into_iter().zip(limits.each()).filter(|(_, limit)| limit.is_none());
     json!({
-        "principal": principal,
-        "produce_bytes_per_second": limit(quota.produce_bytes),
-        "fetch_bytes_per_second": limit(quota.fetch_bytes),
-        "requests_per_second": limit(quota.requests),
+        "principal": entity.principal,
+        "produce_bytes_per_second": produce,
+        "fetch_bytes_per_second": fetch,
+        "requests_per_second": requests,
+        "client_id": (!entity.client_id.is_empty()).then_some(&entity.client_id),
+        "inherited": inherited.map(|(name, _)| name).collect::<Vec<_>>(),
     })
 }
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
-        Command::Set { principal, limits, output } => {
-            let printer = output.printer(&QUOTA)?;
-            checks::reject_token(&principal)?;
+        Command::Set { entity, limits, output } => {
+            let (printer, entity) = (output.printer(&QUOTA)?, QuotaEntity::from(entity));
+            reject_tokens(&entity)?;
+            let limits = quota::limits(&entity, [limits.produce, limits.fetch, limits.requests]);
             let admin = session.client().await?.admin();
-            let before = checks::before_change("overlapping quotas", admin.quotas()).await;
-            admin.set_quota(&principal, limits.quota()).await?;
-            crate::warnings::warn_all(remaining::after_quota_change(
-                &before,
-                &principal,
-                Some(limits.quota()),
-            ));
-            checks::principal(&admin, &principal).await;
-            checks::anonymous_access(&admin).await;
-            printer.one(row(&principal, limits.quota()))
+            let before = checks::before_change("overlapping quotas", admin.quota_entries()).await;
+            admin.set_quota_entry(&entity, limits).await?;
+            crate::warnings::warn_all(remaining::after_quota_change(&before, &entity, limits));
+            if !entity.principal.is_empty() {
+                checks::principal(&admin, &entity.principal).await;
+                checks::anonymous_access(&admin).await;
+            }
+            printer.one(row(&entity, limits))
         }
         Command::List { output } => {
             let printer = output.printer(&QUOTA)?;
-            let admin = session.client().await?.admin();
-            let quotas = admin.quotas().await?;
-            printer.list(quotas.iter().map(|(principal, quota)| row(principal, *quota)).collect())
+            let quotas = session.client().await?.admin().quota_entries().await?;
+            printer.list(quotas.iter().map(|(entity, limits)| row(entity, *limits)).collect())
         }
-        Command::Remove { principal } => {
-            let admin = session.client().await?.admin();
-            let before = admin.quotas().await?;
-            let exists = before.iter().any(|(name, _)| *name == principal);
+        Command::Remove { entity } => {
+            let (admin, entity) = (session.client().await?.admin(), QuotaEntity::from(entity));
+            let before = admin.quota_entries().await?;
+            let exists = before.iter().any(|(other, _)| *other == entity);
             if exists {
-                admin.set_quota(&principal, Quota::default()).await?;
+                admin.set_quota_entry(&entity, QuotaLimits::default()).await?;
             } else {
-                checks::reject_token(&principal)?;
+                reject_tokens(&entity)?;
             }
-            crate::warnings::warn_all(remaining::after_quota_change(&before, &principal, None));
-            if !exists {
-                checks::principal(&admin, &principal).await;
-                return Err(Failed::NotFound(format!("no quota is set for principal {principal}")));
+            crate::warnings::warn_all(remaining::after_quota_change(
+                &before,
+                &entity,
+                QuotaLimits::default(),
+            ));
+            if exists {
+                return Ok(());
             }
-            Ok(())
+            if entity.principal.is_empty() {
+                return Err(Failed::NotFound(format!("no quota is set for {entity}")));
+            }
+            checks::principal(&admin, &entity.principal).await;
+            Err(Failed::NotFound(format!("no quota is set for principal {entity}")))
         }
     }
+}
+
+fn reject_tokens(entity: &QuotaEntity) -> Result<(), Failed> {
+    checks::reject_token(&entity.principal)?;
+    checks::reject_token(&entity.client_id)
 }

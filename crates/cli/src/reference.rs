@@ -86,7 +86,12 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Finished restore", &crate::archive::restore::FINISHED, &["archive finish"]),
     ("Token", &crate::token::TOKEN, &["token list"]),
     ("New token", &crate::token::NEW, &["token create", "token rotate"]),
-    ("ACL", &crate::access::RULE, &["access grant", "access list", "access check"]),
+    (
+        "ACL",
+        &crate::access::RULE,
+        &["access grant", "access deny", "access list", "access check", "access import"],
+    ),
+    ("ACL finding", &crate::access::FINDING, &["access review"]),
     ("Password", &crate::access::password::PASSWORD, &["access password list", "access password import"]),
     ("Quota", &crate::quota::QUOTA, &["quota set", "quota list"]),
     ("Benchmark report", &crate::load::report::REPORT, &["bench"]),

@@ -172,5 +172,6 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 }
 
 fn exit() -> ! {
+    crate::secret_prompt::restore_terminal();
     std::process::exit(Failed::Interrupted.code().into())
 }

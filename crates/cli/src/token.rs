@@ -9,6 +9,7 @@ use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
 use flotilla_client::admin::{NewToken, TokenInfo};
+use flotilla_input::access::remaining::{Removed, after_removal};
 use flotilla_types::token::looks_like_jwt;
 use flotilla_types::{Token, TokenId};
 use serde_json::{Value, json};
@@ -155,9 +156,14 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let token_id = id(&token_id)?;
             confirm(&format!("revoke token {token_id} immediately"), yes)?;
             let admin = session.client().await?.admin();
-            let before = checks::before_change("other tokens of the principal", admin.tokens(None)).await;
+            let before = checks::credentials_before_change(&admin).await;
             let (revoked, unreached) = admin.revoke_token(&token_id).await?;
-            checks::remaining_tokens(&before, &revoked, session.clock.wall());
+            warnings::warn_all(after_removal(
+                &before,
+                &revoked.principal,
+                Removed::Token(&revoked.token_id),
+                session.clock.wall(),
+            ));
             checks::anonymous_access(&admin).await;
             warnings::of_unreachable(&unreached);
             Ok(())

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod access;
+mod acls;
 mod archive;
 mod balancer;
 mod compaction;
@@ -30,6 +31,7 @@ mod log_time;
 mod moves;
 mod nodes;
 mod passwords;
+mod quotas;
 mod recovery;
 mod schemas;
 mod scrub;
@@ -37,7 +39,8 @@ mod traces;
 mod view;
 pub(crate) mod warnings;
 
-pub use access::{AccessRule, NewToken, TokenInfo};
+pub use access::{NewToken, TokenInfo};
+pub use acls::{AccessRule, AclList};
 pub use archive::{
     ArchiveStatus, ExpiringTopic, FinishReport, RestorePoint, RestoreStatus, RestoredTopic, TopicRestore,
     VerifyReport,

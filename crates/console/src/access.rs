@@ -36,6 +36,8 @@ pub(crate) const SECTION: Section = Section {
         Route::get(OWN, |request| Box::pin(ready(principal::show_own(request)))),
         Route::form::<acl_changes::Grant>(),
         Route::action::<acl_changes::Grant>(),
+        Route::form::<acl_changes::Deny>(),
+        Route::action::<acl_changes::Deny>(),
         Route::form::<acl_changes::Revoke>(),
         Route::action::<acl_changes::Revoke>(),
         Route::form::<token_changes::Create>(),

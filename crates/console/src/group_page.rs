@@ -11,7 +11,7 @@ use flotilla_broker::groups::{self, Group};
 use flotilla_broker::monitor::Activity;
 use flotilla_broker::queue::QueueGroup;
 use flotilla_types::format::{elapsed, rfc3339};
-use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,10 +37,10 @@ pub(crate) const DELETE: &str = "/console/groups/delete";
 pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
 const GROUPS_SHOWN: usize = 5;
 const TOPICS_SHOWN: usize = 3;
-const ACTIONS: [(&str, &str, Operation); 3] = [
-    ("Seek", SEEK, Operation::Alter),
-    ("Pause delivery", PAUSE, Operation::Alter),
-    ("Delete group", DELETE, Operation::Delete),
+const ACTIONS: [(&str, &str, Permission); 3] = [
+    ("Seek", SEEK, Permission::Alter),
+    ("Pause delivery", PAUSE, Permission::Alter),
+    ("Delete group", DELETE, Permission::Delete),
 ];
 
 pub(crate) fn url(path: &'static str, group: &GroupId) -> Url {
@@ -57,9 +57,9 @@ pub(crate) fn back(params: &Params, tab: &'static str) -> Url {
 }
 
 /// Whether to offer a link. The broker authorizes the request itself.
-pub(crate) fn may(request: &Request, operation: Operation, group: &GroupId) -> bool {
-    (operation == Operation::Read || !request.is_read_only)
-        && request.broker.may(&request.context, operation, &Resource::group(group.as_str()))
+pub(crate) fn may(request: &Request, permission: Permission, group: &GroupId) -> bool {
+    (permission == Permission::Read || !request.is_read_only)
+        && request.broker.may(&request.context, permission, &Resource::group(group.as_str()))
 }
 
 /// The requested group.
@@ -106,7 +106,7 @@ pub(crate) fn links<'a>(request: &Request, groups: impl ExactSizeIterator<Item =
     html! {
         @for (index, group) in groups.take(GROUPS_SHOWN).enumerate() {
             @if index > 0 { ", " }
-            @if request.broker.may(&request.context, Operation::Describe, &Resource::group(group.as_str())) {
+            @if request.broker.may(&request.context, Permission::Describe, &Resource::group(group.as_str())) {
                 a href=(url(DETAIL, group)) { (group.as_str()) }
             } @else { (group.as_str()) }
         }
@@ -165,10 +165,10 @@ impl Header<'_> {
         let group = self.group;
         let tabs: Vec<_> = tabs
             .iter()
-            .filter(|&&(_, path)| path != DEAD_LETTERS || may(request, Operation::Read, group))
+            .filter(|&&(_, path)| path != DEAD_LETTERS || may(request, Permission::Read, group))
             .filter(|&&(_, path)| {
                 path != JOBS
-                    || self.topics.iter().any(|topic| topic_page::may(request, Operation::Read, topic))
+                    || self.topics.iter().any(|topic| topic_page::may(request, Permission::Read, topic))
             })
             .map(|&(label, path)| (label, url(path, group), path == current))
             .collect();
@@ -178,7 +178,7 @@ impl Header<'_> {
             (ui::badge(tone, label))
             @if let Some(until) = self.paused_until {
                 span.detail { "for another " (interval(until, request.clock.wall())) }
-                @if may(request, Operation::Alter, group) { a.button href=(url(RESUME, group)) { "Resume" } }
+                @if may(request, Permission::Alter, group) { a.button href=(url(RESUME, group)) { "Resume" } }
             }
         };
         let summary = html! {
@@ -187,9 +187,9 @@ impl Header<'_> {
             @if let Some(filter) = self.filter { " · filter " code { (ui::text(filter)) } }
         };
         let actions = html! {
-            @if self.is_queue && may(request, Operation::Alter, group) { a.button href=(url(CANCEL, group)) { "Cancel records" } }
-            @for (label, path, operation) in ACTIONS {
-                @if may(request, operation, group) { a.button href=(url(path, group)) { (label) } }
+            @if self.is_queue && may(request, Permission::Alter, group) { a.button href=(url(CANCEL, group)) { "Cancel records" } }
+            @for (label, path, permission) in ACTIONS {
+                @if may(request, permission, group) { a.button href=(url(path, group)) { (label) } }
             }
         };
         Page::new(group.as_str(), html! { (ui::tabs("Group", &tabs)) (body) })

@@ -7,7 +7,7 @@ use crate::topic_page;
 use crate::ui::Column;
 use crate::url::Url;
 use flotilla_broker::partitions::PartitionState;
-use flotilla_types::{NodeId, Operation, Resource};
+use flotilla_types::{NodeId, Permission, Resource};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(crate) fn may_alter(request: &Request) -> bool {
 
 /// Plain text if the user may not view nodes.
 pub(crate) fn link(request: &Request, node: NodeId) -> Markup {
-    let may_view = request.broker.may(&request.context, Operation::Describe, &Resource::CLUSTER);
+    let may_view = request.broker.may(&request.context, Permission::Describe, &Resource::CLUSTER);
     let name = format!("Node {node}");
     html! { @if may_view { a href=(url(DETAIL, node)) { (name) } } @else { (name) } }
 }

@@ -13,7 +13,7 @@ use crate::ui::{self, Tone};
 use flotilla_broker::monitor::LetterCounts;
 use flotilla_broker::queue::{QueueGroup, QueueSummary};
 use flotilla_types::plural::counted;
-use flotilla_types::{GroupId, Operation};
+use flotilla_types::{GroupId, Permission};
 use maud::{Markup, Render, html};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ fn dead_letters(request: &Request, group: &GroupId, counts: &LetterCounts) -> Ma
     let is_partial = stores.values().any(Option::is_none);
     let value = html! { @if !is_partial && own().any(|queue| queue.is_shared) { "≤ " } (partial::count(total, is_partial)) };
     let stat = ui::stat("Dead letters", value).tone(if total > 0 { Tone::Warning } else { Tone::Neutral });
-    if total > 0 && group_page::may(request, Operation::Read, group) {
+    if total > 0 && group_page::may(request, Permission::Read, group) {
         return stat.detail(html! { a href=(group_page::url(DEAD_LETTERS, group)) { "Inspect" } }).render();
     }
     stat.render()

@@ -3,7 +3,7 @@
 use crate::params::Params;
 use crate::url::Url;
 use flotilla_broker::{Broker, Context};
-use flotilla_types::{Clock, Operation, Resource, Token, TokenHash};
+use flotilla_types::{Clock, Permission, Resource, Token, TokenHash};
 use std::sync::Arc;
 
 /// An authenticated request.
@@ -28,6 +28,6 @@ pub(crate) struct Request {
 impl Request {
     /// Whether the user may manage ACLs, tokens and quotas.
     pub fn is_administrator(&self) -> bool {
-        self.broker.may(&self.context, Operation::Admin, &Resource::CLUSTER)
+        self.broker.may(&self.context, Permission::Admin, &Resource::CLUSTER)
     }
 }

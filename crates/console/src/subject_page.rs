@@ -6,7 +6,7 @@ use crate::request::Request;
 use crate::ui::{self, Page};
 use crate::url::Url;
 use flotilla_broker::schemas::{Format, RegistryView};
-use flotilla_types::{Operation, Resource, SchemaVersion, SubjectName};
+use flotilla_types::{Permission, Resource, SchemaVersion, SubjectName};
 use maud::{Markup, html};
 use std::num::NonZeroU32;
 
@@ -63,9 +63,9 @@ pub(crate) fn registry(request: &Request) -> Result<RegistryView<'_>, Error> {
 }
 
 /// Whether to offer an action. The broker authorizes the request itself.
-pub(crate) fn may(request: &Request, operation: Operation, subject: &SubjectName) -> bool {
+pub(crate) fn may(request: &Request, permission: Permission, subject: &SubjectName) -> bool {
     !request.is_read_only
-        && request.broker.may(&request.context, operation, &Resource::subject(subject.as_str()))
+        && request.broker.may(&request.context, permission, &Resource::subject(subject.as_str()))
 }
 
 pub(crate) fn format_label(name: &str) -> &str {
@@ -88,7 +88,7 @@ pub(crate) fn page(
     let tabs = TABS.map(|(label, path)| (label, url(path, subject), path == tab));
     let body = html! { @if registry.may_read(subject) { (ui::tabs("Subject", &tabs)) } (body) };
     let actions = html! {
-        @if may(request, Operation::Write, subject) { a.button.primary href=(url(REGISTER, subject)) { "New version" } }
+        @if may(request, Permission::Write, subject) { a.button.primary href=(url(REGISTER, subject)) { "New version" } }
     };
     let page = Page::new(subject.as_str(), body).crumb("Schemas", LIST).actions(actions);
     match registry.may_describe(subject).then(|| registry.describe(subject)) {

@@ -7,7 +7,7 @@ use crate::ui::{self, Page};
 use crate::url::Url;
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::plural::counted;
-use flotilla_types::{Offset, Operation, PartitionId, Resource, TopicName, dead_letter};
+use flotilla_types::{Offset, PartitionId, Permission, Resource, TopicName, dead_letter};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(crate) fn record_url(
 
 /// The first tab that the user may view.
 pub(crate) fn first_tab(request: &Request, topic: &TopicName) -> Url {
-    url(if may(request, Operation::Read, topic) { RECORDS } else { PARTITIONS }, topic)
+    url(if may(request, Permission::Read, topic) { RECORDS } else { PARTITIONS }, topic)
 }
 
 /// The name, as a link if the topic exists and the user may describe it.
@@ -64,21 +64,21 @@ pub(crate) fn link(request: &Request, name: &str) -> Markup {
 pub(crate) fn partition_link(request: &Request, topic: &TopicName, partition: PartitionId) -> Markup {
     let name = format!("{topic}/{partition}");
     html! {
-        @if may(request, Operation::Read, topic) && is_visible(request, topic) {
+        @if may(request, Permission::Read, topic) && is_visible(request, topic) {
             a href=(url(RECORDS, topic).with("partition", partition)) { (name) }
         } @else { (name) }
     }
 }
 
 fn is_visible(request: &Request, topic: &TopicName) -> bool {
-    request.broker.may(&request.context, Operation::Describe, &Resource::topic(topic.as_str()))
+    request.broker.may(&request.context, Permission::Describe, &Resource::topic(topic.as_str()))
         && request.broker.topic_route(&request.context, topic).is_ok()
 }
 
 /// Whether to offer a link. The broker authorizes the request itself.
-pub(crate) fn may(request: &Request, operation: Operation, topic: &TopicName) -> bool {
-    (operation == Operation::Read || !request.is_read_only)
-        && request.broker.may(&request.context, operation, &Resource::topic(topic.as_str()))
+pub(crate) fn may(request: &Request, permission: Permission, topic: &TopicName) -> bool {
+    (permission == Permission::Read || !request.is_read_only)
+        && request.broker.may(&request.context, permission, &Resource::topic(topic.as_str()))
 }
 
 /// The requested topic, from this node's routing table.
@@ -91,7 +91,7 @@ pub(crate) fn load(request: &Request) -> Result<Arc<TopicRoute>, Error> {
 pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Markup) -> Page {
     let tabs: Vec<_> = TABS
         .into_iter()
-        .filter(|&(_, path)| path != RECORDS || may(request, Operation::Read, &topic.name))
+        .filter(|&(_, path)| path != RECORDS || may(request, Permission::Read, &topic.name))
         .filter(|&(_, path)| path != ACCESS || request.is_administrator())
         .map(|(label, path)| (label, url(path, &topic.name), path == tab))
         .collect();
@@ -102,7 +102,7 @@ pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Marku
         @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (link(request, source)) }
     };
     let actions = html! {
-        @if may(request, Operation::Write, &topic.name) {
+        @if may(request, Permission::Write, &topic.name) {
             a.button.primary href=(url(PRODUCE, &topic.name)) { "Produce record" }
         }
     };

@@ -9,7 +9,7 @@ use flotilla_broker::browse::Record;
 use flotilla_broker::queue::DeadLetter;
 use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::trace::{TRACEPARENT, TraceId};
-use flotilla_types::{Operation, Resource, TopicName, TraceContext};
+use flotilla_types::{Permission, Resource, TopicName, TraceContext};
 use maud::{Markup, html};
 use std::fmt::Display;
 
@@ -23,7 +23,7 @@ pub(crate) const CREATED_IN: &str = "created_in";
 pub(crate) const GROUP: &str = "group";
 
 pub(crate) fn is_allowed(request: &Request) -> bool {
-    request.broker.may(&request.context, Operation::Describe, &Resource::CLUSTER)
+    request.broker.may(&request.context, Permission::Describe, &Resource::CLUSTER)
 }
 
 pub(crate) fn url(target: impl Display) -> Url {

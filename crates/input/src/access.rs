@@ -3,20 +3,11 @@
 pub mod principals;
 pub mod remaining;
 pub mod resources;
+pub mod review;
 mod subject;
 
-use flotilla_types::{Operations, ResourcePattern, TimestampMs};
-
-/// An existing or requested ACL.
-#[derive(Clone, Debug)]
-pub struct Acl {
-    /// A name, or `*`.
-    pub principal: String,
-    /// The resources that it applies to.
-    pub resource: ResourcePattern,
-    /// The operations that it lists.
-    pub operations: Operations,
-}
+use flotilla_types::TimestampMs;
+use flotilla_types::access::Acl;
 
 /// A token that the cluster has issued.
 #[derive(Clone, Debug)]

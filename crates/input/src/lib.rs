@@ -3,6 +3,8 @@
 pub mod access;
 mod amount;
 pub mod position;
+pub mod principal_mapping;
+pub mod quota;
 pub mod rate;
 pub mod seek;
 pub mod trace_target;

@@ -1,9 +1,9 @@
 //! Converts between Kafka's ACL bindings and the cluster's ACLs. A binding that cannot be expressed is refused.
 
 use crate::errors::{Code, Error};
-use flotilla_broker::admin::{KafkaRule, Rule};
-use flotilla_types::access::KafkaOperations;
-use flotilla_types::{Operation, Operations, ResourceClass, ResourcePattern, principal};
+use flotilla_types::access::{Acl, AclOperations, Effect};
+use flotilla_types::{FeatureLevel, ResourceClass, ResourcePattern};
+use std::collections::BTreeMap;
 
 /// Codes that all of Kafka's enums share.
 const UNKNOWN: i8 = 0;
@@ -14,7 +14,7 @@ const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 /// Permission types.
 pub(crate) const DENY: i8 = 2;
-pub(crate) const ALLOW: i8 = 3;
+const ALLOW: i8 = 3;
 
 /// Any host, principal or name.
 pub(crate) const WILDCARD: &str = "*";
@@ -26,20 +26,11 @@ const RESOURCE_TYPES: [(i8, ResourceClass); 4] = [
     (4, ResourceClass::Cluster),
     (5, ResourceClass::TransactionalId),
 ];
-const OPERATIONS: [(i8, Option<Operation>, KafkaOperations); 10] = [
-    (2, Some(Operation::Admin), KafkaOperations::NONE),
-    (3, Some(Operation::Read), KafkaOperations::NONE),
-    (4, Some(Operation::Write), KafkaOperations::NONE),
-    (5, Some(Operation::Create), KafkaOperations::NONE),
-    (6, Some(Operation::Delete), KafkaOperations::NONE),
-    (7, Some(Operation::Alter), KafkaOperations::NONE),
-    (8, Some(Operation::Describe), KafkaOperations::NONE),
-    (10, None, KafkaOperations::DESCRIBE_CONFIGS),
-    (11, None, KafkaOperations::ALTER_CONFIGS),
-    (12, None, KafkaOperations::IDEMPOTENT_WRITE),
-];
 
-/// One operation that a principal is allowed from any host.
+/// Each binding with what is stored for it. `READ` can stand for `read`, `kafka:read` or both.
+pub(crate) type Bindings = BTreeMap<Binding, Acl>;
+
+/// One operation that a principal is allowed or denied from any host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Binding {
     pub resource_type: i8,
@@ -47,6 +38,7 @@ pub(crate) struct Binding {
     pub pattern_type: i8,
     pub principal: String,
     pub operation: i8,
+    pub permission_type: i8,
 }
 
 /// Selects bindings.
@@ -62,55 +54,62 @@ pub(crate) struct Filter<'a> {
 
 impl Binding {
     /// The bindings of all ACLs in order, except those on subjects, which Kafka does not have.
-    pub fn all(rules: &[KafkaRule]) -> Vec<Self> {
-        let mut bindings = Vec::new();
-        for KafkaRule { rule, kafka_operations } in rules {
-            let class = rule.resource.class();
+    pub fn all(acls: &[Acl]) -> Bindings {
+        let mut bindings = Bindings::new();
+        for acl in acls {
+            let class = acl.resource.class();
             let Some((resource_type, _)) = RESOURCE_TYPES.into_iter().find(|(_, known)| *known == class)
             else {
                 continue;
             };
-            let (name, pattern_type) = match rule.resource.name().strip_suffix('*') {
+            let (name, pattern_type) = match acl.resource.name().strip_suffix('*') {
                 _ if class == ResourceClass::Cluster => (CLUSTER_NAME, LITERAL),
-                Some("") | None => (rule.resource.name(), LITERAL),
+                Some("") | None => (acl.resource.name(), LITERAL),
                 Some(prefix) => (prefix, PREFIXED),
             };
-            for (operation, native, kafka) in OPERATIONS {
-                if native.is_some_and(|native| rule.operations.has(native))
-                    || kafka_operations.intersects(kafka)
-                {
-                    let principal = format!("{USER}{}", rule.principal);
-                    bindings.push(Self {
-                        resource_type,
-                        name: name.to_owned(),
-                        pattern_type,
-                        principal,
-                        operation,
-                    });
-                }
+            for operation in acl.operations.each().map(|operation| operation.kafka_code()) {
+                let binding = Self {
+                    resource_type,
+                    name: name.to_owned(),
+                    pattern_type,
+                    principal: format!("{USER}{}", acl.principal),
+                    operation,
+                    permission_type: if acl.effect == Effect::Deny { DENY } else { ALLOW },
+                };
+                bindings.insert(binding, acl.with(acl.operations.with_kafka_code(operation)));
             }
         }
-        bindings.sort();
         bindings
     }
 
-    pub fn to_rule(&self) -> Result<KafkaRule, Error> {
-        let Self { principal, operation, .. } = self;
+    /// The ACL to store at a feature level.
+    pub fn to_acl(&self, level: FeatureLevel) -> Result<Acl, Error> {
+        let Self { principal, operation, permission_type, .. } = self;
+        let effect = match *permission_type {
+            ALLOW => Effect::Allow,
+            DENY => Effect::Deny,
+            other => return Err(invalid(format!("permission type is {other}, expected ALLOW or DENY"))),
+        };
         let name = principal
             .strip_prefix(USER)
             .ok_or_else(|| invalid(format!("principal is {principal:.80?}, expected {USER}NAME")))?;
-        if name != WILDCARD {
-            principal::check(name).map_err(invalid)?;
+        let operations = AclOperations::KAFKA.with_kafka_code(*operation);
+        if operations.is_empty() {
+            return Err(invalid(format!(
+                "operation {operation} is not supported; use an operation on topics, groups, transactional ids or the cluster"
+            )));
         }
-        let found = OPERATIONS.into_iter().find(|(code, ..)| code == operation);
-        let (_, native, kafka_operations) = found.ok_or_else(|| {
-            invalid(format!("operation {operation} is not supported; no request requires CLUSTER_ACTION, TWO_PHASE_COMMIT or the token operations"))
-        })?;
-        let operations: Operations = native.into_iter().collect();
-        Ok(KafkaRule {
-            rule: Rule { principal: name.to_owned(), resource: self.resource()?, operations },
-            kafka_operations,
-        })
+        let acl = Acl { principal: name.to_owned(), resource: self.resource()?, effect, operations };
+        acl.check().map_err(invalid)?;
+        let older = AclOperations::ALL.without(AclOperations::KAFKA).with_kafka_code(*operation);
+        match effect {
+            _ if level >= FeatureLevel::V0_3 => Ok(acl),
+            Effect::Allow if !older.is_empty() => Ok(acl.with(older)),
+            _ => Err(invalid(format!(
+                "DENY, CLUSTER_ACTION and TWO_PHASE_COMMIT require feature level {}, but the cluster has {level}; finish the upgrade",
+                FeatureLevel::V0_3
+            ))),
+        }
     }
 
     fn resource(&self) -> Result<ResourcePattern, Error> {
@@ -143,11 +142,11 @@ impl Binding {
 }
 
 impl Filter<'_> {
-    pub fn select(&self, bindings: &[Binding]) -> Result<Vec<Binding>, Error> {
+    pub fn select<'b>(&self, bindings: &'b Bindings) -> Result<Vec<&'b Binding>, Error> {
         if [self.resource_type, self.pattern_type, self.operation, self.permission_type].contains(&UNKNOWN) {
             return Err(invalid("the filter has an UNKNOWN element"));
         }
-        Ok(bindings.iter().filter(|binding| self.matches(binding)).cloned().collect())
+        Ok(bindings.keys().filter(|binding| self.matches(binding)).collect())
     }
 
     fn matches(&self, binding: &Binding) -> bool {
@@ -163,7 +162,7 @@ impl Filter<'_> {
             && self.principal.is_none_or(|principal| principal == binding.principal)
             && self.host.is_none_or(|host| host == WILDCARD)
             && allows(self.operation, binding.operation)
-            && allows(self.permission_type, ALLOW)
+            && allows(self.permission_type, binding.permission_type)
     }
 }
 

@@ -4,11 +4,11 @@ use crate::call::Call;
 use crate::errors::{self, Code, Error};
 use crate::ids;
 use crate::service::Service;
-use flotilla_broker::Context;
 use flotilla_broker::routes::Routes;
+use flotilla_broker::{Context, Denied};
 use flotilla_types::error::Describe;
 use flotilla_types::limits::REPLICATION_MAX;
-use flotilla_types::{Failure, Monotonic, NodeId, Operation, Reason, Resource, TopicName};
+use flotilla_types::{Failure, Monotonic, NodeId, Permission, Reason, Resource, TopicName};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashMap;
@@ -84,6 +84,37 @@ impl<'a> Changes<'a> {
     }
 }
 
+/// Authorizes the topics of one request, and limits the audit lines of their denials.
+pub(crate) struct TopicChecks {
+    name: &'static str,
+    denials: usize,
+}
+
+impl TopicChecks {
+    const AUDITED_MAX: usize = 20;
+
+    /// `name` is the call in the audit log.
+    pub const fn new(name: &'static str) -> Self {
+        Self { name, denials: 0 }
+    }
+
+    pub fn authorize(
+        &mut self,
+        call: &Call<'_>,
+        permission: Permission,
+        topic: &TopicName,
+    ) -> Result<(), Denied> {
+        let (broker, resource) = (&call.service.broker, Resource::topic(topic.as_str()));
+        let permitted = if self.denials < Self::AUDITED_MAX {
+            broker.authorize_change(&call.context, self.name, permission, resource)
+        } else {
+            broker.authorize(&call.context, permission, resource)
+        };
+        self.denials += usize::from(permitted.is_err());
+        permitted
+    }
+}
+
 /// Returns the first item with each key, with an error if the key is repeated.
 pub(crate) fn unique<T, K: Eq + Hash>(items: &[T], key: impl Fn(&T) -> K) -> Vec<(&T, Result<(), Error>)> {
     let mut counts = HashMap::<K, usize>::new();
@@ -137,8 +168,18 @@ pub(crate) fn cluster_error(cause: &impl Describe, invalid: Code) -> Error {
 }
 
 /// Authorizes a request about the cluster.
-pub(crate) fn authorize_cluster(call: &Call<'_>, operation: Operation) -> Result<(), Error> {
-    let permitted = call.service.broker.authorize(&call.context, operation, Resource::CLUSTER);
+pub(crate) fn authorize_cluster(call: &Call<'_>, permission: Permission) -> Result<(), Error> {
+    let permitted = call.service.broker.authorize(&call.context, permission, Resource::CLUSTER);
+    permitted.map_err(|denied| cluster_error(&denied, Code::InvalidRequest))
+}
+
+/// Authorizes a change of the cluster. A denial appears in the audit log as `name`.
+pub(crate) fn authorize_cluster_change(
+    call: &Call<'_>,
+    name: &'static str,
+    permission: Permission,
+) -> Result<(), Error> {
+    let permitted = call.service.broker.authorize_change(&call.context, name, permission, Resource::CLUSTER);
     permitted.map_err(|denied| cluster_error(&denied, Code::InvalidRequest))
 }
 
@@ -150,18 +191,12 @@ pub(crate) fn require_authentication(call: &Call<'_>) -> Result<(), Error> {
     Err(Error::new(Code::SecurityDisabled, "authentication is off on this node; set auth.mode"))
 }
 
-/// Authorizes a request about ACLs, passwords or quotas.
-pub(crate) fn authorize_access(call: &Call<'_>) -> Result<(), Error> {
-    require_authentication(call)?;
-    authorize_cluster(call, Operation::Admin)
-}
-
-/// The current passwords and quotas. Without authentication there are none, so that tools can still list everything else.
+/// The current passwords. Without authentication there are none, so that tools can still list everything else.
 pub(crate) async fn access(call: &Call<'_>) -> Result<Arc<Routes>, Error> {
     if !call.authentication.is_enabled() {
         return Ok(Arc::default());
     }
-    authorize_access(call)?;
+    authorize_cluster(call, Permission::DescribeAccess)?;
     call.service.broker.current_routes().await.map_err(|error| cluster_error(&error, Code::InvalidRequest))
 }
 

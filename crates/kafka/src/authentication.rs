@@ -8,7 +8,7 @@ use crate::sasl::{INVALID_TOKEN, Mechanism};
 use crate::scram::{self, Exchange};
 use bytes::Bytes;
 use flotilla_broker::access::{Bearer, Denied};
-use flotilla_broker::{Broker, Context};
+use flotilla_broker::{Broker, Context, ScramChallenge};
 use flotilla_types::scram::Mechanism as Hash;
 use flotilla_types::token::looks_like_jwt;
 use flotilla_types::{Failure, Principal, Reason, Token};
@@ -44,7 +44,7 @@ enum Step {
     /// The client must acknowledge that its OAUTHBEARER token was rejected.
     Challenged(Denied),
     /// The client must send its SCRAM proof.
-    Proving(Hash, Box<Exchange>),
+    Proving(Hash, Box<Exchange>, Box<ScramChallenge>),
     /// The only step in which all APIs are served.
     Ready,
     /// The connection closes after the response.
@@ -126,7 +126,11 @@ impl<'a> Authentication<'a> {
             Step::Ready => {}
             Step::Initial => {
                 let identified = self.authenticator.authenticate(Bearer::Absent, api.name).await;
-                self.establish(identified.map_err(|_| required())?, None);
+                let context = identified.map_err(|denied| match denied {
+                    Denied::UnmappedCertificate(_) => ConnectionError::CertificateRefused(denied.to_string()),
+                    _ => required(),
+                })?;
+                self.establish(context, None);
             }
             Step::Challenged(denied) => return Err(ConnectionError::LoginFailed(denied.to_string())),
             Step::Selected(_) | Step::Proving(..) | Step::Failed(_) => return Err(required()),
@@ -166,7 +170,7 @@ impl<'a> Authentication<'a> {
     pub async fn exchange(&self, message: &[u8]) -> Outcome {
         match self.step() {
             Step::Selected(Mechanism::Scram(hash)) => self.start_scram(hash, message).await,
-            Step::Proving(hash, exchange) => self.finish_scram(hash, &exchange, message),
+            Step::Proving(hash, exchange, stored) => self.finish_scram(hash, &exchange, *stored, message),
             Step::Selected(mechanism) => self.log_in(mechanism, message).await,
             Step::Challenged(denied) => self.reject(denied.to_string()),
             _ => Outcome::Rejected(
@@ -191,7 +195,14 @@ impl<'a> Authentication<'a> {
                 self.state.lock().step = Step::Challenged(denied);
                 return Outcome::Challenged(Bytes::from_static(INVALID_TOKEN));
             }
-            Err(denied) => return self.reject(denied.to_string()),
+            Err(denied) => {
+                return match login.and_then(|login| login.password) {
+                    Some((user, _)) if matches!(denied, Denied::WrongPassword | Denied::InvalidToken(_)) => {
+                        self.reject_user(user, mechanism, &denied)
+                    }
+                    _ => self.reject(denied.to_string()),
+                };
+            }
         };
         let principal = &context.principal;
         let requested = login.and_then(|login| login.authorization_id);
@@ -220,24 +231,39 @@ impl<'a> Authentication<'a> {
             Err(why) => return self.reject_malformed(why),
         };
         self.broker.await_access().await;
-        let (salt, iterations) = self.broker.scram_parameters(&exchange.user, hash);
+        let stored = self.broker.scram_challenge(&exchange.user, hash);
+        let (salt, iterations) = stored.parameters();
         let challenge = exchange.challenge(&salt, iterations);
-        self.state.lock().step = Step::Proving(hash, Box::new(exchange));
+        self.state.lock().step = Step::Proving(hash, Box::new(exchange), Box::new(stored));
         Outcome::Challenged(challenge.into())
     }
 
-    fn finish_scram(&self, hash: Hash, exchange: &Exchange, message: &[u8]) -> Outcome {
+    fn finish_scram(
+        &self,
+        hash: Hash,
+        exchange: &Exchange,
+        stored: ScramChallenge,
+        message: &[u8],
+    ) -> Outcome {
         let (transcript, proof) = match exchange.finish(message) {
             Ok(signed) => signed,
             Err(why) => return self.reject_malformed(why),
         };
-        let verified = self.broker.verify_scram(&exchange.user, hash, transcript.as_bytes(), &proof);
+        let verified = self.broker.verify_scram(stored, transcript.as_bytes(), &proof);
         let verifier = verified.as_ref().map(|(_, signature)| scram::verifier(signature)).unwrap_or_default();
         match self.authenticator.accept_password(verified.map(|(login, _)| login)) {
             Ok(context) => self.accept(context, Mechanism::Scram(hash), verifier.into()),
             Err(denied) if denied.cause().is_none() => Outcome::Unavailable(denied),
-            Err(denied) => self.reject(denied.to_string()),
+            Err(denied) => self.reject_user(&exchange.user, Mechanism::Scram(hash), &denied),
         }
+    }
+
+    /// Only the log describes the user, so that a client cannot find out which users exist.
+    fn reject_user(&self, user: &str, mechanism: Mechanism, denied: &Denied) -> Outcome {
+        let outcome = self.reject(denied.to_string());
+        let logged = format!("{denied} ({} login of {})", mechanism.name(), self.broker.describe_login(user));
+        self.state.lock().step = Step::Failed(logged);
+        outcome
     }
 
     fn reject_malformed(&self, why: &str) -> Outcome {

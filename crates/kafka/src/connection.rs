@@ -200,7 +200,8 @@ impl<'a> Connection<'a> {
         } else {
             request::decode(frame)?
         };
-        let context = self.authentication.admit(header.api).await?;
+        let mut context = self.authentication.admit(header.api).await?;
+        context.client_id = Some(Arc::clone(&header.client_id));
         if !broker.has_level(header.api.level) {
             return Err(ConnectionError::LevelTooLow { api: header.api.name, level: header.api.level.get() });
         }
@@ -249,7 +250,7 @@ impl<'a> Connection<'a> {
             } else if api.mode == Mode::Pipelined {
                 broker.ready_to_produce(context).await.then_some(Duration::ZERO)
             } else {
-                broker.admit_request(&context.principal, || Ok(())).await.ok()
+                broker.admit_request(context, || Ok(())).await.ok()
             }
         };
         tokio::select! {

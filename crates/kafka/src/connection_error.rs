@@ -58,6 +58,9 @@ pub enum ConnectionError {
     /// The SASL exchange failed.
     #[error("SASL authentication failed: {0}")]
     LoginFailed(String),
+    /// The client's certificate maps to no principal.
+    #[error("{0}")]
+    CertificateRefused(String),
     /// A request without a response failed. Clients refresh their metadata when the connection closes.
     #[error("produce request with acks=0 failed: {0}")]
     Unacknowledged(String),
@@ -92,7 +95,10 @@ impl ConnectionError {
             Self::Malformed(_) => "malformed",
             Self::Unsupported { .. } | Self::LevelTooLow { .. } => "unsupported",
             Self::TimedOut(..) | Self::TooSlow(_) => "timeout",
-            Self::Unauthenticated | Self::LoginRequired(_) | Self::LoginFailed(_) => "unauthenticated",
+            Self::Unauthenticated
+            | Self::LoginRequired(_)
+            | Self::LoginFailed(_)
+            | Self::CertificateRefused(_) => "unauthenticated",
             Self::Unacknowledged(_) => "produce_failed",
             Self::Unavailable(_) => "unavailable",
             Self::Superseded => "superseded",

@@ -109,7 +109,7 @@ fn check_size(prefix: u32) -> Result<usize, ConnectionError> {
     }
     let (protocol, remedy) = match &prefix.to_be_bytes() {
         [0x16, 0x03, ..] => {
-            ("TLS", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT, or enable TLS on this node")
+            ("TLS", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT, or enable TLS on this listener")
         }
         b"PRI " => ("gRPC", "connect gRPC clients to the address in listen.client"),
         b"GET " | b"HEAD" | b"POST" | b"PUT " | b"DELE" | b"OPTI" | b"PATC" | b"CONN" => {

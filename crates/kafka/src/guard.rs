@@ -12,23 +12,29 @@ const STRING_MAX_BYTES: usize = i16::MAX as usize;
 
 /// The encoding of a field. The decoder checks whether it may be null.
 #[derive(Clone, Copy)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// A number, boolean or UUID of this many bytes.
     Fixed(usize),
+    /// A string.
     Text,
+    /// Bytes or records.
     Blob,
     /// An array of numbers or strings.
     Array(&'static Kind),
     /// An array of structs.
     Structs(&'static [Field]),
+    /// One struct.
     Struct(&'static [Field]),
 }
 
 /// A field in a range of versions.
 #[derive(Clone, Copy)]
-pub(crate) struct Field {
-    name: &'static str,
+pub struct Field {
+    /// The name in error messages.
+    pub name: &'static str,
+    /// The encoding.
     pub kind: Kind,
+    /// The tag, if it is a tagged field.
     pub tag: Option<usize>,
     since: i16,
     until: i16,
@@ -40,20 +46,21 @@ pub(crate) const fn field(name: &'static str, kind: Kind) -> Field {
 }
 
 impl Field {
-    pub const fn since(self, since: i16) -> Self {
+    pub(crate) const fn since(self, since: i16) -> Self {
         Self { since, ..self }
     }
 
     /// Sets the last version that has the field.
-    pub const fn until(self, until: i16) -> Self {
+    pub(crate) const fn until(self, until: i16) -> Self {
         Self { until, ..self }
     }
 
     /// A layout must list every tag that the decoder knows, because the decoder ignores the declared size of those.
-    pub const fn tagged(self, tag: usize) -> Self {
+    pub(crate) const fn tagged(self, tag: usize) -> Self {
         Self { tag: Some(tag), ..self }
     }
 
+    /// Whether a version has the field.
     pub fn is_in(&self, version: i16) -> bool {
         (self.since..=self.until).contains(&version)
     }

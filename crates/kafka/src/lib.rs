@@ -20,6 +20,7 @@ mod admin;
 mod api;
 mod authentication;
 mod authenticator;
+mod authorized;
 mod budget;
 mod call;
 mod configs;
@@ -45,8 +46,9 @@ mod transactions;
 pub use authenticator::Authenticator;
 pub use budget::BUFFER_BYTES;
 pub use connection_error::ConnectionError;
+pub use guard::{Field, Kind};
 pub use metrics::Metrics;
-pub use request::validate_request;
+pub use request::{RequestLayout, request_layouts, validate_request};
 pub use service::{Options, Service};
 
 pub(crate) use flotilla_macros::boxed;

@@ -3,16 +3,16 @@
 use crate::api::{self, Api, UnsupportedApiVersions};
 use crate::call::DynHandler;
 use crate::connection_error::ConnectionError;
-use crate::guard::Guard;
+use crate::guard::{Field, Guard};
 use crate::output::Output;
 use bytes::{Buf, BufMut, Bytes};
+use flotilla_types::quota::CLIENT_ID_MAX_BYTES;
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The size of the API key, the version and the correlation id.
 const FIXED_HEADER_BYTES: usize = 8;
-/// Client ids are truncated to this length in spans and logs.
-const CLIENT_ID_MAX_BYTES: usize = 255;
 
 /// The header of a request.
 pub(crate) struct Header {
@@ -41,6 +41,28 @@ impl Header {
 /// Checks and decodes a frame, given without its size prefix, but does not execute it. This is the entry point for fuzzing.
 pub fn validate_request(frame: Bytes) -> Result<(), ConnectionError> {
     decode(frame).map(|_| ())
+}
+
+/// The requests of a supported API.
+pub struct RequestLayout {
+    /// The API's key.
+    pub key: ApiKey,
+    /// The API's name.
+    pub name: &'static str,
+    /// The supported versions.
+    pub versions: RangeInclusive<i16>,
+    /// The fields of the body.
+    pub fields: &'static [Field],
+}
+
+/// The layouts from which fuzz targets build requests.
+pub fn request_layouts() -> impl Iterator<Item = RequestLayout> {
+    api::APIS.iter().map(|api| RequestLayout {
+        key: api.key,
+        name: api.name,
+        versions: api.versions.clone(),
+        fields: api.layout,
+    })
 }
 
 /// Wraps a SASL message that has no Kafka header.

@@ -26,7 +26,10 @@ mod stores;
 pub(crate) mod topic_config;
 mod topics;
 
-pub use access::{Access, EVERYBODY, PASSWORDS_MAX, QUOTAS_MAX, RULES_MAX, TOKENS_MAX, Token};
+pub use access::{
+    Access, Acls, ApplicableAcls, AppliedLimit, EVERYBODY, Namespace, PASSWORDS_MAX, QUOTAS_MAX, Quotas,
+    RULES_MAX, TOKENS_MAX, Token,
+};
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;
@@ -52,6 +55,7 @@ use access::NewToken;
 use bytes::Bytes;
 use coordinators::Coordinators;
 use features::Features;
+use flotilla_types::access::AclOperations;
 use flotilla_types::{
     ChangeSet, ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId,
     ShardId, TopicId, TopicName,
@@ -390,23 +394,31 @@ impl Controller {
             }
             Command::RevokeToken { id, now } => access.revoke_token(*id, *now, changes),
             Command::Grant { principal, resource, operations } => {
-                access.grant(principal, resource, *operations, changes)
+                access.change_acl((principal.as_str(), resource), Some((*operations).into()), None, changes)
             }
             Command::Revoke { principal, resource, operations } => {
-                Ok(access.revoke(principal, resource, *operations, changes))
+                access.change_acl((principal.as_str(), resource), None, Some((*operations).into()), changes)
             }
-            Command::SetQuota { principal, quota } => access.set_quota(principal, *quota, changes),
+            Command::ChangeAcls(acls) => access.change_acls(acls, changes),
+            Command::SetQuota { principal, quota } => {
+                access.quotas_mut().set(principal, (*quota).into(), changes)
+            }
             Command::AlterQuota { principal, produce_bytes, fetch_bytes } => {
-                let mut quota = access.quotas().get(principal).copied().unwrap_or_default();
-                quota.produce_bytes = produce_bytes.unwrap_or(quota.produce_bytes);
-                quota.fetch_bytes = fetch_bytes.unwrap_or(quota.fetch_bytes);
-                access.set_quota(principal, quota, changes)
+                access.quotas_mut().alter(principal, *produce_bytes, *fetch_bytes, changes)
             }
+            Command::ChangeQuota(change) => access.quotas_mut().change(change, changes),
             Command::SetPassword { principal, mechanism, credential } => {
-                access.set_password(principal, *mechanism, credential.as_ref(), changes)
+                access.set_password(principal, *mechanism, credential.as_ref(), None, changes)
+            }
+            Command::PutPassword { principal, mechanism, credential } => {
+                let generation = access.password_generation(principal, *mechanism).unwrap_or(at.0);
+                access.set_password(principal, *mechanism, Some(credential), Some(generation), changes)
             }
             Command::ChangeKafkaRule { principal, resource, granted, revoked } => {
-                access.change_kafka_rule(principal, resource, (*granted, *revoked), changes)
+                let revoked = AclOperations::from(*revoked);
+                let granted =
+                    Some(AclOperations::from(*granted).without(revoked)).filter(|all| !all.is_empty());
+                access.change_acl((principal.as_str(), resource), granted, Some(revoked), changes)
             }
             Command::CreateSchedule { name, definition, next, request } => {
                 topics.by_id(definition.topic).ok_or(Refusal::TopicUnknown { topic: definition.topic })?;
@@ -481,6 +493,9 @@ impl Controller {
         self.group_configs.rows(out);
         self.queue_groups.rows(out);
         self.schedules.option_rows(out);
+        self.access.acls().rows(RowKind::Acl, out);
+        self.access.quotas().rows(RowKind::QuotaEntry, out);
+        self.access.password_generation_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -501,11 +516,9 @@ impl Controller {
             RowKind::QueueDefinition => self.queue_groups.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
-            RowKind::Token
-            | RowKind::AccessRule
-            | RowKind::Quota
-            | RowKind::Password
-            | RowKind::KafkaRule => self.access.load(row),
+            RowKind::Token | RowKind::Password | RowKind::PasswordGeneration => self.access.load(row),
+            RowKind::Quota | RowKind::QuotaEntry => self.access.quotas_mut().load(row),
+            RowKind::AccessRule | RowKind::KafkaRule | RowKind::Acl => self.access.load_acl(row),
             RowKind::Registry | RowKind::Subject | RowKind::SubjectVersion | RowKind::Schema => {
                 Arc::make_mut(&mut self.schemas).load(row)
             }

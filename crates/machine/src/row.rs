@@ -48,6 +48,9 @@
 //! | 55 group configs | group | Kafka configs, as they were set | by `SetGroupConfigs`, until the last one is removed |
 //! | 56 queue definition | group | revision, policy, settings, pause, topics | by `SetQueueGroup`, until its last topic is detached or deleted |
 //! | 57 schedule options | name | expiry, whether it follows its key, cron dialect | by `PutSchedule`, with rows 53 and 54 |
+//! | 58 ACL | principal, 0, resource | allowed operations with Kafka's meaning, denied operations | by `ChangeAcls`, which also writes rows 40 and 52 |
+//! | 59 quota entry | principal, 0, client id | optional limits | by `ChangeQuota`, unless row 41 can represent the quota |
+//! | 60 password generation | mechanism, principal | a number that identifies the password across changes | by `PutPassword`, until the password is deleted |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -135,6 +138,9 @@ pub enum RowKind {
     GroupConfigs = 55,
     QueueDefinition = 56,
     ScheduleOptions = 57,
+    Acl = 58,
+    QuotaEntry = 59,
+    PasswordGeneration = 60,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -171,7 +177,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 77] = [
+    const ALL: [Self; 80] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -216,6 +222,9 @@ impl RowKind {
         Self::GroupConfigs,
         Self::QueueDefinition,
         Self::ScheduleOptions,
+        Self::Acl,
+        Self::QuotaEntry,
+        Self::PasswordGeneration,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

@@ -5,6 +5,7 @@ use flotilla_machine::controller::{
     Command as C, Controller, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove, ShardFate,
 };
 use flotilla_machine::{Command, Kind, Outcome};
+use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaLimits};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TokenHash, TokenId,
@@ -122,6 +123,10 @@ fn command() -> impl Strategy<Value = C> {
             .prop_map(|(principal, resource, operations)| C::Grant { principal, resource, operations }),
         1 => (principal(), resource(), operations())
             .prop_map(|(principal, resource, operations)| C::Revoke { principal, resource, operations }),
+        1 => (principal(), 0..2usize, [0..3u64, 0..3u64, 0..3u64], any::<[bool; 3]>()).prop_map(|(principal, id, limits, kept)| {
+            let limits = QuotaLimits::from_each(limits.map(|limit| limit.checked_sub(1)));
+            C::ChangeQuota(QuotaChange { entity: QuotaEntity::new(&principal, ["", "c"][id]), limits, kept })
+        }),
         1 => (principal(), 0..3u64, 0..2u64).prop_map(|(principal, produce_bytes, requests)| C::SetQuota {
             principal,
             quota: Quota { produce_bytes, fetch_bytes: 0, requests },

@@ -554,7 +554,28 @@ fn level_16_controller_commands(topic: TopicId) -> Vec<Command> {
     };
     let record = GroupRecord { topics: BTreeMap::from([(topic, Some(8))]), ..GroupRecord::default() };
     let set = Control::SetQueueGroup { group: GroupId::new("workers").unwrap(), record: record.into() };
-    [set, put(3, None), put(4, Some(3))].map(Command::Controller).into()
+    let acls = Control::ChangeAcls(flotilla_types::access::AclChanges {
+        remove: vec!["billing legacy:alter_configs cluster".parse().unwrap()],
+        add: ["billing kafka:read topic:a*", "billing deny:write,kafka:two_phase_commit topic:a*"]
+            .map(|acl| acl.parse().unwrap())
+            .into(),
+    });
+    let quota = Control::ChangeQuota(flotilla_types::quota::QuotaChange {
+        entity: flotilla_types::quota::QuotaEntity::new("billing", "export"),
+        limits: flotilla_types::quota::QuotaLimits::from_each([Some(7), Some(0), None]),
+        kept: [false, false, true],
+    });
+    let password = Control::PutPassword {
+        principal: "billing".to_owned(),
+        mechanism: flotilla_types::scram::Mechanism::Sha512,
+        credential: flotilla_types::scram::Credential {
+            salt: vec![1],
+            iterations: 4096,
+            stored_key: vec![2, 3],
+            server_key: vec![4],
+        },
+    };
+    [set, put(3, None), put(4, Some(3)), acls, quota, password].map(Command::Controller).into()
 }
 
 fn level_16_partition_commands() -> Vec<Command> {
@@ -605,7 +626,7 @@ fn commands_and_rows_of_level_16_keep_their_bytes_and_their_level() {
     partition.apply(&Command::Append(crate::harness::append(10, 0))).unwrap();
     let mut text = String::new();
     for (mut checked, commands, kinds) in [
-        (cluster, level_16_controller_commands(TopicId(4097)), &[56_u8, 57][..]),
+        (cluster, level_16_controller_commands(TopicId(4097)), &[56_u8, 57, 58, 59][..]),
         (partition, level_16_partition_commands(), &[27, 119, 120, 121][..]),
     ] {
         let mut row_level = FeatureLevel::BASE;

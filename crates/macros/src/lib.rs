@@ -1,7 +1,10 @@
-//! Procedural macros that shorten the build. See "The build" in `docs/internals/decisions/performance.md`.
+//! Procedural macros for the broker's gate, and those that shorten the build.
+//!
+//! See "The build" in `docs/internals/decisions/performance.md`.
 
 mod boxed;
 mod commit;
+mod operations;
 mod service;
 
 use proc_macro::TokenStream;
@@ -15,6 +18,15 @@ use syn::parse_macro_input;
 pub fn boxed(arguments: TokenStream, item: TokenStream) -> TokenStream {
     parse_macro_input!(arguments as syn::parse::Nothing);
     into_tokens(boxed::expand(parse_macro_input!(item)))
+}
+
+/// Requires a declaration on each public method of the broker, and applies it. An `async fn` without generics is boxed.
+///
+/// `#[operations("reason")]` exempts all methods of the block.
+#[proc_macro_attribute]
+pub fn operations(arguments: TokenStream, item: TokenStream) -> TokenStream {
+    let reason = parse_macro_input!(arguments as Option<syn::LitStr>);
+    into_tokens(operations::expand(parse_macro_input!(item), reason.is_some()))
 }
 
 /// Implements a tonic service. It replaces `#[tonic::async_trait]`, and compiles faster.

@@ -16,10 +16,12 @@ pub use flotilla_broker::access::Bearer;
 pub use openid::Provider;
 pub use settings::warnings;
 
-use crate::config::AuthMode;
-use crate::listener::Client;
+use crate::config::{Anonymous, AuthMode};
+use crate::listener::{Certificate, Client};
 use crate::metrics::{CallerLabel, Metrics};
-use flotilla_broker::{Broker, Denied, ShownToken};
+use flotilla_broker::{Broker, Context, Denied, ShownToken};
+use flotilla_input::principal_mapping::MappingRules;
+use flotilla_types::principal::ANONYMOUS;
 use flotilla_types::{Principal, Token};
 use std::sync::Arc;
 
@@ -40,8 +42,8 @@ pub struct Credentials<'a> {
 #[derive(Clone, Debug)]
 pub struct Authenticator {
     broker: Arc<Broker>,
-    /// Whether a client without credentials is refused.
-    is_required: bool,
+    anonymous: Anonymous,
+    mapping_rules: Arc<MappingRules>,
     admin_tokens: AdminTokens,
     /// The OpenID provider whose tokens are accepted in addition to the cluster's.
     provider: Option<Arc<Provider>>,
@@ -57,7 +59,24 @@ impl Authenticator {
         provider: Option<Arc<Provider>>,
         metrics: Metrics,
     ) -> Self {
-        Self { broker, is_required: mode == AuthMode::Required, admin_tokens, provider, metrics }
+        Self {
+            broker,
+            anonymous: mode.anonymous(),
+            mapping_rules: Arc::default(),
+            admin_tokens,
+            provider,
+            metrics,
+        }
+    }
+
+    /// Applies `auth.principal_mapping_rules` to certificates.
+    pub(crate) fn with_mapping_rules(self, rules: MappingRules) -> Self {
+        Self { mapping_rules: Arc::new(rules), ..self }
+    }
+
+    /// A copy for a Kafka listener.
+    pub(crate) fn for_listener(&self, anonymous: Anonymous) -> Self {
+        Self { anonymous, ..self.clone() }
     }
 
     /// Identifies the caller and records the outcome; `call` names the request in the log. Waits for the OpenID
@@ -84,7 +103,7 @@ impl Authenticator {
     ) -> Result<Caller, Denied> {
         self.record(client, call, &result);
         let caller = result.map_err(|refused| refused.denied)?;
-        if caller.principal != Principal::Anonymous {
+        if !caller.is_anonymous() {
             client.mark_authenticated();
         }
         Ok(caller)
@@ -93,7 +112,8 @@ impl Authenticator {
     /// Authenticates a request, and throttles it while the caller exceeds its request quota.
     pub async fn admit(&self, credentials: Credentials<'_>, call: &str) -> Result<Caller, Denied> {
         let caller = self.authenticate(credentials, call).await?;
-        self.broker.admit_request(&caller.principal, || self.revalidate(credentials)).await?;
+        let context = Context { principal: caller.principal.clone(), ..Context::internal() };
+        self.broker.admit_request(&context, || self.revalidate(credentials)).await?;
         Ok(caller)
     }
 
@@ -108,13 +128,21 @@ impl Authenticator {
             Bearer::Malformed => Err(Denied::Malformed.into()),
             // The certificate is ignored here. Otherwise, a client that already has one would need ACLs before an
             // administrator could create them.
-            Bearer::Absent if !self.is_required => Ok(Principal::Anonymous.into()),
-            Bearer::Absent => {
-                let certificate = credentials.client.certificate.as_ref().ok_or(Denied::NoToken)?;
-                let token = Some(ShownToken::Provided { ends_at: certificate.expires_at });
-                Ok(Caller { principal: Principal::Named(Arc::clone(&certificate.principal)), token })
-            }
+            Bearer::Absent if self.anonymous == Anonymous::Allow => Ok(Principal::Anonymous.into()),
+            Bearer::Absent => match &credentials.client.certificate {
+                Some(certificate) => self.identify_certificate(certificate),
+                None if self.anonymous == Anonymous::Acls => Ok(Principal::Named(ANONYMOUS.into()).into()),
+                None => Err(Denied::NoToken.into()),
+            },
         }
+    }
+
+    fn identify_certificate(&self, certificate: &Certificate) -> Result<Caller, Refused> {
+        let mapped = certificate
+            .mapped
+            .get_or_init(|| self.mapping_rules.apply(&certificate.principal).map(Arc::from));
+        let principal = Principal::Named(mapped.clone().map_err(Denied::UnmappedCertificate)?);
+        Ok(Caller { principal, token: Some(ShownToken::Provided { ends_at: certificate.expires_at }) })
     }
 
     fn identify_token(&self, text: &str) -> Result<Caller, Refused> {
@@ -132,7 +160,7 @@ impl Authenticator {
 
     fn record(&self, client: &Client, call: &str, result: &Result<Caller, Refused>) {
         let caller = match result {
-            Ok(Caller { principal: Principal::Anonymous, .. }) if client.certificate.is_none() => "anonymous",
+            Ok(caller) if caller.is_anonymous() && client.certificate.is_none() => "anonymous",
             Ok(_) => "known",
             Err(_) => "refused",
         };

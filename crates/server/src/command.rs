@@ -121,7 +121,7 @@ fn execute(arguments: Arguments) -> u8 {
             .into_iter()
             .chain(config.address_problems().into_iter().map(|problem| problem.message))
             .chain(config.telemetry.warnings())
-            .chain(crate::auth::warnings(&config.auth))
+            .chain(config.auth_warnings())
         {
             report(&format!("warning: {}", config.mask_secrets(warning)));
         }

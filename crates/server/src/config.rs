@@ -10,6 +10,8 @@ mod error;
 mod file;
 mod kafka;
 mod layers;
+mod listener_settings;
+mod listeners;
 pub(crate) mod secrets;
 mod sources;
 mod telemetry;
@@ -22,6 +24,8 @@ pub use archive::Archive;
 pub(crate) use check::is_advertisable;
 pub use error::InvalidConfig;
 pub(crate) use kafka::listeners as kafka_listeners;
+pub use listener_settings::{Anonymous, ListenerSettings, ListenerTls};
+pub(crate) use listeners::ListenerSecurity;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 pub use telemetry::{MetricsExport, Telemetry, Traces};
 
@@ -147,6 +151,9 @@ pub struct Kafka {
     pub advertise: String,
     /// Whether a Metadata request may create topics. Default false, because a misspelled name would create one.
     pub auto_create_topics: bool,
+    /// The security settings of single listeners, by name. Default empty: all have the node's settings.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, ListenerSettings>,
 }
 
 /// Bounds of the client listener. Each has a metric.
@@ -259,6 +266,8 @@ pub struct Auth {
     /// File with the tokens of administrators, one a line, for a cluster that has no other yet. Whoever has one may do
     /// everything on this node. Default empty: none.
     pub admin_token_file: PathBuf,
+    /// Kafka's `ssl.principal.mapping.rules`, for the client certificates on all ports. Default empty: the subject.
+    pub principal_mapping_rules: String,
     /// The `[auth.openid]` table.
     pub openid: Openid,
 }

@@ -1,8 +1,9 @@
 //! Passes the connections of the Kafka port to [`flotilla_kafka`].
 
 use crate::auth::{Authenticator, Bearer, Caller, Credentials};
-use crate::listener::{Client, Connection, Protocol};
-use flotilla_broker::{Broker, Context, Denied, PasswordLogin};
+use crate::config::{Anonymous, ListenerSecurity};
+use crate::listener::{Client, Connection, Protocol, Settings};
+use flotilla_broker::{Broker, Context, Denied, PasswordLogin, ShownToken};
 use flotilla_kafka::{ConnectionError, Service};
 use flotilla_tls::{Stream, TlsError};
 use flotilla_types::{FeatureLevel, Principal};
@@ -19,22 +20,32 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Kafka {
     pub broker: Arc<Broker>,
     pub service: Service,
-    /// The name of each socket's listener. The default listener has the empty name.
-    pub listeners: Vec<String>,
-    /// `None` if authentication is off.
-    pub authenticator: Option<Authenticator>,
+    /// One for each socket.
+    pub listeners: Vec<Listener>,
     /// The time in which a client that needs a token must complete SASL.
     pub login_timeout: Duration,
+}
+
+pub(crate) struct Listener {
+    pub security: ListenerSecurity,
+    pub settings: Settings,
+    /// `None` if it ignores credentials.
+    pub authenticator: Option<Authenticator>,
 }
 
 /// Passes the credentials of one connection to [`crate::auth`].
 struct ClientAuthenticator<'a> {
     kafka: &'a Kafka,
+    listener: &'a Listener,
     client: &'a Client,
 }
 
 impl Protocol for Kafka {
     type Io = Stream;
+
+    fn socket_settings(&self, socket: usize) -> Option<&Settings> {
+        Some(&self.listeners[socket].settings)
+    }
 
     async fn handshake(&self, stream: Stream) -> io::Result<Stream> {
         let mut routes = self.broker.watch_routes();
@@ -50,15 +61,16 @@ impl Protocol for Kafka {
     async fn serve(&self, stream: Stream, connection: Connection) {
         let remote = connection.client.address;
         let listener = &self.listeners[connection.socket];
-        if !listener.is_empty() && !self.broker.has_level(FeatureLevel::V0_2) {
+        let name = &listener.security.name;
+        if !name.is_empty() && !self.broker.has_level(FeatureLevel::V0_2) {
             tracing::warn!(
-                "refused a Kafka client: listener {listener} requires feature level {}",
+                "refused a Kafka client: listener {name} requires feature level {}",
                 FeatureLevel::V0_2
             );
             return;
         }
-        let authenticator = ClientAuthenticator { kafka: self, client: &connection.client };
-        match Box::pin(self.service.serve(stream, listener, authenticator, connection.closing())).await {
+        let authenticator = ClientAuthenticator { kafka: self, listener, client: &connection.client };
+        match Box::pin(self.service.serve(stream, name, authenticator, connection.closing())).await {
             Ok(()) => {}
             // Sessions of idle clients expire routinely.
             Err(error @ (ConnectionError::Io(_) | ConnectionError::Unauthenticated)) => {
@@ -86,16 +98,18 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
             token: None,
             deadline: None,
             client: self.client.address.to_string().into(),
+            client_id: None,
             carried: None,
             trace: None,
             forwarding: false,
             propagated: None,
+            needs: Default::default(),
         }
     }
 
     fn login_timeout(&self) -> Option<Duration> {
         let without_token = Credentials { bearer: Bearer::Absent, client: self.client };
-        self.kafka
+        self.listener
             .authenticator
             .as_ref()?
             .revalidate(without_token)
@@ -104,11 +118,11 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
     }
 
     fn is_enabled(&self) -> bool {
-        self.kafka.authenticator.is_some()
+        self.listener.authenticator.is_some()
     }
 
     fn accept_password(&self, login: Result<PasswordLogin, Denied>) -> Result<Context, Denied> {
-        let Some(authenticator) = &self.kafka.authenticator else { return Ok(self.initial_context()) };
+        let Some(authenticator) = &self.listener.authenticator else { return Ok(self.initial_context()) };
         let result =
             login.map(|(principal, token)| Caller { principal, token: Some(token) }).map_err(Into::into);
         let Caller { principal, token } =
@@ -122,13 +136,16 @@ impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
         api: &'a str,
     ) -> BoxFuture<'a, Result<Context, Denied>> {
         Box::pin(async move {
-            let Some(authenticator) = &self.kafka.authenticator else { return Ok(self.initial_context()) };
-            if matches!(bearer, Bearer::Token(_)) || self.client.certificate.is_some() {
+            let Some(authenticator) = &self.listener.authenticator else { return Ok(self.initial_context()) };
+            let has_acls = self.listener.security.anonymous == Anonymous::Acls;
+            if matches!(bearer, Bearer::Token(_)) || has_acls || self.client.certificate.is_some() {
                 // Otherwise, a node that has just started would close the connection for lack of current ACLs.
                 self.kafka.broker.await_access().await;
             }
             let (credentials, call) = (Credentials { bearer, client: self.client }, format!("kafka/{api}"));
             let Caller { principal, token } = authenticator.authenticate(credentials, &call).await?;
+            let token =
+                if principal == Principal::Anonymous { Some(ShownToken::OpenListener) } else { token };
             Ok(Context { principal, token, ..self.initial_context() })
         })
     }

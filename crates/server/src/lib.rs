@@ -43,3 +43,5 @@ pub mod telemetry;
 #[cfg(test)]
 mod testing;
 mod web;
+
+pub use web::web_routes;

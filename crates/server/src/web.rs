@@ -18,6 +18,12 @@ mod service;
 
 pub(crate) use budget::Budget;
 pub(crate) use protocol::Http1;
-#[cfg(test)]
 pub(crate) use registry::ROUTES;
 pub(crate) use service::Service;
+
+/// The method and the path template of every route, which the seeds of the fuzz targets must cover.
+pub fn web_routes() -> Vec<String> {
+    let rest = api::ROUTES.iter().map(|route| route.0).chain(ROUTES.iter().map(|route| route.0));
+    let pages = flotilla_console::routes().map(|route| format!("{} {}", route.method(), route.path));
+    rest.map(str::to_owned).chain(pages).collect()
+}

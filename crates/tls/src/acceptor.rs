@@ -26,6 +26,7 @@ pub enum Port {
 pub struct Acceptor {
     tls: Arc<NodeTls>,
     port: Port,
+    require: Require,
 }
 
 /// The outcome of a handshake that did not fail.
@@ -44,7 +45,12 @@ const HANDSHAKE: u8 = 0x16;
 
 impl Acceptor {
     pub(crate) fn new(tls: Arc<NodeTls>, port: Port) -> Self {
-        Self { tls, port }
+        Self { require: tls.require(), tls, port }
+    }
+
+    /// Replaces `tls.require` for this acceptor.
+    pub fn requiring(self, require: Require) -> Self {
+        Self { require, ..self }
     }
 
     /// The port that this acceptor serves.
@@ -54,7 +60,7 @@ impl Acceptor {
 
     /// Detects TLS or plaintext from the first byte and performs the handshake. The error describes why it failed.
     pub async fn accept(&self, stream: TcpStream) -> Result<Accepted, String> {
-        let require = self.tls.require();
+        let require = self.require;
         let mut first = [0];
         if !matches!(stream.peek(&mut first).await, Ok(1)) {
             return Ok(Accepted::Closed);

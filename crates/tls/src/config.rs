@@ -38,6 +38,11 @@ impl Config {
         !self.certificate.as_os_str().is_empty()
     }
 
+    /// Whether there are CAs that verify client certificates.
+    pub fn has_ca(&self) -> bool {
+        !self.ca.as_os_str().is_empty()
+    }
+
     /// The file of a part.
     pub fn file(&self, part: Part) -> &Path {
         match part {

@@ -80,6 +80,11 @@ pub(crate) struct Pem<'f> {
 const SKIPPED_MAX: usize = 20;
 
 impl<'f> Pem<'f> {
+    /// An optional file that is not configured.
+    pub(crate) fn absent(part: Part) -> Self {
+        Self { part, file: Path::new(""), bytes: Vec::new() }
+    }
+
     pub(crate) fn read(part: Part, file: &'f Path) -> Result<Self, Unusable> {
         Self::of(part, file, FileKind::PEM.read(file))
     }

@@ -31,8 +31,7 @@ type Position = (Part, usize);
 impl Inspection {
     /// `cas` describes `roots`, in the same order.
     pub fn new(ders: &[CertificateDer<'_>], roots: &RootCertStore, cas: Arc<[CertificateInfo]>) -> Self {
-        let chain = CertificateInfo::of_all(ders);
-        let mut inspection = Self { chain, cas, first_to_expire: (Part::Certificate, 0), omitted: None };
+        let mut inspection = Self::unverified(ders, cas);
         // The files may hold unused, renewed or cross-signed certificates, so the earliest date is not always the one
         // that matters. Remove certificates in order of expiry until verification fails.
         let mut order: Vec<Position> = inspection.positions().collect();
@@ -53,6 +52,12 @@ impl Inspection {
             });
         }
         inspection
+    }
+
+    /// For a chain whose CA only the clients know.
+    pub fn unverified(ders: &[CertificateDer<'_>], cas: Arc<[CertificateInfo]>) -> Self {
+        let chain = CertificateInfo::of_all(ders);
+        Self { chain, cas, first_to_expire: (Part::Certificate, 0), omitted: None }
     }
 
     /// When the chain stops being valid, in seconds since 1970.
@@ -120,6 +125,11 @@ fn ca_label(index: usize, info: &CertificateInfo) -> String {
 
 /// Why a node would reject a client's chain, as far as that is known without the node's CAs.
 pub(crate) fn client_defect(chain: &[CertificateInfo], now: u64) -> Option<String> {
+    defect(chain, "client", now)
+}
+
+/// Why a chain is not valid for `usage`, whichever CAs are trusted.
+pub(crate) fn defect(chain: &[CertificateInfo], usage: &'static str, now: u64) -> Option<String> {
     let diagnosis = Diagnosis { chain, cas: &[] };
     let mut path = diagnosis.path().into_iter().filter(|(index, info)| *index == 0 || !info.is_self_issued());
     path.find_map(|(index, info)| {
@@ -129,8 +139,8 @@ pub(crate) fn client_defect(chain: &[CertificateInfo], now: u64) -> Option<Strin
             not_yet_valid(info.not_before, now)
         } else if index == 0 && info.is_ca {
             IS_CA.to_owned()
-        } else if info.lacks_usage("client") {
-            lacks_usage("client")
+        } else if info.lacks_usage(usage) {
+            lacks_usage(usage)
         } else if !is_supported_signature(&info.signature_algorithm) {
             unsupported_signature(&info.signature_algorithm)
         } else {

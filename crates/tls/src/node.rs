@@ -7,41 +7,49 @@ use crate::connect::{Connector, server_name};
 use crate::diagnosis::{Diagnosis, name_mismatch};
 use crate::files::{Part, Pem, Unusable, fingerprint};
 use crate::info::CertificateInfo;
-use crate::inspection::Inspection;
-use crate::settings::{self, provider};
+use crate::inspection::{Inspection, defect};
+use crate::settings::{self, Server, provider};
 use crate::trust::{self, Usage};
 use crate::verifier::Diagnosing;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use rustls::ClientConfig;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ServerConfig};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio_rustls::TlsAcceptor;
 
 /// What a node shows and trusts, as its files have it now.
 pub struct NodeTls {
     config: Config,
+    load: Load,
     current: ArcSwap<Loaded>,
     /// What the files had when they could not be used last, and whether that was told.
     broken: Mutex<Option<(u64, bool)>>,
 }
 
+type Load = fn(&Config, &[Pem<'_>; 3]) -> Result<Loaded, Unusable>;
+
 struct Loaded {
     seen: u64,
     own: Arc<CertifiedKey>,
-    client: Arc<ServerConfig>,
-    peer: Arc<ServerConfig>,
-    http: Arc<ServerConfig>,
-    web: Arc<ServerConfig>,
-    outgoing: Arc<ClientConfig>,
+    client: Server,
+    /// `None` for the files of a listener.
+    node: Option<NodeOnly>,
     inspection: Inspection,
     /// Warnings about unusable PEM blocks.
     skipped: Vec<Unusable>,
     damaged: Vec<Unusable>,
+}
+
+struct NodeOnly {
+    peer: Server,
+    http: Server,
+    web: Server,
+    outgoing: Arc<ClientConfig>,
 }
 
 impl fmt::Debug for NodeTls {
@@ -57,10 +65,21 @@ impl NodeTls {
         if !config.is_on() {
             return Ok(None);
         }
+        Self::read(config, Loaded::of).map(Some)
+    }
+
+    /// Reads the files of a listener, which serves only [`Port::Client`] and makes no connections. Any CA may have issued its
+    /// certificate. `config.ca` only verifies clients, and may be empty.
+    pub fn open_listener(config: &Config) -> Result<Arc<Self>, Unusable> {
+        Self::read(config, Loaded::of_listener)
+    }
+
+    fn read(config: &Config, load: Load) -> Result<Arc<Self>, Unusable> {
         let read = |part| Pem::read(part, config.file(part));
-        let files = [read(Part::Certificate)?, read(Part::Key)?, read(Part::Authorities)?];
-        let current = ArcSwap::from_pointee(Loaded::of(config, &files)?);
-        Ok(Some(Arc::new(Self { config: config.clone(), current, broken: Mutex::default() })))
+        let (certificate, key) = (read(Part::Certificate)?, read(Part::Key)?);
+        let ca = if config.has_ca() { read(Part::Authorities)? } else { Pem::absent(Part::Authorities) };
+        let current = ArcSwap::from_pointee(load(config, &[certificate, key, ca])?);
+        Ok(Arc::new(Self { config: config.clone(), load, current, broken: Mutex::default() }))
     }
 
     /// Reads the files again: whether new ones are in use from here on. Connections that stand go on as they are. An
@@ -76,7 +95,7 @@ impl NodeTls {
             *broken = None;
             return Ok(false);
         }
-        let loaded = files.and_then(|files| Loaded::of(&self.config, &files));
+        let loaded = files.and_then(|files| (self.load)(&self.config, &files));
         match loaded.and_then(|loaded| self.check_replacement(&loaded, addresses).map(|()| loaded)) {
             Ok(loaded) => {
                 self.current.store(Arc::new(loaded));
@@ -129,7 +148,7 @@ impl NodeTls {
     pub fn connector(self: &Arc<Self>, address: &str) -> Connector {
         let tls = Arc::clone(self);
         let takes_plain = self.config.require == Require::None;
-        Connector::new(address, takes_plain, move || Arc::clone(&tls.current.load().outgoing))
+        Connector::new(address, takes_plain, move || Arc::clone(&tls.current.load().node().outgoing))
     }
 
     /// Creates the acceptor for a port.
@@ -141,25 +160,37 @@ impl NodeTls {
         self.config.require
     }
 
-    pub(crate) fn tls_acceptor(&self, port: Port) -> TlsAcceptor {
+    pub(crate) fn tls_acceptor(&self, port: Port) -> Server {
         let current = self.current.load();
         let config = match port {
             Port::Client => &current.client,
-            Port::Peer => &current.peer,
-            Port::Http => &current.http,
-            Port::Web => &current.web,
+            Port::Peer => &current.node().peer,
+            Port::Http => &current.node().http,
+            Port::Web => &current.node().web,
         };
-        TlsAcceptor::from(Arc::clone(config))
+        config.clone()
     }
 }
 
 async fn read_aside(config: &Config) -> Result<[Pem<'_>; 3], Unusable> {
     let read = |part| Pem::read_aside(part, config.file(part));
-    Ok([read(Part::Certificate).await?, read(Part::Key).await?, read(Part::Authorities).await?])
+    let (certificate, key) = (read(Part::Certificate).await?, read(Part::Key).await?);
+    let ca = if config.has_ca() { read(Part::Authorities).await? } else { Pem::absent(Part::Authorities) };
+    Ok([certificate, key, ca])
 }
 
 fn seen(files: &[Pem<'_>; 3]) -> u64 {
     fingerprint(&files.each_ref())
+}
+
+/// Accepts a client without a certificate, so that the protocol can report that one is required.
+fn client_verifier(
+    authorities: &Pem<'_>,
+    node_chain: &[CertificateDer<'_>],
+) -> Result<Arc<dyn ClientCertVerifier>, Unusable> {
+    let roots = Arc::new(trust::roots(authorities, Usage::Client, node_chain)?);
+    let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider()));
+    builder.allow_unauthenticated().build().map_err(|error| authorities.unusable(error.to_string()))
 }
 
 impl Loaded {
@@ -167,12 +198,7 @@ impl Loaded {
         let [certificate, key, authorities] = files;
         let own = Arc::new(pair(certificate, key)?);
         let roots = Arc::new(trust::roots(authorities, Usage::Server, &own.cert)?);
-        let client_roots = Arc::new(trust::roots(authorities, Usage::Client, &own.cert)?);
-        let shown = WebPkiClientVerifier::builder_with_provider(client_roots, Arc::clone(provider()))
-            // Who shows none is told so in words, and gets no further.
-            .allow_unauthenticated()
-            .build()
-            .map_err(|error| authorities.unusable(error.to_string()))?;
+        let shown = client_verifier(authorities, &own.cert)?;
         let nodes = Arc::new(OfNodes { shown: Arc::clone(&shown), roots: Arc::clone(&roots) });
         let cas: Arc<[CertificateInfo]> = CertificateInfo::of_all(&authorities.certificates()?).into();
         let skipped = [certificate.skipped(), authorities.skipped()].concat();
@@ -191,14 +217,45 @@ impl Loaded {
             own: Arc::clone(&own),
             // Clients are asked for a certificate also where they need none: it says who they are.
             client: settings::server(Arc::clone(&own), diagnosing(Arc::clone(&shown)), "h2"),
-            web: settings::server(Arc::clone(&own), diagnosing(shown), "http/1.1"),
-            peer: settings::server(Arc::clone(&own), diagnosing(nodes), "h2"),
-            http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
             inspection: Inspection::new(&own.cert, &authorities.authorities()?, Arc::clone(&cas)),
             skipped,
             damaged: certificate.damaged().into_iter().chain(authorities.damaged()).collect(),
-            outgoing: settings::client(roots, cas, Some(own)),
+            node: Some(NodeOnly {
+                web: settings::server(Arc::clone(&own), diagnosing(shown), "http/1.1"),
+                peer: settings::server(Arc::clone(&own), diagnosing(nodes), "h2"),
+                http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
+                outgoing: settings::client(roots, cas, Some(own)),
+            }),
         })
+    }
+
+    fn of_listener(config: &Config, files: &[Pem<'_>; 3]) -> Result<Self, Unusable> {
+        let [certificate, key, authorities] = files;
+        let own = Arc::new(pair(certificate, key)?);
+        let (inner, cas) = if config.has_ca() {
+            (client_verifier(authorities, &[])?, CertificateInfo::of_all(&authorities.certificates()?))
+        } else {
+            (WebPkiClientVerifier::no_client_auth(), Vec::new())
+        };
+        let cas: Arc<[CertificateInfo]> = cas.into();
+        let inspection = Inspection::unverified(&own.cert, Arc::clone(&cas));
+        // Clients may have another path to a CA, so defects of intermediates are only warnings.
+        if let Some(why) = defect(&inspection.chain[..1], "server", UnixTime::now().as_secs()) {
+            return Err(certificate.unusable(why));
+        }
+        Ok(Self {
+            seen: seen(files),
+            client: settings::server(Arc::clone(&own), Arc::new(Diagnosing { inner, cas }), "h2"),
+            own,
+            node: None,
+            inspection,
+            skipped: [certificate.skipped(), authorities.skipped()].concat(),
+            damaged: certificate.damaged().into_iter().chain(authorities.damaged()).collect(),
+        })
+    }
+
+    fn node(&self) -> &NodeOnly {
+        self.node.as_ref().expect("the files of a listener serve only its clients")
     }
 
     /// Why a client that connects to `address` would reject the certificate.

@@ -1,8 +1,14 @@
 //! ACLs: which operations are allowed on which resources.
 
+mod acl;
 mod kafka;
+mod names;
+mod permission;
 
+pub use acl::{Acl, AclChanges, Effect, Verdict};
 pub use kafka::KafkaOperations;
+pub use names::{AclOperation, AclOperations};
+pub use permission::{Permission, Permissions};
 
 use crate::SubjectName;
 use crate::level::FeatureLevel;
@@ -264,6 +270,36 @@ impl<'a> Resource<'a> {
     /// A transactional id.
     pub fn transactional_id(name: &'a str) -> Self {
         Self { kind: ResourceClass::TransactionalId, name, is_prefix: false }
+    }
+
+    /// One resource of a class other than the cluster.
+    pub fn named(class: ResourceClass, name: &'a str) -> Self {
+        Self { kind: class, name, is_prefix: false }
+    }
+
+    /// All resources of a class, whether or not they exist.
+    pub fn all(class: ResourceClass) -> Self {
+        Self { kind: class, name: "", is_prefix: class != ResourceClass::Cluster }
+    }
+
+    /// The kind of resource.
+    pub fn class(&self) -> ResourceClass {
+        self.kind
+    }
+
+    /// The name or the prefix; empty for the cluster.
+    pub fn name(&self) -> &'a str {
+        self.name
+    }
+
+    /// Whether it stands for all names with a prefix.
+    pub fn is_prefix(&self) -> bool {
+        self.is_prefix
+    }
+
+    /// The same class of resource, or of prefix, with another name.
+    pub fn with_name(self, name: &str) -> Resource<'_> {
+        Resource { kind: self.kind, name, is_prefix: self.is_prefix }
     }
 
     /// The name, if this is a single topic.

@@ -9,11 +9,18 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const LABEL: &str = "dead-letters-of";
 /// The group of a dead-letter topic, if the group's id is not a valid topic name.
 pub const GROUP_LABEL: &str = "dead-letters-group";
+/// Separates the sources in one label.
+pub const SEPARATOR: char = ',';
 
 /// The topics whose dead letters a topic with these labels contains. A source for which the cluster did not create the topic
 /// is in one of the labels `dead-letters-of.1`, `dead-letters-of.2` and so on.
 pub fn sources(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
-    labels.iter().filter(|(name, _)| name.starts_with(LABEL)).map(|(_, source)| source.as_str())
+    labels.iter().filter(|(name, _)| name.starts_with(LABEL)).flat_map(|(_, value)| value.split(SEPARATOR))
+}
+
+/// The source for which a topic with these labels was created.
+pub fn primary_source(labels: &BTreeMap<String, String>) -> Option<&str> {
+    labels.get(LABEL).map(String::as_str)
 }
 
 /// The dead-letter topic for a source topic and a group. It is never the source topic itself, where the group would

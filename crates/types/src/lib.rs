@@ -64,7 +64,7 @@ pub mod topic;
 pub mod trace;
 pub mod transaction;
 
-pub use access::{Operation, Operations, Resource, ResourceClass, ResourceKind, ResourcePattern};
+pub use access::{Operation, Operations, Permission, Resource, ResourceClass, ResourceKind, ResourcePattern};
 pub use batch::{Batch, BatchFormat, BatchHeader, Compression, ProducerStamp};
 pub use change::{ChangeSet, IndexRow, StateWrite};
 pub use chunk::{Chunk, ChunkId};

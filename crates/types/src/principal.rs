@@ -10,14 +10,17 @@ pub enum Principal {
     Anonymous,
     /// A client with an administrator token from the node's configuration. It has full access.
     Administrator,
-    /// The subject of a certificate or token.
+    /// The subject of a certificate or token, or [`ANONYMOUS`] for a client without credentials to which ACLs apply.
     Named(Arc<str>),
 }
 
 /// Maximum length of a principal's name, in bytes.
 pub const NAME_MAX: usize = 255;
 
-const ANONYMOUS: &str = "anonymous";
+/// The name of a client without credentials. No client can authenticate with it.
+pub const ANONYMOUS: &str = "anonymous";
+/// The principal of the ACLs and quotas of such a client.
+pub const KAFKA_ANONYMOUS: &str = "ANONYMOUS";
 const ADMINISTRATOR: &str = "administrator";
 
 /// Validates a principal's name. Spaces are allowed, because certificate subjects contain them.
@@ -31,9 +34,15 @@ pub fn check(name: &str) -> Result<(), String> {
     }
     // Logs show these for the other two kinds.
     if name == ANONYMOUS || name == ADMINISTRATOR {
-        return Err(format!("{name:?} is reserved"));
+        let owner = if name == ANONYMOUS { "clients without credentials" } else { "auth.admin_token_file" };
+        return Err(format!("{name:?} is reserved for {owner}; use another name"));
     }
     Ok(())
+}
+
+/// The name by which ACLs and quotas refer to a caller.
+pub fn rule_name(name: &str) -> &str {
+    if name == ANONYMOUS { KAFKA_ANONYMOUS } else { name }
 }
 
 impl Principal {

@@ -63,6 +63,10 @@ listeners:
   # Port 9092.
   kafka:
     enabled: true
+    # Clients without credentials on this port: "refuse", "acls" or "allow". Empty follows auth.mode.
+    anonymous: ""
+    # "off", "optional", "required" or "mutual". Empty follows tls.require. Plaintext and "allow" require insecure=true.
+    tls: ""
   # Port 7801: the console, the HTTP API and the schema registry.
   web:
     enabled: true

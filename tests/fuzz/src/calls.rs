@@ -1,17 +1,15 @@
 //! Sequences of calls against one node in this process, whatever the messages: each gets an answer or an error,
 //! and the node goes on.
 
+use crate::fixture::Fixture;
 use bytes::{Buf, BufMut};
 use flotilla_proto::FILE_DESCRIPTOR_SET;
-use flotilla_server::config::Config;
-use flotilla_server::node::Node;
-use flotilla_store::OpenMode;
-use flotilla_types::bytesize::ByteSize;
+use flotilla_server::config::AuthMode;
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use std::sync::{LazyLock, OnceLock};
+use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::runtime::Runtime;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
@@ -38,75 +36,33 @@ const ANSWER: Duration = Duration::from_millis(300);
 /// Most calls of one sequence.
 pub const CALLS_MAX: usize = 16;
 
-struct Standing {
-    runtime: Runtime,
-    channel: Channel,
-    _node: Node,
-    _data: tempfile::TempDir,
-}
-
-fn standing() -> &'static Standing {
-    static NODE: OnceLock<Standing> = OnceLock::new();
-    NODE.get_or_init(|| {
-        // A task that panics must not go unnoticed.
-        let before = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            before(info);
-            std::process::abort();
-        }));
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        let data = tempfile::tempdir().expect("a temporary directory");
-        let mut config = Config::default().dev(data.path().join("data"));
-        // Nothing removes the directory of a node that stands until the process ends.
-        config.store.ballast_max_bytes = ByteSize(0);
-        for address in [&mut config.listen.client, &mut config.listen.peer, &mut config.listen.http] {
-            "127.0.0.1:0".clone_into(address);
-        }
-        config.store.memory = ByteSize(64 << 20);
-        config.broker.disk.soft_free_percent = 0;
-        config.broker.disk.hard_free_percent = 0;
-        config.broker.disk.soft_free_bytes = ByteSize(0);
-        config.broker.disk.hard_free_bytes = ByteSize(0);
-        let (node, channel) = runtime.block_on(async {
-            let node = Node::start(config, OpenMode::Init).await.expect("a node starts");
-            assert!(node.wait_ready(Duration::from_secs(60)).await, "a node becomes ready");
-            let channel = Endpoint::from_shared(format!("http://{}", node.addresses.client))
-                .expect("an address")
-                .connect()
-                .await
-                .expect("a node answers");
-            (node, channel)
-        });
-        Standing { runtime, channel, _node: node, _data: data }
-    })
-}
+/// The node of this target.
+pub static NODE: Fixture = Fixture::new(AuthMode::Off);
 
 /// Calls one after the other: a method's number, a length in two bytes, a message.
 pub fn run(data: &[u8]) {
-    let standing = standing();
-    standing.runtime.block_on(async {
-        let mut grpc = Grpc::new(standing.channel.clone());
-        let mut rest = data;
-        for _ in 0..CALLS_MAX {
-            let Some((head, after)) = rest.split_first_chunk::<3>() else { break };
-            let length = usize::from(u16::from_le_bytes([head[1], head[2]])).min(after.len());
-            let (message, after) = after.split_at(length);
-            rest = after;
-            let method = &METHODS[usize::from(head[0]) % METHODS.len()];
-            if let Ok(Err(status)) = tokio::time::timeout(ANSWER, call(&mut grpc, method, message)).await {
-                // What a later version may be asked is refused with details.
-                let is_served = status.code() != Code::Unimplemented || !status.details().is_empty();
-                assert!(is_served, "{method} is not served");
-            }
+    NODE.run(data, |running| running.runtime.block_on(call_all(running.node.addresses.client, data)));
+}
+
+async fn call_all(address: SocketAddr, data: &[u8]) {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("the address is valid");
+    let mut grpc = Grpc::new(endpoint.connect().await.expect("the node accepts connections"));
+    let mut rest = data;
+    for _ in 0..CALLS_MAX {
+        let Some((head, after)) = rest.split_first_chunk::<3>() else { break };
+        let length = usize::from(u16::from_le_bytes([head[1], head[2]])).min(after.len());
+        let (message, after) = after.split_at(length);
+        rest = after;
+        let method = &METHODS[usize::from(head[0]) % METHODS.len()];
+        if let Ok(Err(status)) = tokio::time::timeout(ANSWER, call(&mut grpc, method, message)).await {
+            // What a later version may be asked is refused with details.
+            let is_served = status.code() != Code::Unimplemented || !status.details().is_empty();
+            assert!(is_served, "{method} is not served");
         }
-        let alive = call(&mut grpc, "/flotilla.v1.Cluster/GetMetadata", &[]);
-        let alive = tokio::time::timeout(Duration::from_secs(20), alive).await;
-        assert!(matches!(alive, Ok(Ok(()))), "the node does not serve any more: {alive:?}");
-    });
+    }
+    let alive = call(&mut grpc, "/flotilla.v1.Cluster/GetMetadata", &[]);
+    let alive = tokio::time::timeout(Duration::from_secs(20), alive).await;
+    assert!(matches!(alive, Ok(Ok(()))), "the node does not serve any more: {alive:?}");
 }
 
 async fn call(grpc: &mut Grpc<Channel>, method: &'static str, message: &[u8]) -> Result<(), Status> {

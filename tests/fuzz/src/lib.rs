@@ -4,14 +4,20 @@
 //! corpus, as a plain test (`tests/corpus.rs`), and under libFuzzer, which makes up new ones (`scripts/fuzz`).
 //! What a fuzzer found goes into `corpus/NAME` and stays there.
 
+// The futures of a node nest those of the broker and of Raft.
+#![recursion_limit = "256"]
+
 pub mod batches;
 pub mod calls;
 pub mod chunks;
 pub mod entries;
 pub mod files;
 pub mod filters;
+pub mod fixture;
 pub mod kafka_batches;
 pub mod kafka_requests;
+pub mod mutations;
+pub mod ports;
 pub mod requests;
 pub mod seeds;
 pub mod settings;
@@ -40,6 +46,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "filters", run: filters::run, seeds: filters::seeds },
     Target { name: "kafka_requests", run: kafka_requests::run, seeds: kafka_requests::seeds },
     Target { name: "calls", run: calls::run, seeds: seeds::calls },
+    Target { name: "kafka_port", run: ports::run, seeds: ports::kafka_seeds },
+    Target { name: "http_port", run: ports::run, seeds: ports::http_seeds },
 ];
 
 /// By its name.

@@ -1,65 +1,72 @@
-//! The corpus as a plain test: everything a fuzzer ever found, the right inputs, and the right ones bent.
+//! Runs each target on its seeds, on the inputs that have found a bug, and on seeded mutations of both.
 
-use flotilla_fuzz::{TARGETS, Target};
-use std::path::Path;
+use fastrand::Rng;
+use flotilla_fuzz::fixture::package_path;
+use flotilla_fuzz::{TARGETS, Target, calls, mutations, ports};
+use flotilla_types::Clock;
+use flotilla_types::time::SystemClock;
+use std::collections::BTreeSet;
 
-/// Inputs that are made of each right one; calls take a network round trip each.
-fn bends(target: &Target) -> usize {
-    if target.name == "calls" { 40 } else { 4000 }
-}
-
-/// A flipped bit, a cut, a doubled piece, or a number that is as large as it can be.
-fn bend(seed: &[u8], number: usize) -> Vec<u8> {
-    let mut state = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = |below: usize| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state % below.max(1) as u64) as usize
-    };
-    let mut bytes = seed.to_vec();
-    for _ in 0..=next(3) {
-        if bytes.is_empty() {
-            return bytes;
-        }
-        let at = next(bytes.len());
-        match next(4) {
-            0 => bytes[at] ^= 1 << next(8),
-            1 => bytes.truncate(at),
-            2 => bytes.extend_from_within(at..),
-            _ => {
-                let end = (at + 4).min(bytes.len());
-                bytes[at..end].fill(0xff);
-            }
-        }
-    }
-    bytes.truncate(1 << 16);
-    bytes
-}
+/// A request of a seed can fail while a new topic or group is not ready, so the seeds may run this many times.
+const ATTEMPTS_MAX: usize = 5;
 
 /// Runs the whole corpus, and a tenth of its mutations.
 fn over_corpus(name: &str) {
-    let target = flotilla_fuzz::target(name).expect("the target exists");
-    run_corpus(target, bends(target) / 10);
+    run_corpus(flotilla_fuzz::target(name).expect("the target exists"), 10);
 }
 
-fn run_corpus(target: &Target, mutations: usize) {
+/// The mutations continue for at least `FLOTILLA_TEST_SECONDS`.
+fn run_corpus(target: &Target, percent: usize) {
     let name = target.name;
+    let (mutations_per_input, required) = match name {
+        "kafka_port" => (3, ports::kafka_apis()),
+        "http_port" => (6, ports::http_routes()),
+        "calls" => (40, BTreeSet::new()),
+        _ => (4000, BTreeSet::new()),
+    };
     let mut inputs = (target.seeds)();
-    assert!(!inputs.is_empty(), "{name} has nothing to begin with");
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name);
-    for file in std::fs::read_dir(&corpus).into_iter().flatten().flatten() {
+    assert!(!inputs.is_empty(), "{name} has no seeds");
+    for file in std::fs::read_dir(package_path("corpus").join(name)).into_iter().flatten().flatten() {
         inputs.push(std::fs::read(file.path()).expect("a file of the corpus"));
     }
-    let mut count = 0;
-    for input in &inputs {
-        (target.run)(input);
-        for number in 0..mutations {
-            (target.run)(&bend(input, number));
-        }
-        count += 1 + mutations;
+    let mutate = if required.is_empty() {
+        inputs.iter().for_each(|input| (target.run)(input));
+        mutations::bytes
+    } else {
+        run_scripts(&inputs, required);
+        mutations::script
+    };
+
+    let (seed, seconds) = (variable("FLOTILLA_TEST_SEED"), variable("FLOTILLA_TEST_SECONDS"));
+    println!("FLOTILLA_TEST_SEED={seed}");
+    let (mut random, clock, mut count) = (Rng::with_seed(seed), SystemClock::new(), 0);
+    let (started, minimum) = (clock.monotonic(), inputs.len() * mutations_per_input * percent / 100);
+    while count < minimum || clock.monotonic().since(started).as_secs() < seconds {
+        let input = &inputs[random.usize(..inputs.len())];
+        (target.run)(&mutate(input, &mut random));
+        count += 1;
     }
-    println!("figure: fuzz target {name}: {count} inputs from {} of the corpus", inputs.len());
+    calls::NODE.stop();
+    ports::NODE.stop();
+    println!("figure: fuzz target {name}: {count} mutations of {} inputs", inputs.len());
+}
+
+/// Mutations of a request that the node rejects would test little, so each API and route must succeed.
+fn run_scripts(scripts: &[Vec<u8>], mut missing: BTreeSet<String>) {
+    for _ in 0..ATTEMPTS_MAX {
+        for script in scripts {
+            missing = &missing - &ports::served_by(script);
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("tests/fuzz/seeds has no successful request for {missing:?}");
+}
+
+fn variable(name: &str) -> u64 {
+    let text = std::env::var(name).unwrap_or_else(|_| "0".to_owned());
+    text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}, expected a whole number"))
 }
 
 #[test]
@@ -118,9 +125,19 @@ fn calls() {
 }
 
 #[test]
+fn kafka_port() {
+    over_corpus("kafka_port");
+}
+
+#[test]
+fn http_port() {
+    over_corpus("http_port");
+}
+
+#[test]
 fn every_target_survives_all_mutations() {
     for target in TARGETS {
-        run_corpus(target, bends(target));
+        run_corpus(target, 100);
     }
 }
 

@@ -20,6 +20,9 @@ class Server:
     # The client properties of an administrator.
     login: str
     stop: Callable[[int], None]
+    scram_bootstrap: str
+    # The token of an administrator, if anonymous clients cannot manage access.
+    token: str = ""
     # The names of Kafka's topic configs, with their types.
     config_types: dict[str, int] = field(default_factory=dict)
     _counter: Iterator[int] = field(default_factory=lambda: itertools.count(1_000_000))

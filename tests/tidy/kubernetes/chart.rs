@@ -21,6 +21,7 @@ podAnnotations: { team: "queues: all" }
 serviceAccountName: archive
 auth: { adminTokenSecretName: admin, openid: { issuer: "https://127.0.0.1:1", audience: flotilla } }
 listeners:
+  kafka: { anonymous: acls, tls: required }
   web: { hosts: [console.example.com] }
   external: { domain: example.com, annotations: { internal: "true" }, sourceRanges: [198.51.100.0/24] }
 archive: { url: "s3://backups/q", endpoint: "https://127.0.0.1:2", region: eu, credentialsSecretName: s3 }
@@ -155,6 +156,8 @@ fn unsafe_or_inconsistent_values_are_rejected() {
         ("auth.mode=optional", "or set insecure=true"),
         ("tls.secretName=", "or set insecure=true"),
         ("tls.require=none", "or set insecure=true"),
+        ("listeners.kafka.anonymous=allow", "or set insecure=true"),
+        ("listeners.kafka.tls=off", "or set insecure=true"),
         ("clusterId=prod", "clusterId"),
         ("replicas=2", "replicas"),
         ("replica=5", "replica"),

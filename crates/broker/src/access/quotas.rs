@@ -1,16 +1,18 @@
-//! The quota usage of principals on this node. `broker/api` decides what is charged.
+//! The quota usage of clients on this node. `broker/api` decides what is charged.
 //!
-//! Quotas throttle and never reject. A principal may burst for one second. Its usage is stored as the time at which the
-//! quota's rate will have covered it.
+//! A client may burst for one second. Its usage is stored as the time at which the quota's rate will have covered it.
 
-use flotilla_types::{Monotonic, Quota};
+use flotilla_machine::controller::AppliedLimit;
+use flotilla_types::Monotonic;
+use flotilla_types::quota::{DEFAULT, QuotaLimits};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// What quotas limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Used {
     /// Bytes of batches from producers.
     Produced,
@@ -32,7 +34,7 @@ impl Used {
         }
     }
 
-    const fn limit(self, quota: &Quota) -> u64 {
+    pub(crate) const fn limit(self, quota: QuotaLimits) -> Option<u64> {
         match self {
             Self::Produced => quota.produce_bytes,
             Self::Fetched => quota.fetch_bytes,
@@ -41,47 +43,69 @@ impl Used {
     }
 }
 
-/// So far ahead of its quota a principal does not wait.
-const AHEAD: Duration = Duration::from_secs(1);
-/// When so many are remembered, those are forgotten that have nothing to pay.
-const REMEMBERED: usize = 1000;
+const BURST: Duration = Duration::from_secs(1);
+/// How often the buckets without usage are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// With this many buckets, further client ids that have only a default quota share a bucket.
+const BUCKETS_MAX: usize = 10_000;
 
-/// What principals with a quota have used.
 #[derive(Debug, Default)]
-pub(crate) struct Quotas(Mutex<HashMap<Arc<str>, Account>>);
+pub(crate) struct Quotas {
+    buckets: Mutex<Buckets>,
+    /// Whether anonymous clients manage the quotas of client ids. Set by the server if authentication is off.
+    pub is_open: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Buckets {
+    all: HashMap<Key, Bucket>,
+    swept_at: Option<Monotonic>,
+}
+
+/// Has the caller's values for the parts that the quota's entity has, as in Kafka.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Key {
+    principal: Option<Arc<str>>,
+    client_id: Option<Arc<str>>,
+    used: Used,
+}
 
 #[derive(Clone, Copy, Debug)]
-struct Account {
-    quota: Quota,
-    /// One for each [`Used`].
-    paid_at: [Monotonic; 3],
+struct Bucket {
+    rate: u64,
+    paid_at: Monotonic,
 }
 
 impl Quotas {
-    /// Adds what a principal has used, and answers how long it has to wait now.
+    /// Adds usage, and returns the throttle time.
     pub fn charge(
         &self,
-        principal: &Arc<str>,
-        quota: &Quota,
+        (principal, client_id): (Option<&Arc<str>>, Option<&Arc<str>>),
+        limit: AppliedLimit<'_>,
         (used, amount): (Used, u64),
         now: Monotonic,
     ) -> Duration {
-        let limit = used.limit(quota);
-        if limit == 0 {
-            return Duration::ZERO;
+        let mut key = Key {
+            principal: principal.filter(|_| !limit.principal.is_empty()).cloned(),
+            client_id: client_id.filter(|_| !limit.client_id.is_empty()).cloned(),
+            used,
+        };
+        let mut buckets = self.buckets.lock();
+        if buckets.swept_at.is_none_or(|at| now.since(at) >= SWEEP_INTERVAL) {
+            buckets.all.retain(|_, bucket| bucket.paid_at > now);
+            buckets.swept_at = Some(now);
         }
-        let mut accounts = self.0.lock();
-        if accounts.len() >= REMEMBERED && !accounts.contains_key(principal) {
-            accounts.retain(|_, account| account.paid_at.iter().any(|at| *at > now));
+        if limit.client_id == DEFAULT && buckets.all.len() >= BUCKETS_MAX && !buckets.all.contains_key(&key) {
+            key.client_id = Some(DEFAULT.into());
         }
-        let new = Account { quota: *quota, paid_at: [now; 3] };
-        let account = accounts.entry(Arc::clone(principal)).or_insert(new);
-        if account.quota != *quota {
-            *account = new;
+        let new = Bucket { rate: limit.rate, paid_at: now };
+        let bucket = buckets.all.entry(key).or_insert(new);
+        if bucket.rate != limit.rate {
+            *bucket = new;
         }
-        let paid_at = &mut account.paid_at[used as usize];
-        *paid_at = (*paid_at).max(now).plus(Duration::from_secs_f64(amount as f64 / limit as f64));
-        paid_at.since(now).saturating_sub(AHEAD)
+        bucket.paid_at =
+            bucket.paid_at.max(now).plus(Duration::from_secs_f64(amount as f64 / limit.rate as f64));
+        bucket.paid_at.since(now).saturating_sub(BURST)
     }
 }
 
@@ -89,36 +113,43 @@ impl Quotas {
 mod tests {
     use super::*;
 
-    const QUOTA: Quota = Quota { produce_bytes: 100, fetch_bytes: 0, requests: 10 };
+    const LIMIT: AppliedLimit<'static> = AppliedLimit { rate: 100, principal: "", client_id: DEFAULT };
 
-    fn at(seconds: u64) -> Monotonic {
-        Monotonic(Duration::from_secs(seconds))
+    fn charge(quotas: &Quotas, id: &str, limit: AppliedLimit<'_>, used: (Used, u64), second: u64) -> u64 {
+        quotas
+            .charge((None, Some(&Arc::from(id))), limit, used, Monotonic(Duration::from_secs(second)))
+            .as_secs()
     }
 
     #[test]
-    fn who_is_ahead_waits_until_the_average_is_right() {
-        let (quotas, billing) = (Quotas::default(), Arc::from("billing"));
-        let charge = |used, now| quotas.charge(&billing, &QUOTA, used, at(now)).as_secs();
-        assert_eq!(charge((Used::Produced, 100), 5), 0, "a second ahead");
-        assert_eq!(charge((Used::Produced, 400), 5), 4);
-        assert_eq!(charge((Used::Produced, 0), 7), 2);
-        assert_eq!(charge((Used::Requests, 10), 7), 0, "each is paid for by itself");
-        assert_eq!(charge((Used::Fetched, 1 << 40), 7), 0, "no limit");
-        assert_eq!(charge((Used::Produced, 200), 60), 1, "what was not used is not saved up");
-        let more = Quota { produce_bytes: 200, ..QUOTA };
-        assert_eq!(quotas.charge(&billing, &more, (Used::Produced, 200), at(60)), Duration::ZERO);
-    }
-
-    #[test]
-    fn who_has_paid_is_forgotten() {
+    fn a_client_is_throttled_until_its_average_meets_the_rate() {
         let quotas = Quotas::default();
-        let charge = |place: usize, amount, now| {
-            quotas.charge(&Arc::from(place.to_string()), &QUOTA, (Used::Requests, amount), at(now))
-        };
-        charge(0, 1000, 0);
-        (1..REMEMBERED).for_each(|place| _ = charge(place, 1, 0));
-        charge(REMEMBERED, 1, 10);
-        assert_eq!(quotas.0.lock().len(), 2);
-        assert!(!charge(0, 0, 10).is_zero());
+        for (why, rate, used, second, throttle) in [
+            ("a burst", 100, (Used::Produced, 100), 5, 0),
+            ("an excess", 100, (Used::Produced, 400), 5, 4),
+            ("time passes", 100, (Used::Produced, 0), 7, 2),
+            ("each limit has its own bucket", 100, (Used::Requests, 100), 7, 0),
+            ("unused capacity is not saved", 100, (Used::Produced, 200), 60, 1),
+            ("a new rate resets the usage", 200, (Used::Produced, 200), 60, 0),
+        ] {
+            assert_eq!(charge(&quotas, "a", AppliedLimit { rate, ..LIMIT }, used, second), throttle, "{why}");
+        }
+    }
+
+    #[test]
+    fn new_client_ids_neither_exhaust_memory_nor_erase_usage() {
+        let quotas = Quotas::default();
+        charge(&quotas, "large", LIMIT, (Used::Produced, 10_000), 0);
+        for id in 1..BUCKETS_MAX + 5 {
+            let throttle = charge(&quotas, &id.to_string(), LIMIT, (Used::Produced, 100), 0);
+            assert_eq!(throttle as usize, id.saturating_sub(BUCKETS_MAX));
+        }
+        assert_eq!(quotas.buckets.lock().all.len(), BUCKETS_MAX + 1);
+        assert_eq!(
+            charge(&quotas, "named", AppliedLimit { client_id: "named", ..LIMIT }, (Used::Produced, 1), 0),
+            0
+        );
+        assert_eq!(charge(&quotas, "large", LIMIT, (Used::Produced, 0), 10), 89);
+        assert_eq!(quotas.buckets.lock().all.len(), 1);
     }
 }

@@ -71,11 +71,6 @@ pub(crate) fn decoy(mechanism: Mechanism, secret: &[u8], name: &str) -> Credenti
     from_salted(mechanism, &salt[..RANDOM_BYTES], *ITERATIONS.start(), &random())
 }
 
-/// Identifies a credential, so that a connection notices its replacement.
-pub(crate) fn fingerprint(credential: &Credential) -> u64 {
-    xxhash_rust::xxh3::xxh3_64(&credential.stored_key)
-}
-
 const fn algorithm(mechanism: Mechanism) -> hmac::Algorithm {
     match mechanism {
         Mechanism::Sha256 => hmac::HMAC_SHA256,

@@ -1,26 +1,27 @@
 //! Tokens, access rules and quotas: any node takes a change, the controller's leader makes it, and the answer comes
 //! once the other nodes know.
 
+mod acls;
+mod anonymous;
 mod kafka;
+mod quotas;
 
-pub use kafka::{KafkaRule, PasswordInfo};
+pub use acls::{ACL_CHANGES_MAX, Rule};
+pub use kafka::PasswordInfo;
 
 use super::{Admin, Error};
-use crate::access::allowed_by;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, read_state};
 use crate::core::{AccessPage, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use crate::schemas::Readers;
 use flotilla_machine::controller::{Access, Command, TOKENS_MAX, Token};
-use flotilla_types::access::KafkaOperations;
+use flotilla_types::access::{AclChanges, Effect, KafkaOperations};
+use flotilla_types::quota::QuotaChange;
 use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::{
-    FeatureLevel, LogIndex, NodeId, Operation, Operations, Quota, Resource, ResourceClass, ResourcePattern,
-    SubjectName, TimestampMs, TokenHash, TokenId,
+    FeatureLevel, LogIndex, NodeId, Operations, Quota, ResourcePattern, TimestampMs, TokenHash, TokenId,
 };
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::time::Duration;
 
 /// A token as administrators see it: neither its secret nor its hash.
@@ -47,24 +48,6 @@ pub struct NewToken {
     pub hash: TokenHash,
     /// `None` = until it is revoked; for a replacement, as long as the old token's.
     pub lifetime: Option<Duration>,
-}
-
-/// An access rule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rule {
-    /// Who; `*` = all that authenticate.
-    pub principal: String,
-    /// On what.
-    pub resource: ResourcePattern,
-    /// What.
-    pub operations: Operations,
-}
-
-/// `billing read,write topic:orders.*`.
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.principal, self.operations, self.resource)
-    }
 }
 
 /// Some tokens, access rules or quotas.
@@ -95,6 +78,8 @@ pub(crate) enum Change {
     },
     Grant(Rule),
     Revoke(Rule),
+    Acls(AclChanges),
+    Quota(QuotaChange),
     SetQuota {
         principal: String,
         quota: Quota,
@@ -158,24 +143,6 @@ impl TokenInfo {
     }
 }
 
-impl Rule {
-    /// The id in the API: `topic:orders.*/billing`. Slashes and percent signs in the resource are escaped.
-    pub fn id(&self) -> String {
-        format!("{}/{}", self.resource.to_string().replace('%', "%25").replace('/', "%2F"), self.principal)
-    }
-
-    /// Reads an id. The operations are all there are.
-    pub fn from_id(id: &str) -> Option<Self> {
-        let (resource, principal) = id.split_once('/')?;
-        let operations = Operation::ALL.into_iter().collect();
-        Some(Self {
-            principal: principal.to_owned(),
-            resource: resource.replace("%2F", "/").replace("%25", "%").parse().ok()?,
-            operations,
-        })
-    }
-}
-
 /// The token that ended first, if the table is nearly full.
 fn token_to_evict(access: &Access, now: TimestampMs) -> Option<TokenId> {
     /// Leaves places for concurrent creations, which select the same token.
@@ -216,25 +183,6 @@ impl Admin {
         Ok((changed.token()?, unreached))
     }
 
-    pub async fn grant(&self, _context: &Context, rule: Rule) -> Result<Rule, Error> {
-        let (changed, _) = self.change_access(Change::Grant(rule.clone())).await?;
-        Ok(Rule { operations: changed.operations, ..rule })
-    }
-
-    pub async fn revoke(&self, _context: &Context, rule: Rule) -> Result<Vec<NodeId>, Error> {
-        if self.has_level(FeatureLevel::V0_2) {
-            self.freshen().await?;
-        }
-        // The ACL's list of operations includes those that only Kafka has.
-        let kafka_operations = KafkaOperations::revoked_with(rule.operations);
-        if self.routes().access.kafka_rule(&rule.principal, &rule.resource).intersects(kafka_operations) {
-            let rule = Rule { operations: Operations::default(), ..rule.clone() };
-            self.change_kafka_rule(KafkaRule { rule, kafka_operations }, false).await?;
-        }
-        let (_, unreached) = self.change_access(Change::Revoke(rule)).await?;
-        Ok(unreached)
-    }
-
     pub async fn list_tokens(
         &self,
         _context: &Context,
@@ -247,68 +195,19 @@ impl Admin {
         Ok(list.page(tokens, |token| token.id.to_string()))
     }
 
-    pub async fn list_rules(&self, _context: &Context, list: ListAccess) -> Result<AccessPage<Rule>, Error> {
-        self.freshen().await?;
-        let routes = self.routes();
-        let listed = KafkaRule::all(&routes.access).into_iter().filter_map(KafkaRule::listed);
-        let mut rules: Vec<Rule> = listed.filter(|rule| list.wants(&rule.principal)).collect();
-        rules.sort_by_cached_key(Rule::id);
-        Ok(list.page(rules.into_iter(), Rule::id))
-    }
-
-    /// Limits what a principal uses, `*` = each that has no quota of its own.
-    pub async fn set_quota(&self, _context: &Context, principal: String, quota: Quota) -> Result<(), Error> {
-        self.change_access(Change::SetQuota { principal, quota }).await.map(drop)
-    }
-
-    pub async fn list_quotas(
-        &self,
-        _context: &Context,
-        list: ListAccess,
-    ) -> Result<AccessPage<(String, Quota)>, Error> {
-        self.freshen().await?;
-        let routes = self.routes();
-        let quotas = routes.access.quotas().iter().map(|(principal, quota)| (principal.clone(), *quota));
-        Ok(list.page(quotas, |(principal, _)| principal.clone()))
-    }
-
-    /// The rule that allows a principal this, if there is one.
-    pub async fn check_access(
-        &self,
-        _context: &Context,
-        principal: String,
-        operation: Operation,
-        resource: ResourcePattern,
-    ) -> Result<Option<Rule>, Error> {
-        self.freshen().await?;
-        let routes = self.routes();
-        let find = |(operation, resource): (Operation, Resource<'_>)| {
-            allowed_by(&routes, &principal, operation, &resource)
-        };
-        let implies = resource.class() == ResourceClass::Subject
-            && [Operation::Read, Operation::Describe].contains(&operation);
-        let subject = SubjectName::new(resource.name()).ok().filter(|_| implies);
-        let found = find((operation, resource.resource()))
-            .or_else(|| Readers::new(&routes).grants(subject.as_ref()?).into_iter().find_map(find));
-        Ok(found.map(|(principal, resource, operations)| Rule {
-            principal: principal.to_owned(),
-            resource: resource.clone(),
-            operations,
-        }))
-    }
-
     /// Has the controller make a change, and waits until the nodes know of it. Those that cannot be told are answered.
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
-        if let Change::Grant(rule) | Change::Revoke(rule) = &change
-            && rule.resource.level() > FeatureLevel::BASE
-        {
-            self.require_level(rule.resource.level()).map_err(Error::remote)?;
-        }
         if matches!(change, Change::AlterQuota { .. } | Change::SetPassword { .. }) {
             self.require_level(FeatureLevel::V0_2).map_err(Error::remote)?;
         }
         let changed = self.counted(self.call(change).await)?;
-        let unreached = self.spread(changed.version).await;
+        let unreached = self.spread_access(changed.version).await;
+        Ok((changed, unreached))
+    }
+
+    /// Waits until the nodes have a change. Returns those that could not be notified.
+    async fn spread_access(&self, version: LogIndex) -> Vec<NodeId> {
+        let unreached = self.spread(version).await;
         if !unreached.is_empty() {
             let nodes: Vec<String> = unreached.iter().map(NodeId::to_string).collect();
             tracing::warn!(
@@ -316,7 +215,7 @@ impl Admin {
                 "access change committed; unreachable nodes apply the old rules until they reconnect"
             );
         }
-        Ok((changed, unreached))
+        unreached
     }
 
     /// Makes a change. The controller must be led here.
@@ -354,12 +253,19 @@ impl Admin {
                 let Rule { principal, resource, operations } = rule.insert(granted).clone();
                 Command::Grant { principal, resource, operations }
             }
+            Change::Acls(changes) => Command::ChangeAcls(changes),
             Change::Revoke(Rule { principal, resource, operations }) => {
                 Command::Revoke { principal, resource, operations }
             }
+            Change::Quota(change) => Command::ChangeQuota(change),
             Change::SetQuota { principal, quota } => Command::SetQuota { principal, quota },
             Change::AlterQuota { principal, produce_bytes, fetch_bytes } => {
                 Command::AlterQuota { principal, produce_bytes, fetch_bytes }
+            }
+            Change::SetPassword { principal, mechanism, credential: Some(credential) }
+                if self.has_level(FeatureLevel::V0_3) =>
+            {
+                Command::PutPassword { principal, mechanism, credential }
             }
             Change::SetPassword { principal, mechanism, credential } => {
                 Command::SetPassword { principal, mechanism, credential }
@@ -372,8 +278,9 @@ impl Admin {
         read_state(&controller, |intent| {
             let access = intent.access();
             let token = token.map(|id| token_of(access, id)).transpose()?;
-            let rule =
-                rule.and_then(|rule| access.rules().get(&rule.principal)?.get(&rule.resource).copied());
+            let rule = rule.map(|rule| {
+                access.acls().operations(&rule.principal, &rule.resource, Effect::Allow).native()
+            });
             Ok::<_, Error>(Changed { token, operations: rule.unwrap_or_default(), version: intent.version() })
         })?
     }

@@ -1,6 +1,6 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
-use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
+use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, dead_letters, mask, validate};
 use crate::core::DropCause;
 use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, read_state, refused};
 use crate::core::disk::DiskState;
@@ -216,9 +216,20 @@ impl Admin {
             return Err(Error::remote(Failure::new(Reason::Overloaded, message)));
         }
         mask::check(&update.fields)?;
-        let (config, labels, count) = mask::merge(update, &current.config, &current.labels);
+        let (mut config, labels, count) = mask::merge(update, &current.config, &current.labels);
+        if let Some(source) =
+            read_state(&controller, |intent| dead_letters::excluded_source(intent, &labels))?
+        {
+            if update.lists("config.archive") && config.archive != Some(false) {
+                let expected = format!(
+                    "expected false while topic {source}, the source of its dead letters, is excluded"
+                );
+                return Err(Error::invalid("config.archive", true, expected));
+            }
+            config.archive = Some(false);
+        }
         config.check()?;
-        // Only Kafka requests have this constraint, and Kafka accepts a retention that does not apply.
+        // Kafka accepts a retention that does not apply. Other senders of this constraint have checked it.
         if !matches!(constraint, Some(Constraint::Labels(_))) {
             compaction::check_update(update, &current.config, &config)?;
         }
@@ -259,6 +270,7 @@ impl Admin {
                 let (config, labels) = (config.clone(), labels.clone());
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
+            dead_letters::inherit_exclusions(self).await?;
             self.membership.start_moves(moves).await?;
             if after > before {
                 let from = before;

@@ -9,7 +9,7 @@ use crate::core::control::shard_state::StateDto;
 use crate::forward::{Component, RequestError};
 use crate::membership::leaders::{PreferLeader, TransferLeadership};
 use crate::routes::{Healing, PartitionRoute, Routes, TopicRoute};
-use flotilla_types::{LogIndex, NodeId, Offset, Operation, PartitionId, Resource, ShardId, Term, TopicName};
+use flotilla_types::{LogIndex, NodeId, Offset, PartitionId, Permission, Resource, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -179,7 +179,7 @@ impl Admin {
             })
             .filter(|(topic, _, _)| filter.topic.as_ref().is_none_or(|name| *name == topic.name))
             .filter(|(topic, _, _)| {
-                self.may(context, Operation::Describe, &Resource::topic(topic.name.as_str()))
+                self.may(context, Permission::Describe, &Resource::topic(topic.name.as_str()))
             })
             .filter(|(_, _, placed)| filter.node.is_none_or(|node| placed.replicas.contains(&node)))
             .filter(|(_, _, placed)| !filter.leaderless || self.is_leaderless(placed))

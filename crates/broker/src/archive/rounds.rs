@@ -6,6 +6,7 @@ use super::identity::{CONFLICT, FindObjects, Witness, exist};
 use super::point::{self, Point, RemovedTopic, ShardBackup};
 use super::upload::{UPLOAD_TIMEOUT, UploadShards, Uploaded};
 use super::{Archiver, Error, state};
+use crate::admin::dead_letters;
 use crate::core::objects::Objects;
 use flotilla_store::PutMode;
 use flotilla_types::{FeatureLevel, ShardId, Term, TimestampMs};
@@ -65,6 +66,11 @@ impl Archiver {
         let objects = self.confirmed_objects().await?;
         let (newest, previous) = self.load_newest(objects, known).await?;
         self.core.confirmed_controller().await?;
+        // Release 0.2 did not exclude dead-letter topics, and an update may have been interrupted.
+        if self.core.read_controller(dead_letters::next_to_exclude)?.is_some() {
+            let _decision = self.membership.placement_decision.lock().await;
+            dead_letters::inherit_exclusions(&self.core).await?;
+        }
         let number = newest + 1;
         self.writing.store(number, Ordering::SeqCst);
         let mut cut = self.cut().await?;

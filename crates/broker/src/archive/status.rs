@@ -149,6 +149,13 @@ pub(crate) fn warnings(
             format!("older records of {topics} are only in the archive, although no local retention is set")
         },
     ));
+    let is_excluded = |name: &str| routes.topics.get(name).is_some_and(|topic| !topic.resolved.archive);
+    let has_copies = |topic: &TopicRoute| {
+        topic.resolved.archive && flotilla_types::dead_letter::sources(&topic.labels).any(is_excluded)
+    };
+    warnings.extend(name_topics(routes, has_copies).map(|topics| {
+        format!("{topics} may have earlier dead letters of an excluded topic; set --archive false, or trim them and remove their label")
+    }));
     let short = short_topics(controller);
     warnings.extend(name_topics(routes, |topic| short.contains_key(&topic.id.get())).map(|topics| {
         format!("the replication factor of {topics} is lower than before the restore; it rises when nodes are added")

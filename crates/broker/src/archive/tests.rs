@@ -1,6 +1,7 @@
 //! The archive on whole clusters, with a bucket in memory. `tests/sim` checks that a point is consistent under faults.
 
 mod ageing;
+mod copies;
 mod identity;
 mod losses;
 mod points;

@@ -24,9 +24,9 @@ impl Component for Broker {
     }
 }
 
+#[crate::operations("the sending node has authorized its caller")]
 impl Broker {
     /// Handles a request that another node forwarded, and returns the encoded response.
-    #[crate::boxed]
     pub async fn answer_forward(self: Arc<Self>, from: NodeId, request: Bytes, carried: Carried) -> Bytes {
         // On the broker's own threads: the calling thread may be needed for consensus. Ends with its caller.
         let mut task = JoinSet::new();

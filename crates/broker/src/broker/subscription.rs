@@ -5,6 +5,7 @@
 
 use crate::access::quotas::Used;
 use crate::broker::Broker;
+use crate::broker::api::fetched_bytes;
 use crate::context::Context;
 use crate::fetch::FetchedPartition;
 use crate::gateway::feed;
@@ -16,7 +17,7 @@ use crate::groups::{
 };
 use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
-use flotilla_types::{Action, Failure, MemberId, Monotonic, Operation, Reason, Resource, duration, limits};
+use flotilla_types::{Action, Failure, MemberId, Monotonic, Reason, duration, limits};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// The minimum time between two heartbeats.
 const HEARTBEAT_GAP: Duration = Duration::from_millis(50);
 const FETCH_WAIT: Duration = Duration::from_secs(5);
+/// A throttled member checks this often whether its quota has changed.
+const THROTTLE_INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_BYTES: usize = 1 << 20;
 /// The coordinator learns of a record that has been the oldest unacknowledged one for this long, or a quarter of its timeout.
 const REPORT_AFTER: Duration = Duration::from_secs(10);
@@ -68,6 +71,9 @@ pub(super) struct Member {
     commit_failure: Option<Failure>,
     fetch: InFlight<Vec<FetchedPartition>>,
     fetches: usize,
+    /// The quota is charged for the fetched bytes, and for the delivered bytes that exceed them after decompression.
+    prepaid_bytes: usize,
+    is_throttled: bool,
     closing: Option<Closing>,
 }
 
@@ -79,6 +85,7 @@ impl Member {
                 .expect("hex digits are valid")
         };
         core.metrics.subscriptions.inc();
+        core.notices.count_subscriptions(&request.group, 1);
         Self {
             // The member commits and leaves after the stream's deadline.
             context: Context { deadline: None, ..context.clone() },
@@ -102,6 +109,8 @@ impl Member {
             commit_failure: None,
             fetch: None,
             fetches: 0,
+            prepaid_bytes: 0,
+            is_throttled: false,
             closing: None,
             request,
             broker,
@@ -139,7 +148,7 @@ impl Member {
                 Err(result) => break result,
             };
             let is_open = self.closing.is_none();
-            let has_update = is_open && self.ledger.has_update();
+            let has_update = is_open && !self.is_throttled && self.ledger.has_update();
             let handled = tokio::select! {
                 biased;
                 why = &mut stopped, if is_open => Err(unavailable(why.to_owned())),
@@ -147,7 +156,7 @@ impl Member {
                 response = next(&mut self.commit) => self.on_commit(response),
                 ids = acks.next(), if is_open => self.on_acks(ids),
                 () = updates.closed(), if is_open => self.on_acks(None),
-                results = next(&mut self.fetch) => results.and_then(|results| self.ledger.feed.accept(results, core.clock.monotonic())),
+                results = next(&mut self.fetch) => results.and_then(|results| self.on_fetch(results)),
                 Ok(permit) = updates.reserve(), if has_update => self.take_update().map(|update| permit.send(Ok(update))),
                 () = core.memory.await_starvation(), if self.ledger.feed.has_records() || !self.is_memory_scarce() => {
                     *self.broker.gateway.starved_at.lock() = Some(self.now());
@@ -217,7 +226,10 @@ impl Member {
         if is_open && needs_records && self.fetch.is_none() && !self.ledger.feed.is_full() {
             self.start_fetch();
         }
+        let throttle = if self.is_throttled { self.charge(0) } else { Duration::ZERO };
+        self.is_throttled = !throttle.is_zero();
         let deadlines = [
+            Some(now.plus(throttle.min(THROTTLE_INTERVAL))),
             heartbeat_due,
             commit_due,
             revocation,
@@ -284,11 +296,30 @@ impl Member {
     }
 
     fn take_update(&mut self) -> Result<Update, Failure> {
-        // The permission may have been revoked since the records were fetched.
-        let topics =
-            self.request.topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str())));
-        self.broker.core.permit(&self.context, topics).map_err(|denied| denied.describe())?;
-        self.ledger.take_update(self.now())
+        self.broker.core.recheck(&self.context)?;
+        let update = self.ledger.take_update(self.now())?;
+        let bytes: usize = update.records.iter().map(|(.., record)| record.content_bytes()).sum();
+        let unpaid = bytes.saturating_sub(self.prepaid_bytes);
+        self.prepaid_bytes -= bytes - unpaid;
+        self.is_throttled = unpaid > 0 && !self.charge(unpaid).is_zero();
+        Ok(update)
+    }
+
+    fn on_fetch(&mut self, results: Vec<FetchedPartition>) -> Result<(), Failure> {
+        let bytes = fetched_bytes(&results);
+        self.charge(bytes);
+        self.prepaid_bytes = self.prepaid_bytes.min(FETCH_BYTES) + bytes;
+        let now = self.now();
+        self.ledger.feed.accept(results, now)
+    }
+
+    fn charge(&self, bytes: usize) -> Duration {
+        self.broker.core.charge(&self.context, Used::Fetched, bytes as u64)
+    }
+
+    /// A member whose credential has ended still commits the earlier acknowledgements, and leaves.
+    fn closing_context(&self) -> Context {
+        Context { token: None, ..self.context.clone() }
     }
 
     fn start_fetch(&mut self) {
@@ -302,13 +333,9 @@ impl Member {
         let turn = Some(self.fetches);
         let request = self.ledger.feed.request(self.now(), FETCH_WAIT, records, FETCH_BYTES);
         self.fetch = Some(Box::pin(async move {
-            let names = request.topics();
-            let topics = names.iter().map(|name| (Operation::Read, Resource::topic(name.as_str())));
-            broker.core.permit(&context, topics).map_err(|denied| denied.describe())?;
-            broker.core.await_quota(&context.principal, Used::Fetched).await;
-            let results = broker.gateway.poll(&request, turn).await;
-            broker.charge_fetch(&context, &results);
-            Ok(results)
+            broker.core.await_quota(&context, Used::Fetched).await;
+            broker.core.recheck(&context)?;
+            Ok(broker.gateway.poll(&request, turn).await)
         }));
     }
 
@@ -417,7 +444,7 @@ impl Member {
             transaction: None,
             offsets: commits.iter().map(|(.., offset)| offset.clone()).collect(),
         };
-        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
+        let (broker, context) = (Arc::clone(&self.broker), self.closing_context());
         self.commit_at = self.now().plus(COMMIT_INTERVAL);
         self.commit = Some(Box::pin(async move {
             let failures =
@@ -462,13 +489,15 @@ impl Member {
             return;
         }
         let heartbeat = Heartbeat { leave: Some(Leave::Forever), ..self.new_heartbeat() };
-        tokio::time::timeout(STOP_TIMEOUT, self.broker.heartbeat(&self.context, heartbeat)).await.ok();
+        let context = self.closing_context();
+        tokio::time::timeout(STOP_TIMEOUT, self.broker.heartbeat(&context, heartbeat)).await.ok();
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
         self.broker.core.metrics.subscriptions.dec();
+        self.broker.core.notices.count_subscriptions(&self.request.group, -1);
     }
 }
 

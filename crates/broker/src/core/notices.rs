@@ -8,6 +8,7 @@ use flotilla_types::{GroupId, NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use tokio::sync::Notify;
 
 /// The maximum number of queued [`Resolutions`]. If one is dropped, its leases are corrected when they expire.
@@ -30,6 +31,10 @@ pub(crate) struct Notices {
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
     /// Why valid credentials may be rejected on this node. Written by the server.
     pub auth_error: Mutex<Option<String>>,
+    /// Whether a Kafka listener gives anonymous clients full access. Written by the server.
+    pub has_open_listener: AtomicBool,
+    /// Whether one applies ACLs to them.
+    pub applies_anonymous_acls: AtomicBool,
     /// The authentication and TLS settings in words. Written by the server.
     pub security: Mutex<Option<String>>,
     /// Why the advertised client address does not lead to this node. Written by the server.
@@ -38,8 +43,10 @@ pub(crate) struct Notices {
     pub unconfirmed_retention: Mutex<Option<Unconfirmed>>,
     /// The limits that were nearly reached at the last measurement.
     pub near_limits: Mutex<Vec<Usage>>,
-    /// The coordinators whose offsets had reached their limit then.
-    pub full_coordinators: Mutex<BTreeSet<ShardId>>,
+    /// The offsets of the coordinators that this node leads.
+    pub offsets: Mutex<BTreeMap<ShardId, OffsetsUsage>>,
+    /// The number of `Subscribe` streams of each group that has some.
+    pub subscriptions: Mutex<BTreeMap<String, usize>>,
     /// The groups that throttle a partition led by this node, and make no progress.
     pub stalled_groups: Mutex<Vec<(ShardId, GroupId)>>,
     /// The queue groups that keep expired records only because of jobs that are not due yet.
@@ -61,6 +68,14 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
+    pub fn count_subscriptions(&self, group: &GroupId, change: isize) {
+        let mut counts = self.subscriptions.lock();
+        let count = counts.remove(group.as_str()).unwrap_or(0).saturating_add_signed(change);
+        if count > 0 {
+            counts.insert(group.as_str().to_owned(), count);
+        }
+    }
+
     /// The shards that stopped here for one of the selected causes, with the messages.
     pub fn broken_by(&self, is_selected: impl Fn(BrokenCause) -> bool) -> BTreeMap<ShardId, String> {
         let broken = self.broken.lock();
@@ -90,6 +105,19 @@ pub(crate) struct Usage {
     pub shard: Option<ShardId>,
     pub used: u64,
     pub max: u64,
+    /// The largest application of a shared table, and its usage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub largest: Option<(String, usize)>,
+}
+
+/// A measurement of a coordinator's committed offsets, in bytes.
+#[derive(Clone, Debug)]
+pub(crate) struct OffsetsUsage {
+    pub used: usize,
+    /// The size of each group. Empty while less than half of the limit is used.
+    pub groups: Vec<(Box<str>, usize)>,
+    /// The growth that was admitted since. It includes commits that failed, so it only triggers the next measurement.
+    pub admitted: usize,
 }
 
 /// Partitions whose records are due for deletion by settings that the controller has not confirmed.

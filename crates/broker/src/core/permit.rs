@@ -1,23 +1,16 @@
-//! Who calls, and whether and when the call may go on. Asked where a client's call enters; what nodes ask each other is
-//! not asked again.
+//! Checks the credential and the permissions of a client. Requests between nodes are not checked again.
 
 use super::Core;
-use crate::access::quotas::Used;
-use crate::access::{Denied, allowed_by, may_alter_configs, scram};
+use crate::access::Denied;
 use crate::context::{Context, ShownToken};
 use crate::routes::Routes;
-use crate::telemetry::metrics::BoundLabel;
-use flotilla_types::{
-    Failure, FeatureLevel, GroupId, Operation, Principal, Reason, Resource, TokenHash, TokenId, TopicName,
-};
+use flotilla_types::{FeatureLevel, GroupId, Permission, Principal, Resource, TokenHash, TokenId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The end of a token is looked for at least this often.
 const LOOK_AGAIN: Duration = Duration::from_secs(24 * 60 * 60);
-/// While a caller waits for its quota, this often, because the quota may be changed.
-const QUOTA_LOOK: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Whom a token stands for.
@@ -36,36 +29,45 @@ impl Core {
         Ok(Principal::Named(token.principal.as_str().into()))
     }
 
-    /// Refuses a call unless its caller may do all of this, and all nodes accept the ids of the resources.
+    /// Fails unless the credential is still valid, the caller has all permissions, and all nodes accept the ids.
     pub fn permit<'a>(
         &self,
         context: &Context,
-        needs: impl IntoIterator<Item = (Operation, Resource<'a>)>,
+        needs: impl IntoIterator<Item = (Permission, Resource<'a>)>,
     ) -> Result<(), Denied> {
-        let mut level = FeatureLevel::BASE;
-        let missing = needs.into_iter().find(|(operation, resource)| {
+        self.permit_all(context, &mut needs.into_iter())
+    }
+
+    /// Repeats the check with which the gate admitted the operation. Call it between a wait and a change or a lease.
+    pub(crate) fn recheck(&self, context: &Context) -> Result<(), Denied> {
+        self.permit(context, context.needs.each())
+    }
+
+    fn permit_all(
+        &self,
+        context: &Context,
+        needs: &mut dyn Iterator<Item = (Permission, Resource<'_>)>,
+    ) -> Result<(), Denied> {
+        if self.has_token_ended(context) {
+            return Err(Denied::CredentialEnded);
+        }
+        let (mut level, mut missing) = (FeatureLevel::BASE, None);
+        for (permission, resource) in needs {
             level = level.max(resource.id_level());
-            !self.may(context, *operation, resource)
-        });
+            if !self.may(context, permission, &resource) {
+                missing = Some((permission, resource));
+                break;
+            }
+        }
         match missing {
             None => self.require_id_levels([level]),
             Some(_) if context.principal == Principal::Anonymous => {
-                Err(if self.requires_auth { Denied::NoToken } else { Denied::NoAdministrator })
+                Err(if self.sees_all(context) { Denied::NoAdministrator } else { Denied::NoToken })
             }
-            Some((operation, resource)) => {
+            Some((permission, resource)) => {
                 let (principal, resource) = (context.principal.to_string(), resource.to_string());
-                Err(self.refusal(Denied::NotAllowed { principal, operation, resource }))
+                Err(self.refusal(Denied::NotAllowed { principal, permission, resource }))
             }
-        }
-    }
-
-    /// Like [`Core::permit`] for `alter`, but Kafka's `ALTER_CONFIGS` is enough.
-    pub(crate) fn permit_configs(&self, context: &Context, resource: Resource<'_>) -> Result<(), Denied> {
-        match &context.principal {
-            Principal::Named(name) if may_alter_configs(&self.routes.load().access, name, &resource) => {
-                Ok(())
-            }
-            _ => self.permit(context, [(Operation::Alter, resource)]),
         }
     }
 
@@ -88,87 +90,31 @@ impl Core {
         Denied::NotReady
     }
 
-    /// Whether the caller may do this. Where nobody must say who they are, everybody may do everything but administer
-    /// access.
-    pub(crate) fn may(&self, context: &Context, operation: Operation, resource: &Resource<'_>) -> bool {
-        match &context.principal {
-            Principal::Administrator => true,
-            Principal::Anonymous => !self.requires_auth && operation != Operation::Admin,
-            Principal::Named(name) => {
-                let routes = self.routes.load();
-                allowed_by(&routes, name, operation, resource).is_some()
-            }
-        }
-    }
-
-    /// Whether the caller sees everything, whatever the rules say.
-    pub(crate) fn sees_all(&self, context: &Context) -> bool {
-        match context.principal {
-            Principal::Administrator => true,
-            Principal::Anonymous => !self.requires_auth,
-            Principal::Named(_) => false,
-        }
-    }
-
     /// Whether the caller may read and restore the archive. Unlike the management of access, that needs no token where
     /// authentication is not required.
     pub(crate) fn may_use_archive(&self, context: &Context) -> bool {
-        self.sees_all(context) || self.may(context, Operation::Admin, &Resource::CLUSTER)
+        self.sees_all(context) || self.may(context, Permission::Admin, &Resource::CLUSTER)
     }
 
     /// Whether the caller may see that a group exists and reads `topic`. A principal that may alter a topic must be able to find the
     /// groups that delay its retention or throttle its producers.
     pub(crate) fn may_see_reader(&self, context: &Context, group: &GroupId, topic: &TopicName) -> bool {
-        self.may(context, Operation::Describe, &Resource::group(group.as_str()))
-            || self.may(context, Operation::Alter, &Resource::topic(topic.as_str()))
+        self.may(context, Permission::Describe, &Resource::group(group.as_str()))
+            || self.owns_reader(context, Permission::Describe, group, topic)
     }
 
-    /// Adds what a caller has used of its quota, and answers how long its next call will wait for that.
-    pub fn charge(&self, caller: &Principal, used: Used, amount: u64) -> Duration {
-        let Principal::Named(name) = caller else { return Duration::ZERO };
-        match self.routes.load().access.quota(name) {
-            Some(quota) => self.quotas.charge(name, quota, (used, amount), self.clock.monotonic()),
-            None => Duration::ZERO,
-        }
-    }
-
-    /// Waits until a caller may use more.
-    pub async fn await_quota(&self, caller: &Principal, used: Used) {
-        self.await_quota_for(caller, used, Duration::MAX).await;
-    }
-
-    /// The same, but no longer than `limit`. Answers how long the caller still has to wait.
-    pub async fn await_quota_for(&self, caller: &Principal, used: Used, limit: Duration) -> Duration {
-        let begun = self.clock.monotonic();
-        let mut pause = self.charge(caller, used, 0);
-        if !pause.is_zero() {
-            self.metrics.quota_waits.get_or_create(&BoundLabel { bound: used.name() }).inc();
-        }
-        while !pause.is_zero() {
-            let left = limit.saturating_sub(self.clock.monotonic().since(begun));
-            if left.is_zero() {
-                break;
-            }
-            tokio::time::sleep(pause.min(left).min(QUOTA_LOOK)).await;
-            pause = self.charge(caller, used, 0);
-        }
-        pause
-    }
-
-    /// Like [`Core::await_quota_for`], but fails if the caller is still throttled after `limit`.
-    pub async fn require_quota(
+    /// Whether the caller has a permission on a group because it controls the retention of a topic that the group reads.
+    pub(crate) fn owns_reader(
         &self,
-        caller: &Principal,
-        used: Used,
-        limit: Duration,
-    ) -> Result<(), Failure> {
-        let left = self.await_quota_for(caller, used, limit).await;
-        if left.is_zero() {
-            return Ok(());
-        }
-        let message =
-            format!("the {} quota of {caller} is exceeded; retry in {}s", used.name(), left.as_secs() + 1);
-        Err(Failure::new(Reason::QuotaExceeded, message).retry_after(left))
+        context: &Context,
+        permission: Permission,
+        group: &GroupId,
+        topic: &TopicName,
+    ) -> bool {
+        let topic = Resource::topic(topic.as_str());
+        self.may(context, Permission::Alter, &topic)
+            && self.may(context, Permission::AlterConfigs, &topic)
+            && !self.is_denied(context, permission, &Resource::group(group.as_str()))
     }
 
     /// A table as the caller may see it: without the topics that it may not describe.
@@ -179,7 +125,7 @@ impl Core {
         let mut visible = Routes::clone(routes);
         visible
             .topics
-            .retain(|name, _| self.may(context, Operation::Describe, &Resource::topic(name.as_str())));
+            .retain(|name, _| self.may(context, Permission::Describe, &Resource::topic(name.as_str())));
         Arc::new(visible)
     }
 
@@ -190,9 +136,11 @@ impl Core {
 
     fn lifetime_in(&self, routes: &Routes, context: &Context) -> Option<Duration> {
         let ends_at = match context.token? {
-            ShownToken::Password { mechanism, fingerprint } => {
-                let current = routes.access.password(&context.principal.to_string(), mechanism);
-                return (current.map(scram::fingerprint) != Some(fingerprint)).then_some(Duration::ZERO);
+            ShownToken::OpenListener => return None,
+            ShownToken::Password { mechanism, generation } => {
+                let Principal::Named(name) = &context.principal else { return Some(Duration::ZERO) };
+                let current = routes.access.password_generation(name, mechanism);
+                return (current != Some(generation)).then_some(Duration::ZERO);
             }
             ShownToken::Provided { ends_at } => ends_at,
             ShownToken::Own(id) => match routes.access.tokens().get(&id) {
@@ -210,7 +158,7 @@ impl Core {
 
     /// Ends when the caller's token does: for streams, which outlast the moment at which they were permitted.
     pub async fn token_ended(&self, context: &Context) {
-        if context.token.is_none() {
+        if matches!(context.token, None | Some(ShownToken::OpenListener)) {
             return std::future::pending().await;
         }
         let mut routes = self.watch_routes();

@@ -28,13 +28,6 @@ pub struct Request {
     pub max_records: Option<usize>,
 }
 
-impl Request {
-    /// The topics, without consecutive repetitions.
-    pub(crate) fn topics(&self) -> Vec<TopicName> {
-        self.partitions.chunk_by(|a, b| a.topic == b.topic).map(|run| run[0].topic.clone()).collect()
-    }
-}
-
 /// One partition of a fetch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FetchPartition {

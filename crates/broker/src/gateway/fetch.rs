@@ -107,7 +107,7 @@ impl Gateway {
         let (core, started) = (&self.core, self.core.clock.monotonic());
         let wait = context.remaining(started, request.max_wait.min(core.config.fetch_wait_max));
         let time_left = || wait.saturating_sub(core.clock.monotonic().since(started));
-        if !core.await_quota_for(&context.principal, Used::Fetched, wait).await.is_zero() {
+        if !core.await_quota_for(context, Used::Fetched, wait).await.is_zero() {
             return self.validate_fetch(request).await;
         }
         let (mut parts, mut results) = self.plan_fetch(request).await;

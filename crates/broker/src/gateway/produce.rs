@@ -98,19 +98,23 @@ impl Gateway {
     /// Waits for memory. The caller polls the batches of one producer and partition one at a time, to keep their order.
     pub async fn produce(
         self: &Arc<Self>,
+        context: &Context,
         request: produce::Request,
         carried: Carried,
     ) -> Result<Forwarded, Rejected> {
+        self.core
+            .permit(context, produce::needs(&request.topic, request.transactional_id.as_ref()))
+            .map_err(Failure::from)?;
         let timeout = self.writer.effective_timeout(request.timeout);
         self.writer.check_node_limit(request.body.len())?;
         let reservation = self.reserve(request.body.len(), timeout).await?;
-        let gateway = Arc::clone(self);
+        let (gateway, context) = (Arc::clone(self), context.clone());
         Ok(Box::pin(async move {
             let core = &gateway.core;
             let started = core.clock.monotonic();
             let begun = carried.context().and_then(|parent| core.tracer.begin(Some(parent), 0.0));
             let (topic, partition) = (request.topic.clone(), request.partition);
-            let appended = gateway.append(request, carried, timeout.min(core.peers.timeout));
+            let appended = gateway.append(&context, request, carried, timeout.min(core.peers.timeout));
             let result = traced(begun.map(Traced::new), appended).await;
             drop(reservation);
             if let Some(begun) = begun {
@@ -150,6 +154,7 @@ impl Gateway {
     /// Follows leader changes for up to `retry_time`. Only a batch with a producer ID is retried after an unknown outcome.
     pub(super) async fn append(
         &self,
+        context: &Context,
         request: produce::Request,
         carried: Carried,
         retry_time: Duration,
@@ -160,6 +165,9 @@ impl Gateway {
         let request = ForwardProduce::new(request, carried);
         let mut is_in_doubt = false;
         loop {
+            let permitted =
+                self.core.permit(context, produce::needs(&request.topic, request.transactional_id.as_ref()));
+            permitted.map_err(|denied| Failure { outcome_unknown: is_in_doubt, ..denied.describe() })?;
             // Zero would select the leader's default.
             let timeout = deadline.since(clock.monotonic()).max(BACKOFF);
             let attempt = ForwardProduce { timeout, ..request.clone() };

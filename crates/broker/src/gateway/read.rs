@@ -75,11 +75,8 @@ impl Gateway {
         let mut feed = Feed::new(read.filter, read.limits)
             .with_positions(topic.id, partitions.zip(cursor.positions.clone()));
         let throttle_max = context.remaining(self.core.clock.monotonic(), read.max_wait.max(THROTTLE_MAX));
-        let quota = self.core.require_quota(
-            &context.principal,
-            Used::Fetched,
-            throttle_max.saturating_sub(DEADLINE_MARGIN),
-        );
+        let quota =
+            self.core.require_quota(context, Used::Fetched, throttle_max.saturating_sub(DEADLINE_MARGIN));
         quota.await.map_err(Error::remote)?;
         let taken = self.fill(context, &mut feed, max_records, read.max_wait).await.map_err(Error::remote)?;
         let failures: Vec<_> = feed.failures().collect();
@@ -143,7 +140,7 @@ impl Gateway {
             let time_left = limit.min(available).saturating_sub(core.clock.monotonic().since(started));
             if time_left.is_zero() {
                 let bytes = taken.records.iter().map(|(_, record)| record.content_bytes()).sum();
-                core.charge(&context.principal, Used::Fetched, scanned_bytes.max(bytes) as u64);
+                core.charge(context, Used::Fetched, scanned_bytes.max(bytes) as u64);
                 return Ok(taken);
             }
             wait = if feed.is_drained() { time_left } else { Duration::ZERO };

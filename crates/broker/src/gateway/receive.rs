@@ -11,7 +11,7 @@ use crate::queue::policy::PolicyDto;
 use crate::queue::{self, Delivery, Event, Open, Receiver, Room, StreamOptions};
 use bytes::Bytes;
 use flotilla_filter::Filter;
-use flotilla_types::{Failure, GroupId, MemberId, Monotonic, NodeId, Operation, Resource};
+use flotilla_types::{Failure, GroupId, MemberId, Monotonic, NodeId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -93,11 +93,12 @@ pub struct WorkerStream(Location);
 
 enum Location {
     Local(Box<Receiver>),
-    Remote(RemoteStream),
+    Remote(Box<RemoteStream>),
 }
 
 struct RemoteStream {
     gateway: Arc<Gateway>,
+    context: Context,
     node: NodeId,
     id: u64,
     group: GroupId,
@@ -147,8 +148,9 @@ impl Gateway {
             self.query_leader(node, &first, request, Duration::ZERO).await.map_err(queue::Error::remote)?;
         let (gateway, must_reset_idle, poll) =
             (Arc::clone(self), watch::Sender::new(false), tokio::sync::Mutex::default());
-        Ok(WorkerStream(Location::Remote(RemoteStream {
+        Ok(WorkerStream(Location::Remote(Box::new(RemoteStream {
             gateway,
+            context: context.clone(),
             node,
             id,
             group,
@@ -156,7 +158,7 @@ impl Gateway {
             options,
             must_reset_idle,
             poll,
-        })))
+        }))))
     }
 
     async fn open_here(&self, request: OpenStream) -> Result<u64, Error> {
@@ -254,20 +256,23 @@ impl WorkerStream {
     }
 
     /// Waits for the next event. If the future is dropped, the next call returns that event.
-    pub(crate) async fn next(&self, context: &Context, room: Room) -> Result<Event, queue::Error> {
+    pub(crate) async fn next(&self, room: Room) -> Result<Event, queue::Error> {
         match &self.0 {
             Location::Local(receiver) => receiver.next(room).await,
-            Location::Remote(remote) => remote.next(context, room).await,
+            Location::Remote(remote) => remote.next(room).await,
         }
     }
 }
 
 impl RemoteStream {
-    async fn next(&self, context: &Context, room: Room) -> Result<Event, queue::Error> {
+    async fn next(&self, room: Room) -> Result<Event, queue::Error> {
         let mut state = self.poll.lock().await;
         let has_room = room.records > 0 && room.bytes > 0;
         loop {
-            self.authorize(context)?;
+            self.gateway.core.recheck(&self.context)?;
+            if self.gateway.core.is_draining() {
+                return Err(crate::routes::RouteError::ShuttingDown.into());
+            }
             if state.response.is_none() {
                 *state = self.start_poll(state.number + 1, room, has_room);
             }
@@ -286,29 +291,19 @@ impl RemoteStream {
                 continue;
             };
             state.response = None;
-            // The permission may have been revoked during the poll.
-            self.authorize(context)?;
             return Ok(match response.map_err(queue::Error::remote)? {
                 None => continue,
                 Some(EventDto::Idle(true)) if *self.must_reset_idle.borrow() => continue,
                 Some(EventDto::Idle(is_idle)) => Event::Idle(is_idle),
-                Some(EventDto::Records(deliveries)) => Event::Records(deliveries),
+                Some(EventDto::Records(deliveries)) => {
+                    Event::Records(self.gateway.queues.deliver(&self.context, &self.group, deliveries)?)
+                }
                 Some(EventDto::Lost(ids)) => Event::Lost(ids.into_iter().map(|id| id.0).collect()),
                 Some(EventDto::Group { created, policy }) => {
                     Event::Group { created, settings: policy.settings(), policy: policy.into() }
                 }
             });
         }
-    }
-
-    fn authorize(&self, context: &Context) -> Result<(), queue::Error> {
-        let topics = self.partitions.iter().map(|(topic, _)| Resource::topic(topic.as_str()));
-        let resources = topics.chain([Resource::group(self.group.as_str())]);
-        self.gateway.core.permit(context, resources.map(|resource| (Operation::Read, resource)))?;
-        if self.gateway.core.is_draining() {
-            return Err(crate::routes::RouteError::ShuttingDown.into());
-        }
-        Ok(())
     }
 
     fn start_poll(&self, number: u64, room: Room, has_room: bool) -> PollState {
@@ -344,6 +339,20 @@ impl RemoteStream {
 
 impl Drop for RemoteStream {
     fn drop(&mut self) {
-        self.notify_leader(CloseStream { stream: self.id });
+        let PollState { response, number, .. } = std::mem::take(self.poll.get_mut());
+        let Some(response) = response.filter(|_| self.gateway.core.recheck(&self.context).is_err()) else {
+            self.notify_leader(CloseStream { stream: self.id });
+            return;
+        };
+        // The worker cannot reconnect, so the records of the poll in flight would stay leased until they expire.
+        let (gateway, node, stream, group) =
+            (Arc::clone(&self.gateway), self.node, self.id, self.group.clone());
+        self.notify_leader(InterruptStream { stream, number });
+        self.gateway.core.background.spawn(async move {
+            if let Ok(Some(EventDto::Records(deliveries))) = response.await {
+                gateway.queues.release_unprocessed(&group, deliveries).await.ok();
+            }
+            gateway.send(node, CloseStream { stream }).await.is_ok()
+        });
     }
 }

@@ -42,8 +42,8 @@ impl Gateway {
         let (core, topic) = (&self.core, self.find_topic(name).await?);
         let trace = context.trace.as_ref().map(|call| call.context());
         let plan = Plan::new(self, &topic, records, &context.trace_headers())?;
-        core.require_quota(&context.principal, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
-        core.charge(&context.principal, Used::Produced, plan.bytes() as u64);
+        core.require_quota(context, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
+        core.charge(context, Used::Produced, plan.bytes() as u64);
         let now = core.clock.monotonic();
         let timeout = context.remaining(now, core.config.produce_timeout).saturating_sub(DEADLINE_MARGIN);
         let _reservation = self.reserve(plan.bytes(), timeout).await.map_err(failed)?;
@@ -53,7 +53,7 @@ impl Gateway {
             .batches
             .iter()
             .map(|(partition, batches)| {
-                self.send_partition(&plan, *partition, batches, carried, now.plus(timeout))
+                self.send_partition(context, &plan, *partition, batches, carried, now.plus(timeout))
             })
             .collect();
         let outcomes: Vec<_> =
@@ -148,6 +148,7 @@ impl Gateway {
     /// Stores the batches in order, until one fails.
     async fn send_partition(
         &self,
+        context: &Context,
         plan: &Plan<'_>,
         partition: PartitionId,
         batches: &[Vec<usize>],
@@ -166,7 +167,7 @@ impl Gateway {
                 }
                 let mut request = produce::Request { timeout, ..plan.request(partition, &indexes) };
                 request.header.producer = Some(identity.next_stamp());
-                match self.append(request, carried, timeout.min(RETRY_TIME)).await {
+                match self.append(context, request, carried, timeout.min(RETRY_TIME)).await {
                     Ok(answer) => {
                         let offsets = (answer.base_offset.get()..).map(Offset);
                         stored.extend(

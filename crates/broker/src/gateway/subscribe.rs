@@ -7,6 +7,7 @@ use super::feed::{ReadLimits, Skipped};
 use super::{Gateway, Partition, count_or};
 use crate::admin::Error;
 use crate::browse::Record;
+use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
 use crate::forward::RequestError;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, GroupId, MemberId, Reason, TopicName, duration, limits};
@@ -19,8 +20,6 @@ const UNACKNOWLEDGED_MAX: usize = 10_000;
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(300);
 const ACK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const ACK_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 3600);
-/// The subscriptions of one node.
-const SUBSCRIPTIONS_MAX: i64 = 4096;
 
 /// A request to consume in a group.
 #[derive(Clone, Debug)]
@@ -93,14 +92,19 @@ impl Gateway {
         for topic in &request.topics {
             self.find_topic(topic).await?;
         }
-        if self.core.metrics.subscriptions.get() >= SUBSCRIPTIONS_MAX {
-            let message = format!(
+        let overloaded = |message: String| {
+            Error::remote(Failure::new(Reason::Overloaded, message).retry_after(Duration::from_secs(1)))
+        };
+        let counts = self.core.notices.subscriptions.lock();
+        let table = Table::subscriptions(&counts);
+        if table.used() >= SUBSCRIPTIONS_MAX {
+            return Err(overloaded(format!(
                 "the node has {SUBSCRIPTIONS_MAX} subscriptions, which is its limit; use another node"
-            );
-            return Err(Error::remote(
-                Failure::new(Reason::Overloaded, message).retry_after(Duration::from_secs(1)),
-            ));
+            )));
         }
+        table
+            .admit(request.group.as_str(), &self.core.reserve())
+            .map_err(|failure| overloaded(failure.message))?;
         Ok(ack_timeout)
     }
 }

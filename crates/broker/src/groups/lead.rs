@@ -61,7 +61,7 @@ impl GroupCoordinator {
         shard: &Shard,
         command: Command,
     ) -> Result<Outcome, Error> {
-        self.check_offsets_budget(shard, group, &command)?;
+        self.check_capacity(shard, group, &command)?;
         let proposal = self.propose_as("decide", shard, Entry::Group(command));
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(Applied::Group(outcome))) => Ok(*outcome),

@@ -1,49 +1,112 @@
-//! Limits the size of a coordinator's committed offsets. The size is measured periodically, so it can exceed the limit by what
-//! is committed in between. Existing offsets can always advance.
+//! Limits the size of a coordinator's committed offsets, and keeps the reserves of its offsets, groups and members. Existing
+//! offsets can always advance.
 
-use super::lead::precheck;
+use super::lead::look;
 use super::{Error, GroupCoordinator};
-use flotilla_machine::groups::classic::Request;
+use crate::core::notices::OffsetsUsage;
+use crate::core::reserve::Table;
+use crate::forward::RequestError;
+use flotilla_machine::groups::classic::{JoinAs, Request};
 use flotilla_machine::groups::{Command, Groups, OffsetCommit, Refusal};
 use flotilla_raft::Shard;
-use flotilla_types::GroupId;
+use flotilla_types::{GroupId, ShardId};
 
+/// Offsets are measured periodically, and whenever they may have grown by this fraction of their limit.
+const MEASUREMENT_DIVISOR: usize = 100;
 /// The size of an offset in a checkpoint, without its group's name and its metadata.
 const OFFSET_BYTES: usize = 48;
 /// Metadata may always grow to this length, because clients store numbers in it.
 const SHORT_METADATA_BYTES: usize = 64;
 
-pub(crate) fn offsets_bytes(groups: &Groups) -> usize {
-    let sizes = groups.iter().flat_map(|(id, group)| {
-        group.offsets().values().map(|offset| OFFSET_BYTES + id.as_str().len() + offset.metadata.len())
+pub(crate) fn measure_offsets(groups: &Groups, max: usize) -> OffsetsUsage {
+    let sizes = groups.iter().map(|(id, group)| {
+        (
+            id.as_str(),
+            group
+                .offsets()
+                .values()
+                .map(|offset| OFFSET_BYTES + id.as_str().len() + offset.metadata.len())
+                .sum(),
+        )
     });
-    sizes.sum()
+    let sizes: Vec<(&str, usize)> = sizes.collect();
+    let used: usize = sizes.iter().map(|(_, size)| size).sum();
+    let groups =
+        sizes.into_iter().filter(|_| used >= max / 2).map(|(name, size)| (name.into(), size)).collect();
+    OffsetsUsage { used, groups, admitted: 0 }
+}
+
+pub(crate) fn offsets_table(usage: &OffsetsUsage, max: usize) -> Table<'_> {
+    Table::new("offsets_bytes", usage.used, max, usage.groups.iter().map(|(name, size)| (&**name, *size)))
 }
 
 impl GroupCoordinator {
-    pub(super) fn check_offsets_budget(
-        &self,
-        shard: &Shard,
-        id: &GroupId,
-        command: &Command,
-    ) -> Result<(), Error> {
-        if !self.notices.full_coordinators.lock().contains(&shard.id()) {
+    pub(super) fn check_capacity(&self, shard: &Shard, id: &GroupId, command: &Command) -> Result<(), Error> {
+        let adds_member = matches!(command, Command::Classic { request, .. }
+            if matches!(&**request, Request::Join(join) if join.join_as != JoinAs::Known));
+        let may_create = adds_member
+            || !commits(command).is_empty()
+            || matches!(
+                command,
+                Command::Join(_)
+                    | Command::KafkaJoin(..)
+                    | Command::InitFilter { .. }
+                    | Command::SetFilter { create: true, .. }
+            );
+        if !may_create {
             return Ok(());
         }
-        precheck(shard, |groups| {
-            let grows = |commit: &OffsetCommit| {
-                let before = groups.get(id).and_then(|group| group.offset(commit.topic, commit.partition));
-                before.is_none_or(|before| {
-                    commit.metadata.len() > before.metadata.len().max(SHORT_METADATA_BYTES)
-                })
-            };
-            if commits(command).iter().any(grows) {
-                let what = "the bytes of the coordinator's offsets (broker.groups.offsets_bytes; delete unused groups)";
-                return Err(Refusal::LimitReached { what, limit: self.config.groups.offsets_bytes.0 });
+        let admit = |table: Table<'_>| table.admit(id.as_str(), &self.reserve()).map_err(Error::remote);
+        look(shard, |groups| {
+            if groups.get(id).is_none() {
+                admit(Table::groups(groups))?;
+                // A refusal is fatal for a Kafka client, so the members of an existing group can always restart.
+                if adds_member {
+                    admit(Table::member_bytes(groups))?;
+                }
             }
-            Ok(())
-        })
+            match growth(groups, id, commits(command)) {
+                0 => Ok(()),
+                bytes => self.admit_offsets(shard.id(), groups, id, bytes),
+            }
+        })?
     }
+
+    fn admit_offsets(
+        &self,
+        shard: ShardId,
+        groups: &Groups,
+        id: &GroupId,
+        bytes: usize,
+    ) -> Result<(), Error> {
+        let max = self.config.groups.offsets_bytes.get();
+        let mut measured = self.notices.offsets.lock();
+        let usage = measured.entry(shard).or_insert_with(|| measure_offsets(groups, max));
+        if usage.admitted > max / MEASUREMENT_DIVISOR {
+            *usage = measure_offsets(groups, max);
+        }
+        if usage.used >= max {
+            let what =
+                "the bytes of the coordinator's offsets (broker.groups.offsets_bytes; delete unused groups)";
+            return Err(Error::Rules(Box::new(Refusal::LimitReached { what, limit: max as u64 })));
+        }
+        offsets_table(usage, max).admit(id.as_str(), &self.reserve()).map_err(Error::remote)?;
+        usage.admitted += bytes;
+        Ok(())
+    }
+}
+
+fn growth(groups: &Groups, id: &GroupId, commits: &[OffsetCommit]) -> usize {
+    let group = groups.get(id);
+    let sizes = commits.iter().map(|commit| {
+        match group.and_then(|group| group.offset(commit.topic, commit.partition)) {
+            Some(before) => {
+                commit.metadata.len().saturating_sub(before.metadata.len().max(SHORT_METADATA_BYTES))
+            }
+            None => OFFSET_BYTES + id.as_str().len() + commit.metadata.len(),
+        }
+    });
+    sizes.sum()
 }
 
 fn commits(command: &Command) -> &[OffsetCommit] {

@@ -29,7 +29,7 @@ pub(super) fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     if !exposed.is_empty() {
         details.push(format!(
             "these nodes allow full access without authentication: {exposed}; set auth.mode = \"required\" and \
-             enable TLS"
+             enable TLS, and check [kafka.listeners]"
         ));
     }
     if !anonymous.is_empty() {

@@ -3,16 +3,17 @@
 
 use crate::core::Core;
 use crate::core::notices::Usage;
-use crate::groups::offsets_budget::offsets_bytes;
+use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
+use crate::groups::offsets_budget::{measure_offsets, offsets_table};
 use crate::telemetry::metrics::LimitLabel;
-use crate::transactions::eviction::evictable;
+use crate::transactions::eviction::{evictable, id_table};
 use flotilla_machine::controller::{self, Controller};
 use flotilla_machine::coordinator::Coordinator;
 use flotilla_machine::partitions::{Partition, TRANSACTIONS_MAX};
 use flotilla_machine::{groups, message_ids, queue};
 use flotilla_types::limits::{GROUP_OFFSETS_MAX, PARTITION_MAX_CHUNKS};
 use flotilla_types::{ShardId, TimestampMs};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ limits! {
     SCHEMA_BYTES = "schema_bytes", "delete unused schema versions permanently";
     GROUPS = "groups", "delete unused groups, or lower broker.groups.offsets_expiry";
     GROUP_MEMBERS = "group_members", "raise broker.groups.members_max";
+    MEMBER_BYTES = "member_bytes", "stop unused Kafka consumers, or use group.protocol=consumer";
+    SUBSCRIPTIONS = "subscriptions", "spread Subscribe streams over more nodes";
     GROUP_OFFSETS = "group_offsets", "split the group, or delete its unused offsets";
     OFFSETS_BYTES = "offsets_bytes", "delete unused groups, or raise broker.groups.offsets_bytes";
     TRANSACTIONAL_IDS = "transactional_ids", "reuse transactional ids";
@@ -77,25 +80,32 @@ impl Core {
     pub(crate) fn measure_limits(&self) {
         let Ok(serving) = self.serving() else { return };
         let mut highest: BTreeMap<Limit, (Option<ShardId>, usize, usize)> = BTreeMap::new();
-        let (now, mut full_coordinators) = (self.clock.wall(), BTreeSet::new());
+        let (now, mut offsets) = (self.clock.wall(), BTreeMap::new());
         for shard in serving.host.shards().into_iter().filter(|shard| shard.leadership().is_leader) {
             let measured = shard.read(|state| {
                 let partition = state.partition().map(|partition| self.of_partition(partition, now));
-                let coordinator =
-                    || state.coordinator().map(|coordinator| self.of_coordinator(coordinator, now));
+                let coordinator = || {
+                    state.coordinator().map(|coordinator| {
+                        let usage =
+                            measure_offsets(coordinator.groups(), self.config.groups.offsets_bytes.get());
+                        let measured = self.of_coordinator(coordinator, usage.used, now);
+                        offsets.insert(shard.id(), usage);
+                        measured
+                    })
+                };
                 partition
                     .or_else(coordinator)
                     .or_else(|| state.controller().map(|all| of_controller(all, now)))
             });
             for (limit, used, max) in measured.unwrap_or_default() {
-                if limit == OFFSETS_BYTES && used >= max {
-                    full_coordinators.insert(shard.id());
-                }
                 if highest.get(&limit).is_none_or(|(_, other, of)| ratio(used, max) > ratio(*other, *of)) {
                     highest.insert(limit, (Some(shard.id()), used, max));
                 }
             }
         }
+        *self.notices.offsets.lock() = offsets;
+        let subscriptions = self.notices.subscriptions.lock().values().sum();
+        highest.insert(SUBSCRIPTIONS, (None, subscriptions, SUBSCRIPTIONS_MAX));
         if self.config.replicas_max > 0 {
             let routes = self.routes();
             let own = routes.partitions().filter(|(_, _, placed)| placed.replicas.contains(&self.info.id));
@@ -111,9 +121,40 @@ impl Core {
             shard,
             used: used as u64,
             max: max as u64,
+            largest: self.largest_application((limit, used, max), shard),
         };
         *self.notices.near_limits.lock() = near.map(usage).collect();
-        *self.notices.full_coordinators.lock() = full_coordinators;
+    }
+
+    /// `None` unless applications share the limit.
+    fn largest_application(
+        &self,
+        (limit, used, max): Measured,
+        shard: Option<ShardId>,
+    ) -> Option<(String, usize)> {
+        match limit {
+            SUBSCRIPTIONS => Table::subscriptions(&self.notices.subscriptions.lock()).largest(),
+            OFFSETS_BYTES => offsets_table(self.notices.offsets.lock().get(&shard?)?, max).largest(),
+            _ => self.shard(shard?)?.read(|state| {
+                let table = match (limit, state.partition()) {
+                    (GROUPS, _) => Table::groups(state.coordinator()?.groups()),
+                    (MEMBER_BYTES, _) => Table::member_bytes(state.coordinator()?.groups()),
+                    (TRANSACTIONAL_IDS, _) => id_table(state.coordinator()?.transactions(), used, max),
+                    (QUEUE_GROUPS, Some(partition)) => Table::new(
+                        limit.name,
+                        used,
+                        max,
+                        partition.queues().iter().map(|(id, _)| (id.as_str(), 1)),
+                    ),
+                    (QUEUE_GROUPS, None) => Table::queue_groups(state.controller()?),
+                    (GROUP_CONFIGS, _) => Table::group_configs(state.controller()?),
+                    (SCHEDULES, _) => Table::schedules(state.controller()?),
+                    (SCHEMA_BYTES, _) => Table::schema_bytes(state.controller()?),
+                    _ => return None,
+                };
+                table.largest()
+            }),
+        }
     }
 
     fn of_partition(&self, partition: &Partition, now: TimestampMs) -> Vec<Measured> {
@@ -132,7 +173,12 @@ impl Core {
         ]
     }
 
-    fn of_coordinator(&self, coordinator: &Coordinator, now: TimestampMs) -> Vec<Measured> {
+    fn of_coordinator(
+        &self,
+        coordinator: &Coordinator,
+        offsets_bytes: usize,
+        now: TimestampMs,
+    ) -> Vec<Measured> {
         let (all, ids, config) = (coordinator.groups(), coordinator.transactions(), &self.config);
         let highest =
             |count: fn(&groups::Group) -> usize| all.iter().map(|(_, group)| count(group)).max().unwrap_or(0);
@@ -140,7 +186,8 @@ impl Core {
             (GROUPS, all.len(), groups::GROUPS_MAX),
             (GROUP_MEMBERS, highest(groups::Group::member_count), config.groups.members_max as usize),
             (GROUP_OFFSETS, highest(|group| group.offsets().len()), GROUP_OFFSETS_MAX),
-            (OFFSETS_BYTES, offsets_bytes(all), config.groups.offsets_bytes.get()),
+            (MEMBER_BYTES, Table::member_bytes(all).used(), groups::classic::COORDINATOR_MAX_BYTES),
+            (OFFSETS_BYTES, offsets_bytes, config.groups.offsets_bytes.get()),
             (
                 TRANSACTIONAL_IDS,
                 ids.len() - evictable(ids, now).count(),
@@ -159,18 +206,9 @@ fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
             access.tokens().values().filter(|token| !token.has_ended(now)).count(),
             controller::TOKENS_MAX,
         ),
-        (
-            ACLS,
-            access
-                .rules()
-                .values()
-                .map(BTreeMap::len)
-                .sum::<usize>()
-                .max(access.kafka_rules().values().map(BTreeMap::len).sum()),
-            controller::RULES_MAX,
-        ),
+        (ACLS, access.acls().usage(), controller::RULES_MAX),
         (PASSWORDS, access.passwords().len(), controller::PASSWORDS_MAX),
-        (QUOTAS, access.quotas().len(), controller::QUOTAS_MAX),
+        (QUOTAS, access.quotas().count(), controller::QUOTAS_MAX),
         (SCHEDULES, state.schedules().len(), controller::SCHEDULES_MAX),
         (QUEUE_GROUPS, state.queue_groups().all().len(), controller::QUEUE_GROUPS_MAX),
         (GROUP_CONFIGS, state.group_configs().len(), controller::CONFIGURED_GROUPS_MAX),

@@ -19,7 +19,7 @@ pub struct TopicStates {
 }
 
 /// One topic.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TopicState {
     /// Its name, settings and labels.
     pub route: Arc<TopicRoute>,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::Carried;
 use flotilla_types::{
-    Batch, Failure, FeatureLevel, Operation, PartitionId, ProducerEpoch, Reason, Resource, ResourceClass,
-    TopicName, TransactionalId,
+    Batch, Failure, FeatureLevel, PartitionId, ProducerEpoch, Reason, ResourceClass, TopicName,
+    TransactionalId,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,8 +47,7 @@ impl Writer {
             Ok(batch) => batch,
             Err(error) => {
                 self.metrics.produce_requests.inc();
-                let denied =
-                    self.permit(context, [(Operation::Write, Resource::topic(topic.as_str()))]).err();
+                let denied = self.permit(context, super::needs(&topic, None)).err();
                 return self.reject(denied.map_or(error, Error::Denied)).with_trace(trace);
             }
         };

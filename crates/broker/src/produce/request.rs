@@ -3,7 +3,8 @@
 use super::ProduceTrace;
 use bytes::Bytes;
 use flotilla_types::{
-    Batch, BatchHeader, Failure, Offset, PartitionId, TimestampMs, TopicId, TopicName, TransactionalId,
+    Batch, BatchHeader, Failure, Offset, PartitionId, Permission, Resource, TimestampMs, TopicId, TopicName,
+    TransactionalId,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -33,6 +34,15 @@ pub struct Request {
     pub timeout: Duration,
     /// From [`Broker::start_produce_trace`](crate::Broker::start_produce_trace). If `None`, the trace starts with the call.
     pub trace: Option<Box<ProduceTrace>>,
+}
+
+/// The permissions for storing a batch.
+pub(crate) fn needs<'a>(
+    topic: &'a TopicName,
+    id: Option<&'a TransactionalId>,
+) -> impl Iterator<Item = (Permission, Resource<'a>)> {
+    let id = id.map(|id| Resource::transactional_id(id.as_str()));
+    id.into_iter().chain([Resource::topic(topic.as_str())]).map(|resource| (Permission::Write, resource))
 }
 
 impl Request {

@@ -2,8 +2,10 @@
 //!
 //! `format` encodes a dead letter as a record, `store` appends it to the dead-letter topic, `list` reads it back, and
 //! `replay` replays or purges it. `settle` has the requests that settle and reopen records without a worker.
+//! `inherit` decides whether it may contain a copy of the record.
 
 pub(super) mod format;
+pub(crate) mod inherit;
 pub(crate) mod list;
 pub(super) mod replay;
 pub(crate) mod settle;

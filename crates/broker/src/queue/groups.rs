@@ -5,12 +5,12 @@ use super::error::Error;
 use super::names::check_group;
 use super::registry::{Edit, Edited};
 use super::stats::PartitionStats;
-use super::warnings::{Facts, Warning, of_divergence, warnings};
+use super::warnings::{Warning, of_divergence, warnings};
 use crate::context::Context;
 use crate::groups::DeleteOffsets;
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting, Settings};
-use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
 use std::collections::BTreeSet;
 
 /// A queue group as people see it.
@@ -87,9 +87,9 @@ impl QueueManager {
         let Some(Definition { policy, settings, .. }) = definition else { return Ok(None) };
         let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
         let routes = self.routes();
-        let mut warnings = warnings(|name| Facts::of(&routes, name), group, &policy, &settings, topics);
+        let mut warnings = warnings(&routes, None, group, &policy, &settings, topics);
         warnings.extend(of_divergence(group, &partitions));
-        warnings.retain(|of| self.may(context, Operation::Describe, &Resource::topic(of.topic.as_str())));
+        warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
         Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))
     }
 

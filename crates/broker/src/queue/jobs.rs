@@ -148,13 +148,13 @@ impl QueueManager {
         Ok(JobPage { jobs, next_page_token: format_token(&next) })
     }
 
-    pub async fn cancel_records(&self, _context: &Context, jobs: &JobSelection) -> Result<CancelPage, Error> {
-        self.change_jobs(jobs, None).await
+    pub async fn cancel_records(&self, context: &Context, jobs: &JobSelection) -> Result<CancelPage, Error> {
+        self.change_jobs(context, jobs, None).await
     }
 
     pub async fn reschedule_jobs(
         &self,
-        _context: &Context,
+        context: &Context,
         jobs: &JobSelection,
         due: Due,
     ) -> Result<ReschedulePage, Error> {
@@ -173,18 +173,24 @@ impl QueueManager {
                 ));
             }
         };
-        let CancelPage { counts, next_page_token, .. } = self.change_jobs(jobs, Some(due)).await?;
+        let CancelPage { counts, next_page_token, .. } = self.change_jobs(context, jobs, Some(due)).await?;
         Ok(ReschedulePage { rescheduled: counts.cancelled, leased: counts.leased, next_page_token })
     }
 
     #[crate::boxed]
-    async fn change_jobs(&self, jobs: &JobSelection, due: Option<TimestampMs>) -> Result<CancelPage, Error> {
+    async fn change_jobs(
+        &self,
+        context: &Context,
+        jobs: &JobSelection,
+        due: Option<TimestampMs>,
+    ) -> Result<CancelPage, Error> {
         let JobSelection { group, topic, target, validate_only, page_token } = jobs;
         let is_new = due.is_some() || matches!(target, JobSelector::MessageId(_));
         self.require_level(if is_new { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 })
             .map_err(Error::remote)?;
         let covers_leased = self.has_level(FeatureLevel::V0_3);
         let parts = self.split_selection(group, topic, Some(target), page_token).await?;
+        self.recheck(context)?;
         let mut requests = Vec::with_capacity(parts.len());
         for part in &parts {
             let (group, target) = (group.clone(), part.target.clone());

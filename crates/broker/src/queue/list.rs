@@ -5,7 +5,7 @@ use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
 use super::policy::PolicyDto;
-use super::warnings::{Facts, Warning, warnings};
+use super::warnings::{Warning, warnings};
 use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::core::of_queues;
@@ -14,7 +14,7 @@ use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -108,15 +108,10 @@ impl QueueManager {
             }
             if filter.takes_lag(group.lag) {
                 if let Some(policy) = group.policy() {
-                    group.warnings = warnings(
-                        |name| Facts::of(&routes, name),
-                        &group.group,
-                        &policy,
-                        &group.settings(),
-                        &group.topics,
-                    );
+                    group.warnings =
+                        warnings(&routes, None, &group.group, &policy, &group.settings(), &group.topics);
                     group.warnings.retain(|warning| {
-                        self.may(context, Operation::Describe, &Resource::topic(warning.topic.as_str()))
+                        self.may(context, Permission::Describe, &Resource::topic(warning.topic.as_str()))
                     });
                 }
                 page.groups.push(group);

@@ -4,7 +4,7 @@ use super::error::Error;
 use flotilla_machine::queue::Policy;
 use flotilla_types::{GroupId, PartitionId, TopicName, dead_letter};
 
-pub(super) use flotilla_types::dead_letter::{GROUP_LABEL, LABEL};
+pub(super) use flotilla_types::dead_letter::LABEL;
 
 pub(crate) use crate::core::LETTERS_GROUP;
 

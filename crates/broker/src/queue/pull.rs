@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, Operation, Reason, Resource, ShardId, limits};
+use flotilla_types::{Failure, FeatureLevel, GroupId, Reason, ShardId, limits};
 use futures::future::{join_all, select_all};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,14 +127,12 @@ impl QueueManager {
         let records = (pull.max_records as usize).clamp(1, RECORDS_MAX);
         let begun = self.clock.monotonic();
         let wait = context.remaining(begun, pull.max_wait.min(self.config.fetch_wait_max));
-        if !self.await_quota_for(&context.principal, Used::Fetched, wait).await.is_zero() {
+        if !self.await_quota_for(context, Used::Fetched, wait).await.is_zero() {
             return Ok(Vec::new());
         }
         let mut short_waits = 0;
         loop {
-            // An ACL may have been removed during the wait. A check after leasing would cost the records an attempt.
-            let read = [Resource::group(pull.group.as_str()), Resource::topic(pull.topic.as_str())];
-            self.permit(context, read.map(|resource| (Operation::Read, resource)))?;
+            self.recheck(context)?;
             let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
             let taken = self.take_from(context, &leaders, pull, records).await;
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
@@ -225,6 +223,30 @@ impl QueueManager {
         else {
             return Ok(deliveries);
         };
+        self.release_unprocessed(group, deliveries).await?;
+        self.memory.await_capacity(bytes).await.ok();
+        Err(Error::Read(self.memory.exhausted().into()))
+    }
+
+    /// Returns leased records if the caller may still read them. Otherwise, it releases them without using an attempt.
+    pub(crate) fn deliver(
+        self: &Arc<Self>,
+        context: &Context,
+        group: &GroupId,
+        deliveries: Vec<Delivery>,
+    ) -> Result<Vec<Delivery>, Error> {
+        let Err(denied) = self.recheck(context) else { return Ok(deliveries) };
+        let (manager, group) = (Arc::clone(self), group.clone());
+        self.background.spawn(async move { manager.release_unprocessed(&group, deliveries).await });
+        Err(denied.into())
+    }
+
+    #[crate::boxed]
+    pub(crate) async fn release_unprocessed(
+        &self,
+        group: &GroupId,
+        deliveries: Vec<Delivery>,
+    ) -> Result<(), Error> {
         let release = |Delivery { id, .. }| Settlement {
             id,
             outcome: super::Outcome::Release,
@@ -232,9 +254,9 @@ impl QueueManager {
             reason: String::new(),
             unprocessed: true,
         };
-        self.settle(&Context::internal(), group, deliveries.into_iter().map(release).collect()).await?;
-        self.memory.await_capacity(bytes).await.ok();
-        Err(Error::Read(self.memory.exhausted().into()))
+        self.settle(&Context::internal(), group, deliveries.into_iter().map(release).collect())
+            .await
+            .map(drop)
     }
 
     /// Until one of the leaders says that there may be a record.

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settings, Settlement};
-use flotilla_types::{GroupId, MemberId, Monotonic, Offset, Operation, Resource, ShardId, limits};
+use flotilla_types::{GroupId, MemberId, Monotonic, Offset, Permission, Resource, ShardId, limits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,12 +62,20 @@ pub enum Event {
     },
 }
 
+impl Event {
+    /// What it adds to the worker's fetch quota.
+    pub(crate) fn record_bytes(&self) -> usize {
+        let Self::Records(deliveries) = self else { return 0 };
+        deliveries.iter().map(|delivery| delivery.record.len()).sum()
+    }
+}
+
 /// A worker's stream. When it is dropped, the worker's leases go on: it may open another one and keep its records.
 #[derive(Debug)]
 pub struct Receiver {
     manager: Arc<QueueManager>,
-    /// Who the worker is.
-    context: Context,
+    /// The worker, and the permissions that each delivery requires.
+    pub(super) context: Context,
     group: GroupId,
     pub(super) worker: Worker,
     /// The delivery whose leases are being committed. It outlives a caller that stops waiting.
@@ -178,6 +186,15 @@ impl Receiver {
         self.join(queue, held).await.map(drop)
     }
 
+    /// Checks deliveries against this caller and the current partitions. A connection may have authenticated again.
+    pub(super) fn set_caller(&mut self, context: &Context) {
+        let topics = self.queues.iter().map(|queue| Resource::topic(queue.place.topic.as_str()));
+        let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
+        let mut needs: Vec<_> = read.map(|resource| (Permission::Read, resource)).collect();
+        needs.dedup();
+        self.context = context.requiring(&needs);
+    }
+
     /// Removes a partition. The worker's leases remain valid.
     pub(super) fn remove(&mut self, shard: ShardId) {
         *self.offer.get_mut() = None;
@@ -247,10 +264,7 @@ impl Receiver {
             if self.manager.is_draining() {
                 return Err(RouteError::ShuttingDown.into());
             }
-            // It may have been allowed when the stream was opened, and not any more.
-            let topics = self.queues.iter().map(|queue| Resource::topic(queue.place.topic.as_str()));
-            let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
-            self.manager.permit(&self.context, read.map(|resource| (Operation::Read, resource)))?;
+            self.manager.recheck(&self.context)?;
             if let Some(moved) = self.queues.iter().find(|queue| !queue.can_serve()) {
                 return Err(self.manager.redirect_error(moved).await);
             }

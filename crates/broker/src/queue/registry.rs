@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{self, ControllerLeader};
 use crate::core::gather::NodeFailure;
+use crate::core::reserve::Table;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
@@ -17,7 +18,9 @@ use flotilla_filter::Filter;
 use flotilla_machine::controller::{self, Command, GroupRecord};
 use flotilla_machine::queue::{Definition, Policy, Refusal, Setting};
 use flotilla_types::error::Describe;
-use flotilla_types::{FeatureLevel, GroupId, LogIndex, Operation, Resource, TimestampMs, TopicId, TopicName};
+use flotilla_types::{
+    FeatureLevel, GroupId, LogIndex, Permission, Resource, TimestampMs, TopicId, TopicName,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -150,6 +153,15 @@ impl QueueManager {
         }
     }
 
+    fn check_reserve(&self, group: &GroupId, topic: TopicId, is_new: bool) -> Result<(), Error> {
+        let admitted = self.read_controller(|state| {
+            let admit = |table: Table<'_>| table.admit(group.as_str(), &self.reserve());
+            admit(Table::queue_groups_of(state, topic))?;
+            if is_new { admit(Table::queue_groups(state)) } else { Ok(()) }
+        });
+        admitted.unwrap_or(Ok(())).map_err(Error::remote)
+    }
+
     fn apply_edit(
         &self,
         context: &Context,
@@ -164,7 +176,11 @@ impl QueueManager {
             .chain(edit.sets_pause.then_some(FeatureLevel::QUEUE_CONTROL));
         levels.max().map_or(Ok(()), |level| self.require_level(level)).map_err(Error::remote)?;
         for topic in &edit.topics {
-            record.topics.entry(self.topic_route(topic)?.id).or_insert(edit.start_after);
+            let id = self.topic_route(topic)?.id;
+            if !record.topics.contains_key(&id) {
+                self.check_reserve(group, id, record.topics.is_empty())?;
+            }
+            record.topics.entry(id).or_insert(edit.start_after);
         }
         if record.topics.is_empty() {
             return Err(Error::invalid("group.topics", "", "the topics in which to create the group"));
@@ -183,7 +199,7 @@ impl QueueManager {
             // The caller chooses where copies of their records are stored.
             self.permit(
                 context,
-                topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str()))),
+                topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
             )?;
         }
         for topic in &topics {

@@ -18,7 +18,7 @@ use super::names::check_group;
 use super::registry::Edit;
 use crate::context::Context;
 use crate::forward::RequestError;
-use flotilla_types::{FeatureLevel, GroupId, Operation, Resource, TimestampMs, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TimestampMs, TopicName};
 use members::Members;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -50,8 +50,12 @@ impl ShareGroups {
         let (queues, group) = (&self.queues, request.group.clone());
         self.check_coordinator(&group)?;
         let clock = &queues.clock;
-        let renewed =
-            self.members.lock().renew(&request, &context.client, (clock.monotonic(), clock.wall()))?;
+        let renewed = self.members.lock().renew(
+            &request,
+            &context.client,
+            (clock.monotonic(), clock.wall()),
+            &queues.reserve(),
+        )?;
         let Some(renewed) = renewed else { return Ok(ShareHeartbeatResponse::left()) };
         let routes = queues.routes();
         let assigned =
@@ -94,7 +98,7 @@ impl ShareGroups {
         let known = queues.topics_of(&queues.queue_record(group));
         // A principal must not make an existing group hold back a topic that it cannot read.
         let may_add =
-            |topic: &TopicName| queues.may(context, Operation::Read, &Resource::topic(topic.as_str()));
+            |topic: &TopicName| queues.may(context, Permission::Read, &Resource::topic(topic.as_str()));
         topics.retain(|topic| known.is_empty() || (!known.contains(topic) && may_add(topic)));
         if topics.is_empty() {
             return Ok(());
@@ -109,7 +113,7 @@ impl ShareGroups {
         if record.topics.is_empty() && initial.policy.dead_letter_topic.is_some() {
             queues.permit(
                 context,
-                topics.iter().map(|topic| (Operation::Read, Resource::topic(topic.as_str()))),
+                topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
             )?;
         }
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);

@@ -20,7 +20,7 @@ use crate::telemetry::metrics;
 use crate::transactions::settlements::{ConfirmSettlements, RegisterSettlements};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Action, Failure, FeatureLevel, GroupId, Operation, PartitionId, Reason, Resource, ShardId, TopicId,
+    Action, Failure, FeatureLevel, GroupId, PartitionId, Permission, Reason, Resource, ShardId, TopicId,
 };
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -97,7 +97,7 @@ impl QueueManager {
         let mut partitions = Vec::with_capacity(by_shard.len());
         for &shard in by_shard.keys() {
             if let Some((topic, partition, _)) = routes.of_shard(shard) {
-                self.permit(context, [(Operation::Read, Resource::topic(topic.name.as_str()))])?;
+                self.permit(context, [(Permission::Read, Resource::topic(topic.name.as_str()))])?;
                 partitions.push((shard, topic.id, partition));
             } else if shard < routes.next_shard {
                 partitions.push((shard, DELETED_TOPIC, PartitionId(0)));

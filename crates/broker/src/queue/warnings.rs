@@ -1,13 +1,15 @@
 //! Settings of a queue group and of its topics that contradict each other. They are allowed, because each can be
 //! changed on its own, and reported with the group.
 
+pub(crate) use super::dead_letters::inherit::Facts;
+
+use super::dead_letters::inherit::inherit;
 use super::names::topic_of;
 use super::stats::PartitionStats;
 use crate::routes::Routes;
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{GroupId, TopicName, duration};
+use flotilla_types::{FeatureLevel, GroupId, TopicName, duration};
 
 /// A contradiction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,38 +20,34 @@ pub struct Warning {
     pub message: String,
 }
 
-/// What the warnings depend on, of a stored topic or of the result of a dry run.
-#[derive(Clone)]
-pub(crate) struct Facts {
-    pub name: TopicName,
-    pub resolved: ResolvedSettings,
-    pub partitions: usize,
-    pub replicas: usize,
-}
-
-impl Facts {
-    pub fn of(routes: &Routes, name: &TopicName) -> Option<Self> {
-        let topic = routes.topics.get(name)?;
-        let (partitions, replicas) = (topic.partitions.len(), topic.partitions.first()?.replicas.len());
-        Some(Self { name: name.clone(), resolved: topic.resolved, partitions, replicas })
-    }
-}
-
-/// The contradictions of a group that reads these topics.
+/// The contradictions of a group that reads these topics. `changed` replaces the stored topic of its name.
 pub(crate) fn warnings<'a>(
-    facts: impl Fn(&TopicName) -> Option<Facts>,
+    routes: &Routes,
+    changed: Option<&Facts>,
     group: &GroupId,
     policy: &Policy,
     settings: &Settings,
     topics: impl IntoIterator<Item = &'a TopicName>,
 ) -> Vec<Warning> {
+    let facts = |name: &TopicName| {
+        changed.filter(|topic| topic.name == *name).cloned().or_else(|| Facts::of(routes, name))
+    };
     let mut warnings = Vec::new();
-    for source in topics.into_iter().filter_map(&facts) {
+    for source in topics.into_iter().filter_map(facts) {
         let about = |topic: &TopicName, message| Warning { topic: topic.clone(), message };
         warnings.extend(
             of_source(group, policy, settings, &source).into_iter().map(|text| about(&source.name, text)),
         );
-        if let Some(letters) = facts(&topic_of(policy, &source.name, group)) {
+        let name = topic_of(policy, &source.name, group);
+        let letters = facts(&name);
+        if let Err(why) = inherit(routes, (&source, group), &name, letters.as_ref(), true) {
+            let when = if routes.level < FeatureLevel::V0_3 { "from feature level 16, " } else { "" };
+            warnings.push(about(
+                &source.name,
+                format!("{when}dead letters of group {group} have no copy and no reason, because {why}"),
+            ));
+        }
+        if let Some(letters) = letters {
             warnings.extend(of_letters(&source, &letters).into_iter().map(|text| about(&letters.name, text)));
         }
     }
@@ -124,6 +122,12 @@ fn of_letters(source: &Facts, letters: &Facts) -> Vec<String> {
             "dead-letter topic {name} has retention_bytes {}: beyond that, dead letters are dropped; to keep them, set \
              it to unlimited",
             ByteSize(bytes)
+        ));
+    }
+    if source.resolved.archive && !letters.resolved.archive {
+        found.push(format!(
+            "dead-letter topic {name} is excluded from the archive, so the dead letters of topic {} have no backup",
+            source.name
         ));
     }
     if letters.partitions > 1 {

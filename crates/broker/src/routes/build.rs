@@ -74,6 +74,7 @@ impl Routes {
                 .collect(),
             version: controller.version(),
             next_shard: controller.next_shard_id(),
+            level: controller.level(),
             access,
             schemas: Arc::clone(controller.schemas()),
             healing: controller

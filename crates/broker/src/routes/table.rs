@@ -4,12 +4,12 @@
 //! two of them costs a pointer per topic.
 
 use crate::routes::{KafkaConfigs, RouteError};
-use flotilla_machine::controller::Access;
 use flotilla_machine::controller::schemas::Schemas;
+use flotilla_machine::controller::{Access, ApplicableAcls};
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
-    ClusterId, Failure, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, Reason, ShardId, StoreId, Term,
-    TimestampMs, TopicId, TopicName,
+    ClusterId, Failure, FeatureLevel, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, Reason, ShardId,
+    StoreId, Term, TimestampMs, TopicId, TopicName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub struct Routes {
     pub version: LogIndex,
     /// Shards below this have been given out by the controller.
     pub next_shard: ShardId,
+    /// The feature level of the cluster.
+    pub level: FeatureLevel,
     /// Tokens and access rules.
     pub access: Arc<Access>,
     /// The schema registry.
@@ -146,6 +148,11 @@ impl Changes {
 }
 
 impl Routes {
+    /// The ACLs that apply to a principal.
+    pub(crate) fn acls_of(&self, principal: &str) -> ApplicableAcls<'_> {
+        self.access.acls().applicable(principal, self.level)
+    }
+
     /// Finds a partition.
     pub fn find(
         &self,

@@ -16,7 +16,7 @@ use flotilla_machine::controller::{
 };
 use flotilla_types::schedule::ScheduleOptions;
 use flotilla_types::text::abbreviate;
-use flotilla_types::{FeatureLevel, LogIndex, Operation, Principal, Resource, TimestampMs};
+use flotilla_types::{FeatureLevel, LogIndex, Permission, Principal, Resource, TimestampMs};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
@@ -123,7 +123,7 @@ impl Scheduler {
         let next = Rule::of(schedule)?.after(due, now);
         let context =
             Context { principal: Principal::from_name(&schedule.definition.creator), ..Context::internal() };
-        self.core.permit(&context, [(Operation::Write, Resource::topic(spec.topic.as_str()))])?;
+        self.core.permit(&context, [(Permission::Write, Resource::topic(spec.topic.as_str()))])?;
         let message_id = Some(format!("schedule:{}:{due}", schedule.created));
         let plain = NewRecord { partition: Some(schedule.definition.partition), ..record(spec, due, now) };
         let sent = match self.store(&context, spec, NewRecord { message_id, ..plain.clone() }).await {

@@ -4,6 +4,7 @@ use super::*;
 use crate::Broker;
 use crate::admin::{CreateTopic, Rule as Acl, UpdateTopic};
 use crate::groups::cause;
+use crate::health::{Check, Status};
 use crate::queue::{Pull, Side};
 use crate::testing::{Cluster, Node, administrator, config, context, create};
 use flotilla_testkit::until;
@@ -96,6 +97,23 @@ async fn grant(node: &Node, principal: &str, operations: &str) -> (Context, Acl)
     node.broker.grant(&administrator(), acl.clone()).await.unwrap();
     node.broker.current_routes().await.unwrap();
     (Context { principal: Principal::Named(principal.into()), ..context() }, acl)
+}
+
+async fn health(broker: &Broker, viewer: &Context) -> Check {
+    let checks = crate::health::health(&broker.admin, viewer).await.checks;
+    checks.into_iter().find(|check| check.name == "schedules").unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn health_lists_an_anonymous_schedule_until_it_is_replaced() {
+    let node = start().await;
+    let created = node.broker.create_schedule(&context(), &spec(3_600), false).await.unwrap();
+    let check = health(&node.broker, &context()).await;
+    assert!(check.status == Status::Healthy && check.detail.ends_with("\"required\": tick"), "{check:?}");
+    let (owner, _) = grant(&node, "owner", "write,alter").await;
+    let replaced = node.broker.replace_schedule(&owner, &spec(3_600), false).await.unwrap();
+    assert_eq!((replaced.creator.as_str(), replaced.upcoming), ("owner", created.upcoming));
+    assert_eq!(health(&node.broker, &context()).await.detail, "no schedule is failing");
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,6 +237,10 @@ async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times
     let findings = broker.explain_group(&administrator(), GroupId::new("workers").unwrap()).await.unwrap();
     assert!(findings.iter().any(|finding| finding.cause == cause::SCHEDULE_FAILING), "{findings:?}");
     assert_eq!(broker.core.metrics.schedules_failing.get(), 1);
+    for (viewer, is_named) in [(administrator(), true), (creator, false)] {
+        let check = health(broker, &viewer).await;
+        assert_eq!((check.status, check.detail.contains("tick")), (Status::Degraded, is_named), "{check:?}");
+    }
     grant(&node, "creator", "write").await;
     sleep(3 * SECOND).await;
     assert_eq!(
@@ -227,6 +249,7 @@ async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times
     );
     let recovered = broker.list_schedules(&administrator()).await.unwrap().remove(0);
     assert_eq!((recovered.error, recovered.upcoming[0]), (None, created.upcoming[0] + 50_000));
+    assert_eq!(health(broker, &context()).await.status, Status::Healthy);
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,7 +11,7 @@ use flotilla_machine::controller::Refusal;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::limits::RESPONSE_MAX_BYTES;
 use flotilla_types::{
-    Failure, Operation, Reason, Resource, SchemaId, SchemaVersion, SubjectName, TimestampMs, TopicName,
+    Failure, Permission, Reason, Resource, SchemaId, SchemaVersion, SubjectName, TimestampMs, TopicName,
 };
 use serde::{Deserialize, Serialize};
 
@@ -153,7 +153,7 @@ impl SchemaRegistry {
         let visibility = Visibility::new(&self.core, context, &routes);
         if let Some(subject) = &subject {
             if !visibility.may_describe(subject) {
-                self.core.permit(context, [(Operation::Describe, Resource::subject(subject.as_str()))])?;
+                self.core.permit(context, [(Permission::Describe, Resource::subject(subject.as_str()))])?;
             }
             select(&routes.schemas, subject, None, true)?;
         }

@@ -139,7 +139,7 @@ impl SchemaRegistry {
         if request.validate_only || (existing.is_some() && keeps_settings) {
             return Ok(Registered { info: describe(&schemas, existing.unwrap_or_default()), applied: None });
         }
-        let outcome = self.core.command(Command::RegisterSchema(Box::new(registration))).await?;
+        let outcome = self.core.client_command(Command::RegisterSchema(Box::new(registration))).await?;
         let Outcome::SchemaRegistered { id, version } = outcome else {
             return Err(Error::unexpected("registering a schema"));
         };

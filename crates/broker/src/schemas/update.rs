@@ -56,7 +56,7 @@ declare_request! {
     retry: |_| Retry::InDoubt,
     handle: |request, registry: &SchemaRegistry| -> Version {
         let UpdateSubject { subject, settings } = request;
-        registry.core.command(Command::ConfigureSubject { subject, settings }).await?;
+        registry.core.client_command(Command::ConfigureSubject { subject, settings }).await?;
         Ok(registry.core.done())
     }
 }

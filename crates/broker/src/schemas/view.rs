@@ -12,7 +12,7 @@ use crate::forward::RequestError;
 use crate::routes::Routes;
 use flotilla_machine::controller::schemas::{Schemas, Version};
 use flotilla_types::schema::SubjectMode;
-use flotilla_types::{Operation, Resource, SchemaId, SchemaVersion, SubjectName};
+use flotilla_types::{Permission, Resource, SchemaId, SchemaVersion, SubjectName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -163,7 +163,7 @@ impl RegistryView<'_> {
         if !self.visibility().may_describe(subject) {
             self.registry
                 .core
-                .permit(self.context, [(Operation::Describe, Resource::subject(subject.as_str()))])?;
+                .permit(self.context, [(Permission::Describe, Resource::subject(subject.as_str()))])?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::routes::Routes;
 use flotilla_types::topic::SubjectPatterns;
-use flotilla_types::{Operation, Resource, SchemaVersion, SubjectName, TopicName};
+use flotilla_types::{Permission, Resource, SchemaVersion, SubjectName, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
@@ -37,7 +37,7 @@ impl<'a> Readers<'a> {
     }
 
     /// `read` or `write` on the subject, on a topic that accepts it, or on the topic that it is named after.
-    pub fn grants<'s>(&self, subject: &'s SubjectName) -> Vec<(Operation, Resource<'s>)>
+    pub fn grants<'s>(&self, subject: &'s SubjectName) -> Vec<(Permission, Resource<'s>)>
     where
         'a: 's,
     {
@@ -51,7 +51,7 @@ impl<'a> Readers<'a> {
         }
         resources
             .into_iter()
-            .flat_map(|resource| [(Operation::Read, resource), (Operation::Write, resource)])
+            .flat_map(|resource| [(Permission::Read, resource), (Permission::Write, resource)])
             .collect()
     }
 
@@ -77,20 +77,26 @@ impl<'a> Visibility<'a> {
     }
 
     pub fn may_read(&self, subject: &SubjectName) -> bool {
-        self.readers
-            .grants(subject)
-            .iter()
-            .any(|(operation, resource)| self.core.may(self.context, *operation, resource))
+        !self.is_denied(Permission::Read, subject)
+            && self
+                .readers
+                .grants(subject)
+                .iter()
+                .any(|(permission, resource)| self.core.may(self.context, *permission, resource))
     }
 
     pub fn may_describe(&self, subject: &SubjectName) -> bool {
-        self.core.may(self.context, Operation::Describe, &Resource::subject(subject.as_str()))
-            || self.may_read(subject)
+        self.core.may(self.context, Permission::Describe, &Resource::subject(subject.as_str()))
+            || (self.may_read(subject) && !self.is_denied(Permission::Describe, subject))
     }
 
     pub fn may_read_version(&self, subject: &SubjectName, version: SchemaVersion) -> bool {
         self.may_read(subject)
-            || self.referenced.get_or_init(|| self.find_referenced()).contains(&(subject.clone(), version))
+            || (!self.is_denied(Permission::Read, subject)
+                && self
+                    .referenced
+                    .get_or_init(|| self.find_referenced())
+                    .contains(&(subject.clone(), version)))
     }
 
     /// Requires read access to one version, or to the whole subject.
@@ -98,19 +104,23 @@ impl<'a> Visibility<'a> {
         if version.map_or_else(|| self.may_read(subject), |version| self.may_read_version(subject, version)) {
             return Ok(());
         }
-        self.core.permit(self.context, [(Operation::Read, Resource::subject(subject.as_str()))])
+        self.core.permit(self.context, [(Permission::Read, Resource::subject(subject.as_str()))])
     }
 
     /// The topics that require the subject and that the caller may describe.
     pub fn topics(&self, subject: &SubjectName) -> Vec<TopicName> {
         let is_visible = |topic: &&TopicName| {
-            self.core.may(self.context, Operation::Describe, &Resource::topic(topic.as_str()))
+            self.core.may(self.context, Permission::Describe, &Resource::topic(topic.as_str()))
         };
         let requires = |topic: &&TopicName| {
             let route = self.readers.routes.topics.get(topic.as_str());
             route.is_some_and(|route| route.config.schema_subject.as_ref() == Some(subject))
         };
         self.readers.accepting(subject).into_iter().filter(requires).filter(is_visible).cloned().collect()
+    }
+
+    fn is_denied(&self, permission: Permission, subject: &SubjectName) -> bool {
+        self.core.is_denied(self.context, permission, &Resource::subject(subject.as_str()))
     }
 
     fn find_referenced(&self) -> BTreeSet<(SubjectName, SchemaVersion)> {

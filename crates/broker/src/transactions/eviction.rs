@@ -5,11 +5,12 @@
 
 use super::lead::look;
 use super::{Error, TransactionCoordinator};
+use crate::core::reserve::Table;
 use crate::forward::RequestError;
 use flotilla_machine::producers::IDLE_MS;
 use flotilla_machine::transactions::{Answer, Command, State, Transactions};
 use flotilla_raft::Shard;
-use flotilla_types::{Action, Failure, Reason, TimestampMs, TransactionalId};
+use flotilla_types::{Action, Failure, Reason, ResourceClass, TimestampMs, TransactionalId};
 
 /// One of this many ids is evicted at once.
 const EVICTED_DIVISOR: usize = 50;
@@ -29,6 +30,18 @@ impl TransactionCoordinator {
     ) -> Result<(), Error> {
         let limit = self.config.transactions.ids_max as usize;
         let (is_known, count) = look(shard, |all| (all.get(id).is_some(), all.len()))?;
+        let reserve = (limit * self.config.reserve_percent as usize).div_ceil(100);
+        if !is_known && !is_claim && count + reserve >= limit {
+            let admitted = look(shard, |all| {
+                let evictable = evictable(all, self.clock.wall()).take(reserve + 1).count();
+                if evictable > reserve {
+                    Ok(())
+                } else {
+                    id_table(all, all.len() - evictable, limit).admit(id.as_str(), &self.reserve())
+                }
+            });
+            admitted?.map_err(Error::remote)?;
+        }
         if is_known || count < limit - limit / ACTIVE_DIVISOR {
             return Ok(());
         }
@@ -69,6 +82,12 @@ impl TransactionCoordinator {
         }
         Ok(())
     }
+}
+
+/// `used` excludes the ids that can be evicted.
+pub(crate) fn id_table(all: &Transactions, used: usize, max: usize) -> Table<'_> {
+    Table::new("transactional_ids", used, max, all.iter().map(|(id, _)| (id.as_str(), 1)))
+        .with_class(Some(ResourceClass::TransactionalId))
 }
 
 /// The idle ids that may be evicted, oldest first, as the times since which they are idle. They end before the first id

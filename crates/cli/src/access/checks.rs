@@ -3,24 +3,32 @@
 use crate::exit::Failed;
 use crate::warnings::{briefly, warn_all};
 use flotilla_client::Admin;
-use flotilla_client::admin::{AccessRule, TokenInfo};
-use flotilla_input::access::{Acl, KnownToken, principals, remaining, resources};
-use flotilla_types::{ResourceClass, TimestampMs};
+use flotilla_client::admin::TokenInfo;
+use flotilla_input::access::{KnownToken, principals, remaining, resources};
+use flotilla_types::ResourceClass;
+use flotilla_types::access::Acl;
 
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
     principals::reject_token(principal).map_err(Failed::Usage)
 }
 
-/// Warns of the ACLs that still allow a revoked operation.
-pub(super) fn remaining_acls(before: &[AccessRule], revoked: &AccessRule) {
-    let before: Vec<Acl> = before.iter().map(acl).collect();
-    warn_all(remaining::after_revoke(&before, &acl(revoked)));
+/// The ACLs for the warnings about a change.
+pub(super) async fn acls_before_change(admin: &Admin) -> Vec<Acl> {
+    before_change("remaining ACLs", async { admin.acls(None).await.map(|list| list.acls) }).await
 }
 
-/// Warns if the principal of a revoked token has other valid tokens.
-pub(crate) fn remaining_tokens(before: &[TokenInfo], revoked: &TokenInfo, now: TimestampMs) {
-    let before: Vec<KnownToken> = before.iter().map(known).collect();
-    warn_all(remaining::other_tokens(&before, &known(revoked), now));
+/// The state for the warnings about the removal of a token or a password.
+pub(crate) async fn credentials_before_change(admin: &Admin) -> remaining::Credentials {
+    let (tokens, passwords, schedules) = tokio::join!(
+        before_change("other tokens of the principal", admin.tokens(None)),
+        before_change("passwords of the principal", admin.passwords(None)),
+        before_change("schedules of the principal", admin.list_schedules(None)),
+    );
+    remaining::Credentials {
+        tokens: tokens.iter().map(known).collect(),
+        passwords: passwords.into_iter().map(|password| (password.principal, password.mechanism)).collect(),
+        schedules: schedules.into_iter().map(|schedule| (schedule.creator, schedule.spec.name)).collect(),
+    }
 }
 
 /// Reads a list for the warnings about a change. It is read first, because the change may end the caller's own access.
@@ -58,7 +66,7 @@ pub(crate) async fn principal(admin: &Admin, name: &str) {
 /// Warns if the principal of a new token or password is unlikely to match the intended ACLs.
 pub(crate) async fn token_principal(admin: &Admin, name: &str) {
     briefly("a misspelled principal", async {
-        let acls: Vec<Acl> = admin.access_rules(None).await?.iter().map(acl).collect();
+        let acls = admin.acls(None).await?.acls;
         warn_all(principals::without_acls(name, &acls));
         Ok(())
     })
@@ -66,8 +74,8 @@ pub(crate) async fn token_principal(admin: &Admin, name: &str) {
 }
 
 /// Warns if a new ACL is unlikely to match a request.
-pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
-    warn_all(resources::inapplicable(&acl(rule)));
+pub(super) async fn resource(admin: &Admin, rule: &Acl) {
+    warn_all(resources::inapplicable(rule));
     briefly("a misspelled resource", async {
         let existing: Vec<String> = match rule.resource.class() {
             ResourceClass::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
@@ -90,11 +98,6 @@ pub(crate) async fn anonymous_access(admin: &Admin) {
         Ok(())
     })
     .await;
-}
-
-fn acl(rule: &AccessRule) -> Acl {
-    let AccessRule { principal, resource, operations } = rule.clone();
-    Acl { principal, resource, operations }
 }
 
 fn known(token: &TokenInfo) -> KnownToken {

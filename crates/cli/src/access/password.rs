@@ -7,10 +7,11 @@ use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
+use flotilla_input::access::remaining::{Removed, after_removal};
 use flotilla_types::scram::Mechanism;
 use serde_json::{Value, json};
 use std::fs::File;
-use std::io::{BufRead, BufReader, IsTerminal, Read};
+use std::io::{BufReader, IsTerminal, Read};
 
 const PASSWORD_MAX_BYTES: usize = 4_096;
 
@@ -19,7 +20,7 @@ const PASSWORD_MAX_BYTES: usize = 4_096;
 pub enum Command {
     /// Set a principal's password, which is read from stdin
     ///
-    /// One trailing line break is removed. Connections that use the previous password are closed.
+    /// One trailing line break is removed. Existing connections stay open; to close them, delete the password first.
     #[command(after_help = SET_EXAMPLES)]
     Set {
         /// Principal, which Kafka clients send as the user name
@@ -87,14 +88,27 @@ pub(super) async fn run(session: &Session, command: Command) -> Result<(), Faile
             checks::reject_token(&principal)?;
             let password = read_password()?;
             let admin = session.client().await?.admin();
+            let existing = admin.passwords(Some(&principal)).await.unwrap_or_default();
             warnings::of_unreachable(&admin.set_password(&principal, mechanism, &password).await?);
+            if existing.iter().any(|old| mechanism.is_none_or(|changed| changed == old.mechanism)) {
+                warnings::warn(
+                    "connections that used the previous password can stay open; `flotilla access password delete` closes them",
+                );
+            }
             checks::token_principal(&admin, &principal).await;
             Ok(())
         }
         Command::Delete { principal, mechanism } => {
             checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
+            let before = checks::credentials_before_change(&admin).await;
             warnings::of_unreachable(&admin.delete_password(&principal, mechanism).await?);
+            warnings::warn_all(after_removal(
+                &before,
+                &principal,
+                Removed::Password(mechanism),
+                session.clock.wall(),
+            ));
             checks::anonymous_access(&admin).await;
             Ok(())
         }
@@ -143,13 +157,11 @@ fn read_dump(file: &str) -> Result<kafka_dump::Credentials, Failed> {
 
 fn read_password() -> Result<String, Failed> {
     let (stdin, mut bytes) = (std::io::stdin(), Vec::new());
-    // The excess is for a line break, and to detect a longer password.
-    let mut input = stdin.lock().take(PASSWORD_MAX_BYTES as u64 + 6);
     if stdin.is_terminal() {
-        eprint!("Password (visible as you type): ");
-        input.read_until(b'\n', &mut bytes)?;
+        bytes = crate::secret_prompt::read("Password: ")?;
     } else {
-        input.read_to_end(&mut bytes)?;
+        // The excess is for a line break, and to detect a longer password.
+        stdin.lock().take(PASSWORD_MAX_BYTES as u64 + 6).read_to_end(&mut bytes)?;
     }
     parse_password(&bytes)
         .map(str::to_owned)

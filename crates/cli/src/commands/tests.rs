@@ -72,6 +72,7 @@ fn access_rules_with_a_slip_are_refused() {
         "flotilla access grant billing read orders",
         "flotilla access check billing read,write topic:orders",
         "flotilla quota set billing",
+        "flotilla quota set --produce 1MiB",
         "flotilla quota set billing --produce 0",
     ] {
         assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");
@@ -173,6 +174,7 @@ fn flags_mean_what_the_pages_say() {
         "flotilla access check billing write cluster -o yaml",
         "flotilla quota set billing --produce 10MiB --fetch 50MiB --requests 1000",
         "flotilla quota set * --requests 10 -o json",
+        "flotilla quota set --client-id a --produce unlimited --requests inherit",
         "flotilla quota list -o json",
         "flotilla quota remove billing",
         "flotilla topic list --endpoints https://a:1 --cafile ca.crt --cert me.crt --cert-key me.key",

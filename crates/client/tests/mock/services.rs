@@ -391,10 +391,16 @@ impl Admin for Node {
     async fn set_quota(&self, _: Request<v1::SetQuotaRequest>) -> Answer<v1::Quota> {
         Err(Status::unimplemented("not here"))
     }
+    async fn set_quota_entry(&self, _: Request<v1::SetQuotaEntryRequest>) -> Answer<v1::QuotaEntry> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn list_quotas(&self, _: Request<v1::ListQuotasRequest>) -> Answer<v1::ListQuotasResponse> {
         Err(Status::unimplemented("not here"))
     }
     async fn create_acl(&self, _: Request<v1::CreateAclRequest>) -> Answer<v1::Acl> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn change_acls(&self, _: Request<v1::ChangeAclsRequest>) -> Answer<v1::ChangeAclsResponse> {
         Err(Status::unimplemented("not here"))
     }
     async fn list_acls(&self, _: Request<v1::ListAclsRequest>) -> Answer<v1::ListAclsResponse> {

@@ -1,6 +1,6 @@
 //! Lists of ACLs: all of them, or those that apply to a resource.
 
-use super::acl_changes::{Grant, Revoke};
+use super::acl_changes::{Deny, Grant, Revoke};
 use super::fields::{self, RESOURCE};
 use super::lockout::grants_full_access;
 use super::page::{self, ACLS};
@@ -10,14 +10,14 @@ use crate::listing::{Listing, SortKey};
 use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page;
-use crate::ui::{self, Column, Page};
+use crate::ui::{self, Column, Page, Tone};
 use crate::url::Url;
-use flotilla_broker::admin::Rule;
 use flotilla_broker::monitor::AccessState;
+use flotilla_types::access::{Acl, Effect};
 use flotilla_types::{ResourceClass, ResourcePattern};
 use maud::{Markup, Render, html};
 
-const KEYS: [SortKey<Rule>; 2] =
+const KEYS: [SortKey<Acl>; 2] =
     [("principal", |a, b| a.principal.cmp(&b.principal)), ("resource", |a, b| a.resource.cmp(&b.resource))];
 
 pub(super) fn show(request: &Request, mut state: AccessState, notice: Markup) -> Result<Page, Error> {
@@ -33,7 +33,7 @@ pub(super) fn show(request: &Request, mut state: AccessState, notice: Markup) ->
     let acls = panel(request, &state.rules, None)?;
     let body = html! { (notice) (page::search(ui::toolbar(ACLS, controls))) (acls) };
     Ok(page::tabbed(request, ACLS, body)
-        .actions(html! { a.button.primary href=(Grant::PATH) { (Grant::TITLE) } }))
+        .actions(html! { a.button href=(Deny::PATH) { (Deny::TITLE) } a.button.primary href=(Grant::PATH) { (Grant::TITLE) } }))
 }
 
 pub(crate) async fn of_topic(request: &Request) -> Result<Response, Error> {
@@ -48,15 +48,15 @@ fn topic_tab(request: &Request, mut state: AccessState, notice: Markup) -> Resul
     Ok(topic_page::page(request, &topic, topic_page::ACCESS, html! { (notice) (acls) }))
 }
 
-/// Whether the ACL allows anything on at least one resource of the pattern.
-fn applies_to(rule: &Rule, pattern: &ResourcePattern) -> bool {
-    grants_full_access(rule)
+/// Whether the ACL allows or denies anything on at least one resource of the pattern.
+fn applies_to(rule: &Acl, pattern: &ResourcePattern) -> bool {
+    rule.covers_everything()
         || rule.resource.covers(&pattern.resource())
         || pattern.covers(&rule.resource.resource())
 }
 
 /// `grant` is the link to a form that adds to these ACLs.
-pub(super) fn panel(request: &Request, rules: &[Rule], grant: Option<Url>) -> Result<Markup, Error> {
+pub(super) fn panel(request: &Request, rules: &[Acl], grant: Option<Url>) -> Result<Markup, Error> {
     let listing = Listing::new(request, &KEYS)?;
     let (shown, pagination) =
         listing.page(rules.iter().filter(|rule| listing.matches(|| rule.to_string())).collect());
@@ -78,7 +78,7 @@ pub(super) fn panel(request: &Request, rules: &[Rule], grant: Option<Url>) -> Re
         .render())
 }
 
-fn row(request: &Request, rule: &Rule) -> Markup {
+fn row(request: &Request, rule: &Acl) -> Markup {
     let resource = ui::text(&rule.resource.to_string());
     let revoke = html! { a href=(Revoke::url(rule)) aria-label={ "Revoke " (ui::plain(&rule.to_string())) } { "Revoke" } };
     html! {
@@ -90,6 +90,7 @@ fn row(request: &Request, rule: &Rule) -> Markup {
             }
             td {
                 div.inline {
+                    @if rule.effect == Effect::Deny { (ui::badge(Tone::Danger, "Deny")) }
                     @for operation in rule.operations.each() { (ui::tag(operation.name())) }
                     @if grants_full_access(rule) { span.detail { "full access" } }
                 }

@@ -1,4 +1,4 @@
-//! Finds the ACL that allows a principal an operation.
+//! Finds the ACL that allows or denies a principal an operation.
 
 use super::acl_changes::Grant;
 use super::fields::{self, CHECKED, PRINCIPAL, RESOURCE};
@@ -10,7 +10,8 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::ui::{self, Tone};
 use crate::url::Url;
-use flotilla_types::{Operation, shell};
+use flotilla_types::access::Verdict;
+use flotilla_types::{Permission, shell};
 use maud::{Markup, Render, html};
 
 const OPERATION: &str = "operation";
@@ -27,7 +28,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         ui::panel("Result", ui::empty("Check a permission", text)).render()
     };
     let notice = page::enforcement(request).await;
-    let operations = Operation::ALL.map(|operation| (operation.name(), operation.name()));
+    let operations: Vec<(&str, &str)> = Permission::ALL.iter().map(|one| (one.name(), one.name())).collect();
     let controls = html! {
         (ui::field(PRINCIPAL, "Principal").value(fields::value(params, PRINCIPAL)).required())
         (ui::select(OPERATION, "Operation", &operations, fields::value(params, OPERATION)))
@@ -40,18 +41,23 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
 async fn verdict(request: &Request) -> Result<Markup, Error> {
     let Request { broker, context, params, .. } = request;
     let principal = fields::parse_principal(params)?;
-    let operation: Operation = params.required(OPERATION)?;
+    let operation: Permission = params.required(OPERATION)?;
     let resource = params.required_with(RESOURCE, fields::parse_resource)?;
     let verdict = match broker.check_access(context, principal.clone(), operation, resource.clone()).await? {
-        Some(rule) => {
+        Verdict::Allowed(rule) => {
             let reason = html! { "Allowed by the ACL " code { (ui::text(&rule.to_string())) } };
             ui::notice(Tone::Good, &format!("{principal} may {operation} {resource}"), reason)
         }
-        None => {
+        Verdict::Denied(rule) => {
+            let reason = html! { "Denied by the ACL " code { (ui::text(&rule.to_string())) } };
+            ui::notice(Tone::Danger, &format!("{principal} may not {operation} {resource}"), reason)
+        }
+        Verdict::NoAcl => {
             let state = broker.access_state(context)?;
             let hint = warnings::principal(request, &state, &principal).await;
-            let grant =
-                page::url(Grant::PATH, &principal).with(operation.name(), CHECKED).with(RESOURCE, &resource);
+            let grant = page::url(Grant::PATH, &principal)
+                .with(operation.operation().name(), CHECKED)
+                .with(RESOURCE, &resource);
             let reason = html! {
                 p { (ui::text(hint.as_deref().unwrap_or("No ACL allows it."))) }
                 a.button href=(grant) { (Grant::TITLE) }

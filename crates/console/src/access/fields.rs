@@ -4,7 +4,8 @@ use crate::error::Error;
 use crate::params::Params;
 use crate::ui;
 use flotilla_input::access::principals::{EVERYONE, reject_token};
-use flotilla_types::{Operation, Operations, ResourcePattern, principal};
+use flotilla_types::access::{AclOperation, AclOperations};
+use flotilla_types::{Operation, ResourcePattern, principal};
 use maud::{Markup, html};
 
 pub(super) const PRINCIPAL: &str = "principal";
@@ -44,9 +45,9 @@ pub(super) fn parse_resource(text: &str) -> Result<ResourcePattern, String> {
     text.trim().parse()
 }
 
-pub(super) fn parse_operations(params: &Params) -> Result<Operations, Error> {
+pub(super) fn parse_operations(params: &Params) -> Result<AclOperations, Error> {
     let mut checked = Vec::new();
-    for operation in Operation::ALL {
+    for operation in AclOperations::ALL.each() {
         checked.extend(params.choice(operation.name(), &[("off", None), (CHECKED, Some(operation))])?);
     }
     if checked.is_empty() {
@@ -59,7 +60,7 @@ pub(super) fn principal_field(params: &Params, hint: &str) -> Markup {
     html! { (ui::field(PRINCIPAL, "Principal").value(value(params, PRINCIPAL)).hint(hint).required()) }
 }
 
-pub(super) fn operation_boxes(params: &Params, legend: &str, offered: Operations) -> Markup {
+pub(super) fn operation_boxes(params: &Params, legend: &str, offered: AclOperations) -> Markup {
     html! {
         fieldset.checkboxes {
             legend { (legend) }
@@ -73,14 +74,15 @@ pub(super) fn operation_boxes(params: &Params, legend: &str, offered: Operations
     }
 }
 
-fn meaning(operation: Operation) -> &'static str {
-    match operation {
+fn meaning(operation: AclOperation) -> &'static str {
+    match operation.native() {
+        _ if !AclOperations::NATIVE.has(operation) => "",
         Operation::Read => "Consume records, join a group, get schemas",
         Operation::Write => "Produce records, run transactions, register schemas",
         Operation::Create => "Create a topic",
         Operation::Delete => "Delete or trim, and purge dead letters",
         Operation::Alter => "Change settings and offsets, and manage nodes",
-        Operation::Describe => "View the state. Every operation implies it",
+        Operation::Describe => "View the state. Every allowed operation implies it",
         Operation::Admin => "All operations. On the cluster, full access to everything",
     }
 }

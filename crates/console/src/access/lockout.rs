@@ -3,24 +3,24 @@
 use crate::request::Request;
 use crate::ui::{self, Tone};
 use flotilla_broker::ShownToken;
-use flotilla_broker::admin::Rule;
 use flotilla_broker::monitor::AccessState;
 use flotilla_input::access::principals::EVERYONE;
-use flotilla_types::{Operation, Principal, ResourceClass, TimestampMs, TokenId};
+use flotilla_types::access::{Acl, Effect};
+use flotilla_types::{Principal, TimestampMs, TokenId};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 const OWN_ACCESS: &str = "You will lock yourself out";
 
-pub(super) fn grants_full_access(rule: &Rule) -> bool {
-    rule.resource.class() == ResourceClass::Cluster && rule.operations.has(Operation::Admin)
+pub(super) fn grants_full_access(rule: &Acl) -> bool {
+    rule.effect == Effect::Allow && rule.covers_everything()
 }
 
 pub(super) fn is_session_token(request: &Request, id: TokenId) -> bool {
     request.context.token == Some(ShownToken::Own(id))
 }
 
-pub(super) fn of_acl(request: &Request, state: &AccessState, revoked: &Rule) -> Markup {
+pub(super) fn of_acl(request: &Request, state: &AccessState, revoked: &Acl) -> Markup {
     let (before, now) = (Administrators::of(state), request.clock.wall());
     let mut after = before.clone();
     if !grants_full_access(revoked) || !after.0.remove(revoked.principal.as_str()) {
@@ -59,14 +59,11 @@ struct Administrators<'a>(BTreeSet<&'a str>);
 
 impl<'a> Administrators<'a> {
     fn of(state: &'a AccessState) -> Self {
-        Self(
-            state
-                .rules
-                .iter()
-                .filter(|rule| grants_full_access(rule))
-                .map(|rule| rule.principal.as_str())
-                .collect(),
-        )
+        let with = |effect: Effect| -> BTreeSet<&'a str> {
+            let acls = state.rules.iter().filter(|acl| acl.effect == effect && acl.covers_everything());
+            acls.map(|acl| acl.principal.as_str()).collect()
+        };
+        Self(&with(Effect::Allow) - &with(Effect::Deny))
     }
 
     fn includes(&self, principal: &str) -> bool {

@@ -13,6 +13,7 @@ use crate::ui::{self, Page, Tone};
 use crate::url::{SIGN_IN, Url};
 use flotilla_broker::monitor::AccessState;
 use flotilla_input::access::principals::EVERYONE;
+use flotilla_types::quota::QuotaEntity;
 use flotilla_types::{Principal, shell};
 use maud::{Markup, html};
 use std::cmp::Reverse;
@@ -32,8 +33,10 @@ pub(super) fn show(request: &Request, state: AccessState, notice: Markup) -> Res
         a.button href=(page::url(Create::PATH, &name)) { (Create::TITLE) }
     };
     let tokens = tokens::table(request, state.tokens.iter().take(TOKENS_SHOWN).collect(), None);
-    let quota = state.quotas.first().map(|(_, quota)| *quota).unwrap_or_default();
-    let set_quota = html! { a.button href=(Set::url(&name, quota)) { (Set::TITLE) } };
+    let entity = QuotaEntity::new(&name, "");
+    let quota =
+        state.quotas.iter().find(|(other, _)| *other == entity).map(|(_, quota)| *quota).unwrap_or_default();
+    let set_quota = html! { a.button href=(Set::url(&entity, quota)) { (Set::TITLE) } };
     let body = html! {
         (notice)
         (acls)
@@ -69,7 +72,7 @@ fn named(request: &Request, name: &str) -> Result<Markup, Error> {
         p {
             "You are signed in as " strong { (ui::text(name)) }
             @if state.tokens.is_empty() { " with a certificate or an OpenID token" }
-            ". Every operation implies describe, and read or write on a topic implies read on its schemas."
+            ". Every native operation implies describe, and read or write on a topic implies read on its schemas. A deny overrides all other ACLs."
         }
         (acls)
         @if !state.tokens.is_empty() { (ui::panel("Token", tokens::table(request, state.tokens.iter().collect(), None))) }

@@ -215,9 +215,10 @@ impl Action for Revoke {
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
         let state = request.broker.access_state(&request.context)?;
         let token = find(&state, self.0)?;
+        let others = warnings::revoked_token(request, &state, token).await;
         Ok(html! {
             p { "This token of " (ui::text(&token.principal)) " stops working immediately, and its streams end. This cannot be undone." }
-            @if let Some(warning) = warnings::revoked_token(request, &state, token) { p { (ui::text(&warning)) } }
+            @for warning in &others { p { (ui::text(warning)) } }
             (action::warned(&lockout::of_token(request, &state, self.0)))
         })
     }
@@ -225,8 +226,9 @@ impl Action for Revoke {
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let before = request.broker.access_state(&request.context)?;
         action::require_warned(request, &lockout::of_token(request, &before, self.0))?;
+        // The revocation may end the caller's own access.
+        let others = warnings::revoked_token(request, &before, find(&before, self.0)?).await;
         let (token, unreachable) = request.broker.revoke_token(&request.context, self.0).await?;
-        let others = warnings::revoked_token(request, &before, &token);
         Ok(outcome(
             "Revoked",
             &token,

@@ -9,7 +9,7 @@ use crate::response::Response;
 use crate::topic_page::{self, TOPIC};
 use crate::ui::{self, Column, Page, Tone};
 use flotilla_broker::monitor::LetterCount;
-use flotilla_types::Operation;
+use flotilla_types::Permission;
 use maud::{Markup, html};
 
 pub(super) const PATH: &str = "/console/dead-letters";
@@ -54,8 +54,8 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
 
 fn row(request: &Request, queue: &LetterCount) -> Markup {
     let LetterCount { group, topic, stored_in, .. } = queue;
-    let may_read =
-        group_page::may(request, Operation::Read, group) && topic_page::may(request, Operation::Read, topic);
+    let may_read = group_page::may(request, Permission::Read, group)
+        && topic_page::may(request, Permission::Read, topic);
     let name = ui::text(group.as_str());
     html! {
         tr data-key={ (group.as_str()) " " (topic.as_str()) } {

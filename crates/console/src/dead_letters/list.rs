@@ -14,7 +14,7 @@ use crate::ui::{self, Column, Page};
 use flotilla_broker::AnyGroup;
 use flotilla_broker::monitor::LetterCounts;
 use flotilla_broker::queue::{Cause, DeadLetter, LetterPage, ListLetters, QueueGroup};
-use flotilla_types::{GroupId, Offset, Operation, Reason, TimestampMs, TopicName, record};
+use flotilla_types::{GroupId, Offset, Permission, Reason, TimestampMs, TopicName, record};
 use maud::{Markup, Render, html};
 use std::collections::BTreeMap;
 
@@ -95,7 +95,7 @@ fn default_topic(request: &Request, topics: &Topics) -> Option<TopicName> {
     let best = topics
         .iter()
         .rev()
-        .max_by_key(|&(topic, count)| (topic_page::may(request, Operation::Read, topic), *count));
+        .max_by_key(|&(topic, count)| (topic_page::may(request, Permission::Read, topic), *count));
     best.map(|(topic, _)| topic.clone())
 }
 

@@ -8,7 +8,7 @@ use crate::request::Request;
 use crate::topic_page::TOPIC;
 use crate::url::Url;
 use flotilla_broker::queue::{Cause, LetterPage, ListLetters};
-use flotilla_types::{GroupId, Offset, Operation, Reason, TopicName, duration, shell};
+use flotilla_types::{GroupId, Offset, Permission, Reason, TopicName, duration, shell};
 use maud::{Markup, html};
 use std::time::Duration;
 
@@ -116,8 +116,8 @@ impl Selection {
             None => " all",
         };
         html! {
-            @if group_page::may(request, Operation::Delete, &self.group) { a.button href=(self.url(PURGE)) { "Purge" (scope) } }
-            @if group_page::may(request, Operation::Alter, &self.group) {
+            @if group_page::may(request, Permission::Delete, &self.group) { a.button href=(self.url(PURGE)) { "Purge" (scope) } }
+            @if group_page::may(request, Permission::Alter, &self.group) {
                 a.button.primary href=(self.url(REPLAY)) { "Replay" (scope) }
             }
         }

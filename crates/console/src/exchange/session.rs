@@ -9,7 +9,7 @@ use crate::url::{SIGN_IN, Url};
 use crate::wire::{self, HttpResponse};
 use crate::{audit, pages};
 use flotilla_broker::{Context, ShownToken};
-use flotilla_types::{Operation, Reason, Resource};
+use flotilla_types::{Permission, Reason, Resource};
 use http::{Method, StatusCode};
 
 impl<'a, T: Transport> Exchange<'a, T> {
@@ -28,7 +28,7 @@ impl<'a, T: Transport> Exchange<'a, T> {
         let context = self.transport.authenticate(token.as_deref()).await?;
         self.user = Some(context.principal.clone());
         self.may_describe_cluster =
-            self.console.broker.may(&context, Operation::Describe, &Resource::CLUSTER);
+            self.console.broker.may(&context, Permission::Describe, &Resource::CLUSTER);
         Ok(context)
     }
 

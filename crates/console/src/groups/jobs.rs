@@ -13,7 +13,7 @@ use crate::{record_view, trace_link};
 use flotilla_broker::queue::{Job, JobPage, JobState, ListJobs};
 use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::plural::counted;
-use flotilla_types::{GroupId, Operation, TimestampMs, TopicName, shell};
+use flotilla_types::{GroupId, Permission, TimestampMs, TopicName, shell};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -46,11 +46,11 @@ struct Listing<'a> {
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let group = selector::load_group(request).await?;
     let mut topics: BTreeSet<TopicName> = group.partitions.iter().map(|stats| stats.topic.clone()).collect();
-    let readable = topics.iter().find(|topic| topic_page::may(request, Operation::Read, topic));
+    let readable = topics.iter().find(|topic| topic_page::may(request, Permission::Read, topic));
     let topic = request.params.optional_with(TOPIC, TopicName::new)?.or(readable.or(topics.first()).cloned());
     let topic = topic.ok_or_else(|| Error::invalid("topic is required"))?;
     topics.insert(topic.clone());
-    let may_change = group_page::may(request, Operation::Alter, &group.group);
+    let may_change = group_page::may(request, Permission::Alter, &group.group);
     let listing = Listing { request, group: &group.group, topic: &topic, may_change };
     let content = match listing.load().await {
         Ok((list, page)) => listing.panel(&list, &page),

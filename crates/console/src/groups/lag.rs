@@ -10,7 +10,7 @@ use crate::ui::{self, Column, Tone};
 use crate::{partial, topic_page};
 use flotilla_broker::AnyGroup;
 use flotilla_broker::groups::{Group, Position};
-use flotilla_types::{Operation, shell};
+use flotilla_types::{Permission, shell};
 use maud::{Markup, html};
 
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
@@ -118,5 +118,5 @@ fn next_record(request: &Request, position: &Position) -> Markup {
     let url = topic_page::url(topic_page::RECORDS, &position.topic)
         .with("partition", position.partition)
         .with("offset", offset);
-    html! { @if topic_page::may(request, Operation::Read, &position.topic) { a href=(url) { (offset) } } @else { (offset) } }
+    html! { @if topic_page::may(request, Permission::Read, &position.topic) { a href=(url) { (offset) } } @else { (offset) } }
 }

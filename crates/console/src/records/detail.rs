@@ -8,7 +8,7 @@ use crate::topic_page::{self, LIST, PRODUCE, RECORDS, TOPIC};
 use crate::trace_link;
 use crate::ui::{self, Page, Tone};
 use flotilla_broker::browse::{Converter, Record, RecordState};
-use flotilla_types::{Offset, Operation, PartitionId, Reason, TopicName, shell};
+use flotilla_types::{Offset, PartitionId, Permission, Reason, TopicName, shell};
 use maud::{Markup, html};
 
 pub(crate) const VALUE_PATH: &str = "/console/topics/record/value";
@@ -60,7 +60,7 @@ fn actions(request: &Request, topic: &TopicName, record: &Record) -> Markup {
         (trace_link::button(trace_link::is_allowed(request).then(|| trace_link::of_record(topic, record))))
         a.button href=(url(RECORDS)) { "Browse from here" }
         @if record.value.is_some() { a.button href=(url(VALUE_PATH)) download { "Download value" } }
-        @if !record.is_malformed && topic_page::may(request, Operation::Write, topic) {
+        @if !record.is_malformed && topic_page::may(request, Permission::Write, topic) {
             a.button.primary href=(url(PRODUCE)) { "Resend" }
         }
     }

@@ -10,7 +10,7 @@ use crate::subject_page::{self, DETAIL, SUBJECT, VERSION, format_label, version_
 use crate::ui::{self, Tone};
 use crate::{catalog, group_page, record_view};
 use flotilla_broker::schemas::{SchemaInfo, SubjectInfo, VersionEntry};
-use flotilla_types::{Operation, SubjectName, shell};
+use flotilla_types::{Permission, SubjectName, shell};
 use maud::{Markup, Render, html};
 
 const REFERRERS_SHOWN: usize = 20;
@@ -89,7 +89,7 @@ fn settings_panel(request: &Request, subject: &SubjectName, info: &SubjectInfo) 
         (ui::property("Required by", topics))
     };
     let actions = html! {
-        @if subject_page::may(request, Operation::Alter, subject) {
+        @if subject_page::may(request, Permission::Alter, subject) {
             a.button href=(subject_page::url(SetCompatibility::PATH, subject)) { (SetCompatibility::TITLE) }
         }
     };

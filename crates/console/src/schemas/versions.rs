@@ -10,7 +10,7 @@ use crate::response::Response;
 use crate::subject_page::{self, CHANGES, SUBJECT, VERSION, VERSIONS, format_label};
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::schemas::SchemaInfo;
-use flotilla_types::{Operation, SubjectName, shell};
+use flotilla_types::{Permission, SubjectName, shell};
 use maud::html;
 
 const KEYS: [SortKey<SchemaInfo>; 1] = [("newest", |a, b| b.version.cmp(&a.version))];
@@ -20,7 +20,7 @@ pub(super) fn show(request: &Request) -> Result<Response, Error> {
     let registry = subject_page::registry(request)?;
     let versions = registry.versions_of(&subject)?;
     let latest = registry.describe(&subject)?.latest.map(|latest| latest.0);
-    let may_delete = subject_page::may(request, Operation::Delete, &subject);
+    let may_delete = subject_page::may(request, Permission::Delete, &subject);
     let (shown, pagination) = Listing::new(request, &KEYS)?.page(versions.iter().collect());
     let rows = html! {
         @for info in shown {

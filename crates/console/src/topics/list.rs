@@ -10,7 +10,7 @@ use crate::response::Response;
 use crate::topic_page::{self, LIST, PARTITIONS};
 use crate::ui::{self, Column, Page};
 use flotilla_broker::routes::TopicRoute;
-use flotilla_types::{dead_letter, duration};
+use flotilla_types::{Permission, Resource, dead_letter, duration};
 use maud::{Markup, Render, html};
 use std::sync::Arc;
 
@@ -102,6 +102,11 @@ fn panel(request: &Request, listing: &Listing<'_, Row>, rows: &[Row], filter: Fi
 
 fn table_row(request: &Request, row: &Row) -> Markup {
     let (Row { topic, totals }, labels) = (row, row.labels());
+    let shows_settings = request.broker.may(
+        &request.context,
+        Permission::DescribeConfigs,
+        &Resource::topic(topic.name.as_str()),
+    );
     html! {
         tr data-key=(topic.name.as_str()) {
             th scope="row" {
@@ -116,7 +121,7 @@ fn table_row(request: &Request, row: &Row) -> Markup {
             td.number { (totals.size()) }
             td.number { (ui::number(totals.partitions)) }
             td.number { (topic_page::replication_factor(topic)) }
-            td.number { (topic.resolved.retention.map_or_else(|| "unlimited".to_owned(), duration::format)) }
+            td.number { @if shows_settings { (topic.resolved.retention.map_or_else(|| "unlimited".to_owned(), duration::format)) } }
         }
     }
 }

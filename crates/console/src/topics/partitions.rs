@@ -10,7 +10,7 @@ use crate::topic_page::{self, PARTITIONS, RECORDS};
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::partitions::{PartitionState, Replica, Role};
 use flotilla_types::format::{elapsed, size};
-use flotilla_types::{Operation, shell};
+use flotilla_types::{Permission, shell};
 use maud::{Markup, html};
 
 const SHOW: &str = "show";
@@ -35,7 +35,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let content = if shown.is_empty() {
         ui::empty("No unhealthy partitions", "Every partition has a leader, and its replicas are in sync.")
     } else {
-        let may_read = topic_page::may(request, Operation::Read, &topic.name);
+        let may_read = topic_page::may(request, Permission::Read, &topic.name);
         let columns: Vec<Column> =
             columns(&listing).into_iter().chain(node_page::action_column(request)).collect();
         ui::table("Partitions", &columns, html! { @for state in shown { (row(request, state, may_read)) } })

@@ -16,7 +16,7 @@ use content::{KEY, VALUE};
 use flotilla_broker::produce::{NewRecord, Sent};
 use flotilla_export::json;
 use flotilla_filter::ROUTING_KEY;
-use flotilla_types::{Operation, PartitionId, TopicName, duration, escape, shell};
+use flotilla_types::{PartitionId, Permission, TopicName, duration, escape, shell};
 use maud::Markup;
 use resend::Source;
 use std::sync::OnceLock;
@@ -154,7 +154,7 @@ impl Produce {
 
     fn outcome(&self, request: &Request, sent: Sent) -> Outcome {
         let (topic, Sent { partition, offset, .. }) = (&self.topic, sent);
-        let next = if topic_page::may(request, Operation::Read, topic) {
+        let next = if topic_page::may(request, Permission::Read, topic) {
             topic_page::record_url(RECORD, topic, partition, offset)
         } else {
             topic_page::first_tab(request, topic)

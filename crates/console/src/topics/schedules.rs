@@ -14,7 +14,7 @@ use crate::topic_page::{self, SCHEDULES};
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::schedules::ScheduleInfo;
 use flotilla_types::format::rfc3339;
-use flotilla_types::{Operation, TopicName, duration, shell};
+use flotilla_types::{Permission, TopicName, duration, shell};
 use maud::{Markup, html};
 
 /// The parameter with the schedule's name.
@@ -23,9 +23,9 @@ const SCHEDULE: &str = "schedule";
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let topic = topic_page::load(request)?;
     let schedules = of_topic(request, &topic.name).await?;
-    let may_change = [Operation::Write, Operation::Alter]
+    let may_change = [Permission::Write, Permission::Alter]
         .into_iter()
-        .any(|operation| topic_page::may(request, operation, &topic.name));
+        .any(|permission| topic_page::may(request, permission, &topic.name));
     let content = if schedules.is_empty() {
         ui::empty("No schedules", "A schedule produces a record to this topic at recurring times.")
     } else {
@@ -40,7 +40,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         )
     };
     let create = html! {
-        @if topic_page::may(request, Operation::Write, &topic.name) {
+        @if topic_page::may(request, Permission::Write, &topic.name) {
             a.button href=(topic_page::url(Create::PATH, &topic.name)) { "Create schedule" }
         }
     };

@@ -13,16 +13,21 @@ use crate::ui::{self, Column};
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::format::rfc3339;
 use flotilla_types::topic::{Cleanup, Kind};
-use flotilla_types::{Operation, shell};
+use flotilla_types::{Permission, Resource, shell};
 use maud::{Markup, html};
 
 pub(super) fn show(request: &Request) -> Result<Response, Error> {
     let topic = topic_page::load(request)?;
-    let may = |operation| topic_page::may(request, operation, &topic.name);
+    request.broker.authorize(
+        &request.context,
+        Permission::DescribeConfigs,
+        Resource::topic(topic.name.as_str()),
+    )?;
+    let may = |permission| topic_page::may(request, permission, &topic.name);
     let link = |label: &str, path| ui::link_button(label, &topic_page::url(path, &topic.name).to_string());
     let command = shell::command("topic describe", &[topic.name.as_str()], &[("--output", Some("wide"))]);
     let settings = ui::panel("Settings", table(&topic))
-        .actions(html! { @if may(Operation::Alter) { (link("Edit", Update::PATH)) } })
+        .actions(html! { @if may(Permission::Alter) && may(Permission::AlterConfigs) { (link("Edit", Update::PATH)) } })
         .footer(ui::command(&command));
     let removal = html! {
         p.muted { "Trimming deletes the oldest records and keeps the topic. Both actions show a dry run first." }
@@ -31,7 +36,7 @@ pub(super) fn show(request: &Request) -> Result<Response, Error> {
     let body = html! {
         (settings)
         (ui::columns(html! { (ui::panel("Details", details(&topic))) (ui::panel("Labels", labels(&topic))) }))
-        @if may(Operation::Delete) { (ui::panel("Delete data", removal)) }
+        @if may(Permission::Delete) { (ui::panel("Delete data", removal)) }
     };
     Ok(topic_page::page(request, &topic, SETTINGS, body).into())
 }

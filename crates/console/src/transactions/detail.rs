@@ -10,7 +10,9 @@ use crate::response::Response;
 use crate::ui::{self, Column, Page};
 use crate::{group_page, partial, topic_page};
 use flotilla_broker::transactions::{Transaction, TransactionState};
-use flotilla_types::{Offset, Operation, PartitionId, Resource, TopicName, TransactionalId, duration, shell};
+use flotilla_types::{
+    Offset, PartitionId, Permission, Resource, TopicName, TransactionalId, duration, shell,
+};
 use maud::{Markup, Render, html};
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -34,7 +36,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     };
     let may_abort = !request.is_read_only
         && transaction.state == TransactionState::Ongoing
-        && request.broker.may(&request.context, Operation::Alter, &Resource::transactional_id(id.as_str()));
+        && request.broker.may(&request.context, Permission::Alter, &Resource::transactional_id(id.as_str()));
     let actions = html! { @if may_abort { a.button href=(Abort::url(&transaction)) { "Abort" } } };
     let Transaction { producer, epoch, coordinator, .. } = transaction;
     let page = Page::new(id.as_str(), ui::live("transaction", body))
@@ -76,7 +78,7 @@ fn row(request: &Request, view: &View, (topic, number): &Partition, blocked: Opt
         blocked.and(view.readers.topics.get(topic)).into_iter().flat_map(|groups| groups.keys()).collect();
     let first = |range: &Range<u64>| {
         let url = topic_page::record_url(topic_page::RECORD, topic, *number, Offset(range.start));
-        html! { @if topic_page::may(request, Operation::Read, topic) { a href=(url) { (range.start) } } @else { (range.start) } }
+        html! { @if topic_page::may(request, Permission::Read, topic) { a href=(url) { (range.start) } } @else { (range.start) } }
     };
     html! {
         tr data-key=(format!("{topic}/{number}")) {

@@ -58,9 +58,9 @@ pub fn misspelling(name: &str) -> Option<String> {
         .trim();
     let subject = subject::normalize(bare);
     let advice = match bare.to_ascii_lowercase().as_str() {
-        _ if name == EVERYONE => return None,
+        _ if name == EVERYONE || name == flotilla_types::principal::KAFKA_ANONYMOUS => return None,
         _ if name == "administrator" => "tokens in auth.admin_token_file bypass ACLs and quotas".to_owned(),
-        "anonymous" => "only auth.mode controls the access of clients without credentials".to_owned(),
+        "anonymous" => "auth.mode controls clients without credentials, unless their Kafka listener applies the ACLs of ANONYMOUS".to_owned(),
         "*" | ".*" | "all" | "any" | "everyone" | "everybody" | "<default>" => "did you mean '*'?".to_owned(),
         text if text.starts_with("group:") || text.starts_with("role:") => "groups and roles are not supported, so name each principal".to_owned(),
         // A wildcard certificate has a literal `*` in its common name.

@@ -4,12 +4,17 @@ use super::Acl;
 use super::principals::is_typo;
 use flotilla_types::Operation::{Create, Delete, Read, Write};
 use flotilla_types::ResourceClass::{Cluster, Group, Subject, TransactionalId};
-use flotilla_types::{Operation, ResourcePattern};
+use flotilla_types::ResourcePattern;
+use flotilla_types::access::{AclOperation, AclOperations};
 
 /// One warning per operation that no request requires on this kind of resource.
 pub fn inapplicable(rule: &Acl) -> Vec<String> {
-    let warning = |operation: Operation| {
-        let advice = match (rule.resource.class(), operation) {
+    let warning = |operation: AclOperation| {
+        if !AclOperations::NATIVE.has(operation) {
+            return (!operation.applies_to(rule.resource.class()))
+                .then(|| format!("{operation} does not apply to {}", rule.resource));
+        }
+        let advice = match (rule.resource.class(), operation.native()) {
             (Cluster, Read | Write | Create | Delete) => format!("did you mean {operation} 'topic:*'?"),
             (Group, Write | Create) => {
                 "joining a group and committing offsets require read, and configuring it requires alter"

@@ -1,19 +1,13 @@
 //! Tests the warnings about ACLs, tokens and quotas, and their absence in ordinary use.
 
+use super::remaining::{Credentials, Removed};
 use super::*;
-use flotilla_types::{Operation, Quota};
+use flotilla_types::Quota;
+use flotilla_types::quota::{QuotaEntity, QuotaLimits};
+use flotilla_types::scram::Mechanism;
 
 fn rule(text: &str) -> Acl {
-    let words: Vec<&str> = text.split(' ').collect();
-    Acl {
-        principal: words[0].to_owned(),
-        operations: if words[1] == "all" {
-            Operation::ALL.into_iter().collect()
-        } else {
-            words[1].parse().unwrap()
-        },
-        resource: words[2].parse().unwrap(),
-    }
+    text.replace(" all ", " read,write,create,delete,alter,describe,admin ").parse().unwrap()
 }
 
 fn token(id: &str, principal: &str, expire_time: Option<i64>, revoke_time: Option<i64>) -> KnownToken {
@@ -53,6 +47,9 @@ fn a_revocation_reports_the_access_that_remains() {
         ("w read topic:t", "w read,write topic:t", "write was not revoked"),
         ("w read,write topic:t", "w write topic:t", ""),
         ("w admin cluster", "w admin cluster", ""),
+        ("w kafka:read topic:t;w deny:read topic:*", "w read topic:t", ""),
+        ("w read,kafka:read topic:t", "w kafka:read topic:t", "through the ACL `w read topic:t`"),
+        ("w deny:read topic:t;* deny:kafka:all topic:*", "w deny:read topic:t", "w is still denied read"),
         ("w read topic:t;v read topic:t;w read group:t;w read topic:t1;w alter cluster", "w all topic:t", ""),
     ] {
         let rules: Vec<Acl> = before.split(';').map(rule).collect();
@@ -66,9 +63,10 @@ fn a_revocation_reports_the_access_that_remains() {
         (token("5", "w", None, Some(10)), ""),
         (token("6", "v", None, None), ""),
     ] {
+        let before = Credentials { tokens: vec![revoked.clone(), other.clone()], ..Credentials::default() };
         assert_warns(
             &other.token_id,
-            remaining::other_tokens(&[revoked.clone(), other.clone()], &revoked, 10),
+            remaining::after_removal(&before, "w", Removed::Token("1"), 10),
             expected,
         );
     }
@@ -83,8 +81,17 @@ fn a_revocation_reports_the_access_that_remains() {
         ("w *", "w", Some(old), ""),
         ("w v", "w", None, ""),
     ] {
-        let before: Vec<_> = owners.split(' ').map(|name| (name.to_owned(), old)).collect();
-        assert_warns(owners, remaining::after_quota_change(&before, principal, quota), expected);
+        let before: Vec<_> =
+            owners.split(' ').map(|name| (QuotaEntity::new(name, ""), QuotaLimits::from(old))).collect();
+        assert_warns(
+            owners,
+            remaining::after_quota_change(
+                &before,
+                &QuotaEntity::new(principal, ""),
+                quota.unwrap_or_default().into(),
+            ),
+            expected,
+        );
     }
 }
 
@@ -191,4 +198,67 @@ fn a_principal_with_only_a_password_is_known() {
     let users = ["billing"];
     assert_warns("billing", principals::unmatched("billing", &[], &users, &["Billing"]), "");
     assert_warns("biling", principals::unmatched("biling", &[], &users, &[]), "did you mean 'billing'?");
+}
+
+#[test]
+fn a_grant_reports_the_deny_that_overrides_it() {
+    for (deny, expected) in [
+        ("* deny:kafka:read topic:*", "`* deny:kafka:read topic:*` overrides"),
+        ("w deny:admin cluster", "overrides"),
+        ("w deny:write topic:t*", ""),
+        ("w deny:read topic:t.secret", ""),
+    ] {
+        assert_warns(deny, remaining::after_grant(&[rule(deny)], &rule("w read topic:t*")), expected);
+    }
+}
+
+#[test]
+fn the_review_names_each_difference_and_its_remedy() {
+    let text = |finding: review::Finding| format!("{}: {}", finding.problem, finding.remedy);
+    for (acl, loss, difference) in [
+        (
+            "w legacy:alter_configs topic:t",
+            "loses describe at feature level 16: flotilla access grant w describe",
+            "",
+        ),
+        ("w describe,legacy:alter_configs topic:t", "", ""),
+        (
+            "w alter topic:t",
+            "",
+            "allows describe_configs,alter_configs: flotilla access grant w kafka:alter topic:t --replace",
+        ),
+        ("w admin cluster", "", "allows everything on all resources"),
+        ("w create cluster", "", "and lacks create"),
+        ("w describe cluster", "", "and lacks describe_access"),
+        ("w deny:alter topic:t", "", "denies alter_configs: flotilla access deny"),
+        ("w admin topic:t", "", ""),
+        ("w kafka:alter cluster", "", ""),
+        ("w alter subject:s", "", ""),
+    ] {
+        assert_warns(acl, review::loss(&rule(acl)).map(text), loss);
+        assert_warns(acl, review::difference_from_kafka(&rule(acl)).map(text), difference);
+    }
+}
+
+#[test]
+fn the_removal_of_a_credential_reports_the_other_credentials_and_the_schedules() {
+    let before = Credentials {
+        tokens: vec![token("1", "w", None, None), token("2", "u", None, None)],
+        passwords: ["v", "w"]
+            .into_iter()
+            .flat_map(|user| Mechanism::ALL.map(|mechanism| (user.to_owned(), mechanism)))
+            .collect(),
+        schedules: vec![("w".to_owned(), "nightly".to_owned()), ("v".to_owned(), "hourly".to_owned())],
+    };
+    for (principal, removed, expected) in [
+        ("w", Removed::Token("1"), &["SCRAM-SHA-256, SCRAM-SHA-512", "nightly"][..]),
+        ("w", Removed::Password(None), &["1"]),
+        ("v", Removed::Password(None), &["hourly"]),
+        ("v", Removed::Password(Some(Mechanism::ALL[0])), &["SCRAM-SHA-512", "hourly"]),
+        ("u", Removed::Token("2"), &[]),
+    ] {
+        let warnings = remaining::after_removal(&before, principal, removed, 10);
+        let listed: Vec<&str> = warnings.iter().map(|warning| warning.split_once(": ").unwrap().1).collect();
+        assert_eq!(listed, expected, "{principal} {removed:?}");
+    }
 }

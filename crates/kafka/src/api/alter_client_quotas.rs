@@ -1,14 +1,14 @@
-//! AlterClientQuotas: changes the byte rates of users.
+//! AlterClientQuotas: changes the byte rates of users and client ids.
 
-use super::describe_client_quotas::{CONSUMER_RATE, PRODUCER_RATE, USER};
-use crate::acls::{WILDCARD, invalid};
+use super::describe_client_quotas::{CLIENT_ID, CONSUMER_RATE, PRODUCER_RATE, USER};
+use crate::acls::invalid;
 use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use flotilla_types::principal;
-use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
+use flotilla_types::quota::{DEFAULT, QuotaChange, QuotaEntity, QuotaLimits};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_client_quotas_response as response;
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
@@ -42,47 +42,66 @@ async fn alter(
     entry: &EntryData,
     validate_only: bool,
 ) -> Result<(), Error> {
-    admin::require_authentication(call)?;
-    let name = match entry.entity.as_slice() {
-        [entity] if entity.entity_type.as_str() == USER => entity.entity_name.as_deref(),
-        _ => {
-            return Err(invalid(
-                "quotas apply only to users; give the client its own user to limit it separately",
-            ));
-        }
-    };
-    name.map_or(Ok(()), principal::check).map_err(invalid)?;
-    let (mut produce_bytes, mut fetch_bytes) = (None, None);
+    let entity = parse_entity(&entry.entity)?;
+    if !entity.principal.is_empty() {
+        admin::require_authentication(call)?;
+    }
+    let (mut limits, mut kept) = ([None; 3], [true; 3]);
     for operation in &entry.ops {
         let key = operation.key.as_str();
-        let limit = match key {
-            PRODUCER_RATE => &mut produce_bytes,
-            CONSUMER_RATE => &mut fetch_bytes,
+        let index = match key {
+            PRODUCER_RATE => 0,
+            CONSUMER_RATE => 1,
             _ if operation.remove => continue,
             _ => {
                 return Err(invalid(format!(
-                    "quota {key:.80?} is not supported; use {PRODUCER_RATE} or {CONSUMER_RATE}"
+                    "quota {key:.80} is not supported, so this entry was not applied; repeat it with only {PRODUCER_RATE} \
+                     and {CONSUMER_RATE}, and limit requests with `flotilla quota set --requests`"
                 )));
             }
         };
-        if limit.replace(rate(operation)?).is_some() {
+        if !kept[index] {
             return Err(invalid(format!("{key} is listed twice")));
         }
+        (limits[index], kept[index]) = (rate(operation)?, false);
     }
-    if validate_only {
-        return admin::authorize_access(call);
-    }
-    let principal = name.unwrap_or(WILDCARD).to_owned();
-    let altered =
-        call.service.broker.alter_quota(changes.start()?, principal, produce_bytes, fetch_bytes).await;
+    let change = QuotaChange { entity, limits: QuotaLimits::from_each(limits), kept };
+    let altered = call.service.broker.change_quota(changes.start()?, change, validate_only).await;
     altered.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))
 }
 
-/// 0 removes the limit.
-fn rate(operation: &OpData) -> Result<u64, Error> {
+fn parse_entity(parts: &[EntityData]) -> Result<QuotaEntity, Error> {
+    let mut entity = QuotaEntity::default();
+    for part in parts {
+        let kind = part.entity_type.as_str();
+        let slot = match kind {
+            USER => &mut entity.principal,
+            CLIENT_ID => &mut entity.client_id,
+            _ => {
+                return Err(invalid(format!(
+                    "entity type {kind:.80} is not supported; use {USER} or {CLIENT_ID}, or set limits.connections_per_address"
+                )));
+            }
+        };
+        match part.entity_name.as_deref() {
+            _ if !slot.is_empty() => return Err(invalid(format!("{kind} is listed twice"))),
+            Some(name @ ("" | DEFAULT)) => {
+                return Err(invalid(format!(
+                    "{kind} is {name:?}, expected another name or the default entity"
+                )));
+            }
+            name => slot.push_str(name.unwrap_or(DEFAULT)),
+        }
+    }
+    Ok(entity)
+}
+
+fn rate(operation: &OpData) -> Result<Option<u64>, Error> {
     match operation.value {
-        _ if operation.remove => Ok(0),
-        value if (1.0..=i64::MAX as f64).contains(&value) && value.fract() == 0.0 => Ok(value as i64 as u64),
+        _ if operation.remove => Ok(None),
+        value if (1.0..=i64::MAX as f64).contains(&value) && value.fract() == 0.0 => {
+            Ok(Some(value as i64 as u64))
+        }
         value => Err(invalid(format!(
             "{} is {value}, expected a whole number from 1 to {}",
             operation.key,

@@ -7,7 +7,7 @@ use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
 use flotilla_broker::membership::{CancelMoves, MovePartition};
-use flotilla_types::Operation;
+use flotilla_types::Permission;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -29,7 +29,7 @@ impl Handler for AlterPartitionReassignmentsRequest {
         let mut response = AlterPartitionReassignmentsResponse::default()
             .with_throttle_time_ms(call.throttle_ms())
             .with_allow_replication_factor_change(any_factor);
-        let permitted = admin::authorize_cluster(&call, Operation::Alter);
+        let permitted = admin::authorize_cluster_change(&call, "move_partition", Permission::Alter);
         let topics = if permitted.is_ok() { self.topics.as_slice() } else { &[] };
         for topic in topics {
             let mut results = ReassignableTopicResponse::default().with_name(topic.name.clone());

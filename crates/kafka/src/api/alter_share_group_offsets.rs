@@ -6,7 +6,7 @@ use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::{admin, groups, ids, share};
 use flotilla_broker::groups::OffsetCommit;
-use flotilla_types::{Operation, Resource, TopicId};
+use flotilla_types::{Permission, Resource, TopicId};
 use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as RequestedPartition;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as PartitionResult,
@@ -54,7 +54,12 @@ async fn alter(
     request: &AlterShareGroupOffsetsRequest,
 ) -> Result<BTreeMap<(String, i32), Error>, Error> {
     let (id, mut offsets) = (groups::group_id(&request.group_id)?, Vec::new());
+    let mut checks = admin::TopicChecks::new("seek_group");
     for topic in &request.topics {
+        let Ok(name) = ids::topic(&topic.topic_name) else { continue };
+        if checks.authorize(call, Permission::Read, &name).is_err() {
+            continue;
+        }
         let valid =
             topic.partitions.iter().filter(|partition| check(call, &topic.topic_name, partition).is_ok());
         offsets.extend(valid.map(|partition| OffsetCommit {
@@ -74,7 +79,7 @@ async fn alter(
 fn check(call: &Call<'_>, topic: &str, partition: &RequestedPartition) -> Result<TopicId, Error> {
     let (broker, name) = (&call.service.broker, ids::topic(topic)?);
     broker
-        .authorize(&call.context, Operation::Read, Resource::topic(topic))
+        .authorize(&call.context, Permission::Read, Resource::topic(topic))
         .map_err(|denied| Scope::Read.error(&denied))?;
     let routes = broker.routes();
     let (route, _) = routes

@@ -5,9 +5,10 @@ use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Blob, Fixed, Structs, Text};
 use crate::guard::{Field, field};
+use flotilla_broker::ShownToken;
 use flotilla_broker::access::scram;
-use flotilla_types::principal;
 use flotilla_types::scram::{Credential, Mechanism};
+use flotilla_types::{Permission, Resource, principal};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
@@ -40,14 +41,34 @@ impl Handler for AlterUserScramCredentialsRequest {
         let changes = Changes::new(&call, 0);
         let mut response =
             AlterUserScramCredentialsResponse::default().with_throttle_time_ms(call.throttle_ms());
+        let permitted =
+            authorize(&call, if self.upsertions.is_empty() { "delete_password" } else { "set_password" });
+        // The caller's own credential is altered last, because that can end its session.
+        let (mut users, caller) = (users.into_iter().collect::<Vec<_>>(), call.context.principal.to_string());
+        users.sort_by_key(|(name, _)| name.as_str() == caller);
         for (name, alterations) in users {
             let mut user = AlterUserScramCredentialsResult::default().with_user(name.clone());
-            let result = alter(&call, &changes, name, &alterations).await;
+            let result = match permitted.clone() {
+                Ok(()) => alter(&call, &changes, name, &alterations).await,
+                Err(error) => Err(error),
+            };
             (user.error_code, user.error_message) = admin::status(&mut call, result);
             response.results.push(user);
         }
         call.respond(&response)
     }
+}
+
+/// Writes one audit line for a denied request, however many users it has.
+fn authorize(call: &Call<'_>, action: &'static str) -> Result<(), Error> {
+    admin::require_authentication(call)?;
+    let permitted = call.service.broker.authorize_change(
+        &call.context,
+        action,
+        Permission::AlterAccess,
+        Resource::CLUSTER,
+    );
+    permitted.map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))
 }
 
 /// Validates all alterations of a user before the first is applied.
@@ -57,7 +78,6 @@ async fn alter(
     name: &str,
     alterations: &[Alteration<'_>],
 ) -> Result<(), Error> {
-    admin::require_authentication(call)?;
     principal::check(name).map_err(unacceptable)?;
     let mut parsed = BTreeMap::new();
     for (number, upsertion) in alterations {
@@ -71,6 +91,10 @@ async fn alter(
                 format!("{} is altered twice", mechanism.name()),
             ));
         }
+    }
+    let mut parsed: Vec<_> = parsed.into_iter().collect();
+    if let Some(ShownToken::Password { mechanism: own, .. }) = call.context.token {
+        parsed.sort_by_key(|(mechanism, _)| *mechanism == own);
     }
     for (mechanism, credential) in parsed {
         let (broker, context, name) = (&call.service.broker, changes.start()?, name.to_owned());

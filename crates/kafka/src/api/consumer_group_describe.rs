@@ -1,8 +1,7 @@
 //! ConsumerGroupDescribe: returns the members and assignments of groups with server-side assignment (KIP-848).
 
 use super::consumer_group_heartbeat::AWAY_EPOCH;
-use super::describe_groups::OPERATIONS;
-use super::metadata::authorized;
+use crate::authorized;
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{self, Error};
 use crate::groups::{self, text};
@@ -10,7 +9,7 @@ use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::ids;
 use flotilla_broker::groups::kafka;
-use flotilla_types::{ClusterId, Resource};
+use flotilla_types::ClusterId;
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
@@ -38,7 +37,7 @@ impl Handler for ConsumerGroupDescribeRequest {
                     .with_error_code(call.report(error)),
             };
             if self.include_authorized_operations && group.error_code == 0 {
-                group.authorized_operations = authorized(&call, &Resource::group(&id), OPERATIONS);
+                group.authorized_operations = authorized::group(&call, &id);
             }
             response.groups.push(group.with_group_id(id));
         }

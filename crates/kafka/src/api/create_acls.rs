@@ -1,11 +1,13 @@
-//! CreateAcls: grants operations.
+//! CreateAcls: allows and denies operations, in one commit from feature level 16.
 
-use crate::acls::{ALLOW, Binding, DENY, WILDCARD, invalid};
+use crate::acls::{Binding, DENY, WILDCARD, invalid};
 use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
+use flotilla_types::access::{Acl, AclChanges};
+use flotilla_types::{FeatureLevel, Permission, Resource};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -25,18 +27,11 @@ impl Handler for CreateAclsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, 0);
         let mut response = CreateAclsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        // Without the DENY, the other ACLs would allow more than the caller intends.
-        let mut blocker = self.creations.iter().any(|creation| creation.permission_type == DENY).then(|| {
-            invalid("DENY is not supported, so no ACL of this request was created; allow only the permitted resources instead")
-        });
-        for creation in &self.creations {
-            let result = match &blocker {
-                Some(error) => admin::authorize_access(&call).and(Err(error.clone())),
-                None => create(&call, &mut changes, creation).await,
-            };
-            // A denied request gets one line in the audit log.
-            blocker = blocker
-                .or(result.clone().err().filter(|error| error.code == Code::ClusterAuthorizationFailed));
+        let results = match authorize(&call, "grant").await {
+            Ok(level) => create(&call, &mut changes, &self.creations, level).await,
+            Err(error) => vec![Err(error); self.creations.len()],
+        };
+        for result in results {
             let mut created = AclCreationResult::default();
             (created.error_code, created.error_message) = admin::status(&mut call, result);
             response.results.push(created);
@@ -46,11 +41,55 @@ impl Handler for CreateAclsRequest {
     }
 }
 
-async fn create(call: &Call<'_>, changes: &mut Changes<'_>, creation: &AclCreation) -> Result<(), Error> {
+/// Authorizes a change of ACLs, and returns the current feature level. `action` names a denial in the audit log.
+pub(super) async fn authorize(call: &Call<'_>, action: &'static str) -> Result<FeatureLevel, Error> {
     admin::require_authentication(call)?;
-    if creation.permission_type != ALLOW {
-        return Err(invalid(format!("permission type is {}, expected ALLOW", creation.permission_type)));
+    let broker = &call.service.broker;
+    let permitted =
+        broker.authorize_change(&call.context, action, Permission::AlterAccess, Resource::CLUSTER);
+    permitted.map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))?;
+    let routes = broker.current_routes().await;
+    Ok(routes.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?.level)
+}
+
+pub(super) async fn commit(
+    call: &Call<'_>,
+    changes: &mut Changes<'_>,
+    acls: AclChanges,
+) -> Result<(), Error> {
+    let committed = call.service.broker.change_kafka_acls(changes.start()?, acls).await;
+    committed.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?;
+    changes.applied(None);
+    Ok(())
+}
+
+async fn create(
+    call: &Call<'_>,
+    changes: &mut Changes<'_>,
+    creations: &[AclCreation],
+    level: FeatureLevel,
+) -> Vec<Result<(), Error>> {
+    let parsed: Vec<Result<Acl, Error>> = creations.iter().map(|creation| parse(creation, level)).collect();
+    // Without the DENY, the other ACLs would allow more than the caller intends.
+    let lacks_deny =
+        creations.iter().zip(&parsed).any(|(creation, acl)| creation.permission_type == DENY && acl.is_err());
+    let batch_size = if level >= FeatureLevel::V0_3 { usize::MAX } else { 1 };
+    let mut results = Vec::new();
+    for batch in parsed.chunks(batch_size) {
+        let valid: Vec<Acl> = batch.iter().flatten().cloned().collect();
+        let committed = if lacks_deny {
+            Err(invalid("a DENY of this request was refused, so none of its ACLs was created"))
+        } else if valid.is_empty() {
+            Ok(())
+        } else {
+            commit(call, changes, AclChanges::adding(valid)).await
+        };
+        results.extend(batch.iter().map(|acl| acl.as_ref().map_err(Error::clone).and(committed.clone())));
     }
+    results
+}
+
+fn parse(creation: &AclCreation, level: FeatureLevel) -> Result<Acl, Error> {
     let host = creation.host.as_str();
     if host != WILDCARD {
         return Err(invalid(format!(
@@ -63,9 +102,7 @@ async fn create(call: &Call<'_>, changes: &mut Changes<'_>, creation: &AclCreati
         pattern_type: creation.resource_pattern_type,
         principal: creation.principal.to_string(),
         operation: creation.operation,
+        permission_type: creation.permission_type,
     };
-    let granted = call.service.broker.change_kafka_rule(changes.start()?, binding.to_rule()?, true).await;
-    granted.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?;
-    changes.applied(None);
-    Ok(())
+    binding.to_acl(level)
 }

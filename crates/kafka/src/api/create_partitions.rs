@@ -7,7 +7,7 @@ use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
 use flotilla_broker::admin::UpdateTopic;
-use flotilla_types::{Operation, Resource};
+use flotilla_types::{Permission, Resource};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
@@ -49,7 +49,7 @@ async fn grow(
     }
     let assignment = (!nodes.is_empty()).then_some(nodes.as_slice());
     // Unlike Kafka, the broker accepts the current count. An unauthorized request continues, so that its denial is audited.
-    if broker.may(context, Operation::Alter, &Resource::topic(name.as_str())) {
+    if broker.may(context, Permission::Alter, &Resource::topic(name.as_str())) {
         let routes =
             broker.current_routes().await.map_err(|error| admin::error(&error, Code::InvalidRequest))?;
         let current = routes.topics.get(&name).map(|route| route.partitions.len() as i32);

@@ -9,9 +9,9 @@ use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
 use flotilla_broker::admin::{CreateTopic, Topic};
-use flotilla_types::NodeId;
 use flotilla_types::limits::{REPLICATION_MAX, TOPIC_MAX_PARTITIONS};
 use flotilla_types::topic::TopicSettings;
+use flotilla_types::{NodeId, Permission, Resource};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -75,8 +75,9 @@ async fn create(
     requested: &CreatableTopic,
     validate_only: bool,
 ) -> Result<Topic, Error> {
-    let assignment = parse_assignment(requested)?;
-    let mut create = parse(call, requested, validate_only)?;
+    let denied_or = |invalid: Error| denial(call, &requested.name).unwrap_or(invalid);
+    let assignment = parse_assignment(requested).map_err(denied_or)?;
+    let mut create = parse(call, requested, validate_only).map_err(denied_or)?;
     if let Some(nodes) = &assignment {
         (create.partition_count, create.replication_factor) = (nodes.len() as u32, nodes[0].len() as u32);
     }
@@ -86,6 +87,15 @@ async fn create(
         changes.applied(Some(topic.name.clone()));
     }
     Ok(topic)
+}
+
+/// A denial takes precedence over a validation error, which can quote the cluster's defaults.
+fn denial(call: &Call<'_>, name: &str) -> Option<Error> {
+    let name = admin::topic_name(name).ok()?;
+    let resource = Resource::topic(name.as_str());
+    let permitted =
+        call.service.broker.authorize_change(&call.context, "create_topic", Permission::Create, resource);
+    permitted.err().map(|denied| admin::error(&denied, Code::InvalidRequest))
 }
 
 fn parse(call: &Call<'_>, requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic, Error> {
@@ -141,11 +151,14 @@ fn count(name: &str, value: i32, max: u32) -> Result<u32, String> {
     }
 }
 
-/// The permission to create a topic implies the permission to describe it.
 fn describe(call: &Call<'_>, created: &Topic, validate_only: bool, result: &mut CreatableTopicResult) {
     let broker = &call.service.broker;
     if !validate_only {
         result.topic_id = ids::topic_uuid(broker.cluster(), created.id);
+    }
+    if !broker.may(&call.context, Permission::DescribeConfigs, &Resource::topic(created.name.as_str())) {
+        result.topic_config_error_code = Code::TopicAuthorizationFailed.code();
+        return;
     }
     result.num_partitions = created.partition_count as i32;
     result.replication_factor = created.replication_factor as i16;

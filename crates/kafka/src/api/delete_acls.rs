@@ -1,16 +1,20 @@
 //! DeleteAcls: revokes the ACLs that match filters.
 
+use super::create_acls::{authorize, commit};
 use super::describe_acls::{self, bindings};
-use crate::acls::{ALLOW, Binding, Filter, WILDCARD, invalid};
+use crate::acls::{Binding, Bindings, Filter, WILDCARD, invalid};
 use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
-use crate::errors::{Code, Error};
+use crate::errors::Error;
 use crate::guard::Kind::Structs;
 use crate::guard::{Field, field};
+use flotilla_broker::admin::ACL_CHANGES_MAX;
+use flotilla_types::FeatureLevel;
+use flotilla_types::access::{Acl, AclChanges};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const LAYOUT: &[Field] = &[field("filters", Structs(describe_acls::LAYOUT))];
 
@@ -22,27 +26,24 @@ impl Handler for DeleteAclsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, 0);
         let mut response = DeleteAclsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let all = bindings(&call).await;
+        let state = load(&call).await;
+        let selections = match &state {
+            Ok((all, _)) => select(&self.filters, all),
+            Err(error) => vec![Err(error.clone()); self.filters.len()],
+        };
+        let matched: BTreeSet<&Binding> = selections.iter().flatten().flatten().copied().collect();
+        let outcomes = match &state {
+            Ok((all, level)) => delete(&call, &mut changes, all, matched, *level).await,
+            Err(_) => BTreeMap::new(),
+        };
         // As in Kafka, each filter reports a binding that several of them match.
-        let (mut outcomes, mut matches) = (BTreeMap::<Binding, Result<(), Error>>::new(), 0);
-        for (index, requested) in self.filters.iter().enumerate() {
-            let selected = match &all {
-                Err(error) => Err(error.clone()),
-                Ok(_) if index >= FILTERS_MAX || matches >= MATCHES_MAX => Err(invalid(format!(
-                    "the request has more than {FILTERS_MAX} filters or {MATCHES_MAX} matches; send this filter in another request"
-                ))),
-                Ok(all) => filter(requested).select(all),
-            };
+        for selected in selections {
             let mut result = DeleteAclsFilterResult::default();
             for binding in selected.as_deref().unwrap_or_default() {
-                if !outcomes.contains_key(binding) {
-                    outcomes.insert(binding.clone(), delete(&call, &mut changes, binding).await);
-                }
                 let mut matching = describe(binding);
                 (matching.error_code, matching.error_message) =
                     admin::status(&mut call, outcomes[binding].clone());
                 result.matching_acls.push(matching);
-                matches += 1;
             }
             (result.error_code, result.error_message) = admin::status(&mut call, selected.map(drop));
             response.filter_results.push(result);
@@ -50,6 +51,24 @@ impl Handler for DeleteAclsRequest {
         changes.finish().await;
         call.respond(&response)
     }
+}
+
+async fn load(call: &Call<'_>) -> Result<(Bindings, FeatureLevel), Error> {
+    let level = authorize(call, "revoke").await?;
+    Ok((bindings(call, true).await?, level))
+}
+
+fn select<'a>(filters: &[DeleteAclsFilter], all: &'a Bindings) -> Vec<Result<Vec<&'a Binding>, Error>> {
+    let mut matches = 0;
+    let selections = filters.iter().enumerate().map(|(index, requested)| {
+        if index >= FILTERS_MAX || matches >= MATCHES_MAX {
+            return Err(invalid(format!(
+                "the request has more than {FILTERS_MAX} filters or {MATCHES_MAX} matches; send this filter in another request"
+            )));
+        }
+        filter(requested).select(all).inspect(|selected| matches += selected.len())
+    });
+    selections.collect()
 }
 
 fn filter(requested: &DeleteAclsFilter) -> Filter<'_> {
@@ -64,11 +83,22 @@ fn filter(requested: &DeleteAclsFilter) -> Filter<'_> {
     }
 }
 
-async fn delete(call: &Call<'_>, changes: &mut Changes<'_>, binding: &Binding) -> Result<(), Error> {
-    let revoked = call.service.broker.change_kafka_rule(changes.start()?, binding.to_rule()?, false).await;
-    revoked.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?;
-    changes.applied(None);
-    Ok(())
+async fn delete<'a>(
+    call: &Call<'_>,
+    changes: &mut Changes<'_>,
+    all: &Bindings,
+    matched: BTreeSet<&'a Binding>,
+    level: FeatureLevel,
+) -> BTreeMap<&'a Binding, Result<(), Error>> {
+    let matched: Vec<&'a Binding> = matched.into_iter().collect();
+    let batch_size = if level >= FeatureLevel::V0_3 { ACL_CHANGES_MAX } else { 1 };
+    let mut outcomes = BTreeMap::new();
+    for batch in matched.chunks(batch_size) {
+        let acls: Vec<Acl> = batch.iter().map(|binding| all[*binding].clone()).collect();
+        let committed = commit(call, changes, AclChanges::removing(acls)).await;
+        outcomes.extend(batch.iter().map(|binding| (*binding, committed.clone())));
+    }
+    outcomes
 }
 
 fn describe(binding: &Binding) -> DeleteAclsMatchingAcl {
@@ -79,5 +109,5 @@ fn describe(binding: &Binding) -> DeleteAclsMatchingAcl {
         .with_principal(binding.principal.clone().into())
         .with_host(WILDCARD.into())
         .with_operation(binding.operation)
-        .with_permission_type(ALLOW)
+        .with_permission_type(binding.permission_type)
 }

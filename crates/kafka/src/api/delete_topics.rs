@@ -6,7 +6,7 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use flotilla_types::{Operation, Resource, TopicId, TopicName};
+use flotilla_types::{Permission, Resource, TopicId, TopicName};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{self, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -68,7 +68,7 @@ async fn delete_by_id(
     changes.start()?;
     let routes = broker.current_routes().await.map_err(|error| admin::error(&error, Code::InvalidRequest))?;
     let (name, id) = call.service.topics.find(&routes, result.topic_id)?;
-    if broker.may(&call.context, Operation::Describe, &Resource::topic(name.as_str())) {
+    if broker.may(&call.context, Permission::Describe, &Resource::topic(name.as_str())) {
         result.name = Some(messages::TopicName(StrBytes::from_string(name.to_string())));
     }
     delete(call, changes, &name, Some(id)).await.map_err(|mut error| {

@@ -1,6 +1,6 @@
 //! DescribeAcls: lists the ACLs that match a filter.
 
-use crate::acls::{ALLOW, Binding, Filter, WILDCARD};
+use crate::acls::{Binding, Bindings, Filter, WILDCARD};
 use crate::admin;
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
@@ -31,20 +31,20 @@ impl Handler for DescribeAclsRequest {
             permission_type: self.permission_type,
         };
         let mut response = DescribeAclsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let selected = bindings(&call).await.and_then(|all| filter.select(&all));
-        let result = selected.map(|selected| response.resources = by_resource(&selected));
+        let listed = bindings(&call, false).await.and_then(|all| Ok(by_resource(&filter.select(&all)?)));
+        let result = listed.map(|resources| response.resources = resources);
         (response.error_code, response.error_message) = admin::status(&mut call, result);
         call.respond(&response)
     }
 }
 
-pub(super) async fn bindings(call: &Call<'_>) -> Result<Vec<Binding>, Error> {
-    admin::authorize_access(call)?;
-    let rules = call.service.broker.list_kafka_rules(&call.context).await;
-    Ok(Binding::all(&rules.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?))
+pub(super) async fn bindings(call: &Call<'_>, is_for_deletion: bool) -> Result<Bindings, Error> {
+    admin::require_authentication(call)?;
+    let acls = call.service.broker.list_kafka_acls(&call.context, is_for_deletion).await;
+    Ok(Binding::all(&acls.map_err(|error| admin::cluster_error(&error, Code::InvalidRequest))?))
 }
 
-fn by_resource(bindings: &[Binding]) -> Vec<DescribeAclsResource> {
+fn by_resource(bindings: &[&Binding]) -> Vec<DescribeAclsResource> {
     let groups = bindings.chunk_by(|a, b| {
         (a.resource_type, &a.name, a.pattern_type) == (b.resource_type, &b.name, b.pattern_type)
     });
@@ -54,7 +54,7 @@ fn by_resource(bindings: &[Binding]) -> Vec<DescribeAclsResource> {
                 .with_principal(binding.principal.clone().into())
                 .with_host(WILDCARD.into())
                 .with_operation(binding.operation)
-                .with_permission_type(ALLOW)
+                .with_permission_type(binding.permission_type)
         });
         DescribeAclsResource::default()
             .with_resource_type(group[0].resource_type)

@@ -7,7 +7,7 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use flotilla_broker::routes::RouteError;
-use flotilla_types::{Operation, Resource};
+use flotilla_types::{Permission, Resource};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -65,8 +65,11 @@ impl Handler for DescribeConfigsRequest {
 /// `stale` is the error of catching up with the controller. It fails only the topics that this node does not know.
 fn describe_topic(call: &Call<'_>, stale: Option<&Error>, name: &str) -> Result<Vec<Entry>, Error> {
     let name = admin::topic_name(name)?;
-    let permitted =
-        call.service.broker.authorize(&call.context, Operation::Describe, Resource::topic(name.as_str()));
+    let permitted = call.service.broker.authorize(
+        &call.context,
+        Permission::DescribeConfigs,
+        Resource::topic(name.as_str()),
+    );
     permitted.map_err(|denied| admin::error(&denied, Code::InvalidRequest))?;
     let routes = call.service.broker.routes();
     match routes.topics.get(&name) {
@@ -78,7 +81,7 @@ fn describe_topic(call: &Call<'_>, stale: Option<&Error>, name: &str) -> Result<
 }
 
 fn describe_broker(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, Error> {
-    admin::authorize_cluster(call, Operation::Describe)?;
+    admin::authorize_cluster(call, Permission::DescribeConfigs)?;
     let own = call.service.broker.node().to_string();
     match name {
         // The empty name selects the dynamic defaults of all brokers.

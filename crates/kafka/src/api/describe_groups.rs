@@ -1,22 +1,17 @@
 //! DescribeGroups: returns the state and the members of groups.
 
-use super::metadata::authorized;
+use crate::authorized;
 use crate::call::{Call, Handler, Reply};
 use crate::errors::Error;
 use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
-use flotilla_types::{Operation, Resource};
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use std::collections::HashSet;
 
 pub(super) const LAYOUT: &[Field] =
     &[field("groups", Array(&Text)), field("include_authorized_operations", Fixed(1)).since(3)];
-
-/// Kafka's `AclOperation` codes with the permission that each requires.
-pub(super) const OPERATIONS: &[(u8, Operation)] =
-    &[(3, Operation::Read), (6, Operation::Delete), (8, Operation::Describe)];
 
 impl Handler for DescribeGroupsRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
@@ -29,7 +24,7 @@ impl Handler for DescribeGroupsRequest {
             }
             let group = match describe(&call, id).await {
                 Ok(group) if self.include_authorized_operations => {
-                    group.with_authorized_operations(authorized(&call, &Resource::group(id), OPERATIONS))
+                    group.with_authorized_operations(authorized::group(&call, id))
                 }
                 Ok(group) => group,
                 Err(error) => DescribedGroup::default().with_error_code(call.report(error)),

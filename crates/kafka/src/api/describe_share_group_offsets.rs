@@ -11,7 +11,7 @@ use crate::guard::{Field, field};
 use crate::output::{Output, put_varint};
 use crate::{groups, ids, share};
 use bytes::{BufMut, Bytes, BytesMut};
-use flotilla_types::{Operation, Resource};
+use flotilla_types::{Permission, Resource};
 use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup;
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl Handler for DescribeShareGroupOffsetsRequest {
 
 async fn describe(call: &Call<'_>, request: &RequestedGroup) -> Result<Offsets, Error> {
     let (broker, id) = (&call.service.broker, groups::group_id(&request.group_id)?);
-    let permit = |topic: &str| broker.authorize(&call.context, Operation::Describe, Resource::topic(topic));
+    let permit = |topic: &str| broker.authorize(&call.context, Permission::Describe, Resource::topic(topic));
     let mut known = Offsets::new();
     for stats in
         broker.queue_stats(&call.context, &id, None).await.map_err(|error| share::group_error(&error))?

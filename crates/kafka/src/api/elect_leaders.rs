@@ -6,7 +6,7 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use flotilla_types::Operation;
+use flotilla_types::{Permission, Resource};
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
@@ -24,7 +24,7 @@ impl Handler for ElectLeadersRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let changes = Changes::new(&call, self.timeout_ms);
         let mut response = ElectLeadersResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let permitted = admin::authorize_cluster(&call, Operation::Alter);
+        let permitted = admin::authorize_cluster_change(&call, "transfer_leadership", Permission::Alter);
         let requested: Vec<(TopicName, Vec<i32>)> = match &self.topic_partitions {
             Some(topics) => {
                 topics.iter().map(|topic| (topic.topic.clone(), topic.partitions.clone())).collect()
@@ -55,8 +55,14 @@ impl Handler for ElectLeadersRequest {
     }
 }
 
+/// `kafka:alter` covers all topics, and the native `alter` those that the caller may describe.
 fn all_partitions(call: &Call<'_>) -> Vec<(TopicName, Vec<i32>)> {
-    let routes = call.service.broker.metadata(&call.context, &Default::default()).unwrap_or_default();
+    let broker = &call.service.broker;
+    let routes = if broker.may(&call.context, Permission::AlterAccess, &Resource::CLUSTER) {
+        broker.routes()
+    } else {
+        broker.metadata(&call.context, &Default::default()).unwrap_or_default()
+    };
     routes
         .topics
         .values()

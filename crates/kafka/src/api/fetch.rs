@@ -8,7 +8,7 @@ use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
 use flotilla_broker::fetch::{self, FetchedPartition};
-use flotilla_types::{Offset, TopicId, TopicName};
+use flotilla_types::{Offset, Permission, TopicId, TopicName};
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl Handler for FetchRequest {
 
 async fn read(call: &Call<'_>, request: &FetchRequest, may_wait: bool) -> Results {
     let service = call.service;
-    let isolation = ids::isolation(request.isolation_level);
+    let isolation = authorize_follower(call, request).and(ids::isolation(request.isolation_level));
     let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let (mut partitions, mut checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for topic in &request.topics {
@@ -111,6 +111,15 @@ async fn read(call: &Call<'_>, request: &FetchRequest, may_wait: bool) -> Result
     };
     let fetched = service.broker.fetch_kafka(&call.context, request).await;
     Scope::Read.merge(checks, fetched, |partition| partition.error.take())
+}
+
+/// A fetch with a replica id is served like a consumer's, but Kafka reserves it for brokers.
+fn authorize_follower(call: &Call<'_>, request: &FetchRequest) -> Result<(), Error> {
+    if request.replica_id.0.max(request.replica_state.replica_id.0) < 0 {
+        return Ok(());
+    }
+    let permitted = call.service.broker.authorize_unless_native(&call.context, Permission::ClusterAction);
+    permitted.map_err(|denied| Scope::Read.error(&denied))
 }
 
 fn convert(

@@ -1,5 +1,7 @@
 //! Metadata: lists nodes, topics and leaders, and creates missing topics if that is enabled.
 
+use crate::admin::TopicChecks;
+use crate::authorized;
 use crate::call::{Call, Handler, Reply};
 use crate::connection_error::ConnectionError;
 use crate::errors::{Code, Error, Scope};
@@ -11,7 +13,7 @@ use flotilla_broker::routes::{PartitionRoute, TopicRoute};
 use flotilla_broker::{Denied, KafkaMetadata};
 use flotilla_types::error::Describe;
 use flotilla_types::name::KAFKA_INTERNAL_TOPICS;
-use flotilla_types::{NodeId, Operation, Reason, Resource, ShardId, TopicName};
+use flotilla_types::{NodeId, Permission, Reason, ShardId, TopicName};
 use futures::future::join_all;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -36,18 +38,6 @@ const CREATE_MAX: usize = 32;
 /// How long an unreachable node remains in the list of brokers. librdkafka looks for a new group coordinator only after
 /// a failed connection attempt, up to 10 s apart, and stops connecting to a node that is not listed.
 const OUTAGE_GRACE: Duration = Duration::from_secs(30);
-
-/// Kafka's `AclOperation` codes with the permission that each requires. 10 and 11 describe and alter configs.
-const CLUSTER_OPERATIONS: &[(u8, Operation)] = &[
-    (5, Operation::Create),
-    (7, Operation::Alter),
-    (8, Operation::Describe),
-    (10, Operation::Describe),
-    (11, Operation::Alter),
-];
-/// The operations that a topic has in addition.
-const RECORD_OPERATIONS: &[(u8, Operation)] =
-    &[(3, Operation::Read), (4, Operation::Write), (6, Operation::Delete)];
 
 /// The reachable nodes that have a Kafka listener.
 type Brokers = BTreeMap<NodeId, Endpoint>;
@@ -120,7 +110,7 @@ pub(super) async fn metadata(
     }
     response.topics.extend(invalid);
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = authorized(call, &Resource::CLUSTER, CLUSTER_OPERATIONS);
+        response.cluster_authorized_operations = authorized::cluster(call);
     }
     // Every node forwards requests to the controller.
     let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
@@ -165,7 +155,7 @@ async fn create_missing(
     found: &mut KafkaMetadata,
 ) {
     let broker = &call.service.broker;
-    let mut creations = Vec::new();
+    let (mut creations, mut checks) = (Vec::new(), TopicChecks::new("create_topic"));
     for ((name, topic), result) in names.iter().zip(requested).zip(&mut found.topics) {
         let is_unknown = matches!(result, Err(failure) if failure.reason == Reason::UnknownTopicOrPartition);
         if !is_unknown
@@ -175,9 +165,7 @@ async fn create_missing(
         {
             continue;
         }
-        if let Err(denied) =
-            broker.authorize(&call.context, Operation::Create, Resource::topic(name.as_str()))
-        {
+        if let Err(denied) = checks.authorize(call, Permission::Create, name) {
             *result = Err(denied.describe());
             continue;
         }
@@ -225,9 +213,7 @@ fn describe_topic(
         .with_topic_id(ids::topic_uuid(call.service.broker.cluster(), topic.id))
         .with_partitions(partitions.collect());
     if request.include_topic_authorized_operations {
-        let resource = Resource::topic(topic.name.as_str());
-        described.topic_authorized_operations =
-            authorized(call, &resource, CLUSTER_OPERATIONS) | authorized(call, &resource, RECORD_OPERATIONS);
+        described.topic_authorized_operations = authorized::topic(call, topic.name.as_str());
     }
     described
 }
@@ -257,14 +243,4 @@ fn describe_partition(
         }
         None => partition.with_leader_id(BrokerId(-1)).with_error_code(Code::LeaderNotAvailable.code()),
     }
-}
-
-/// The bit field of the operations that the caller is allowed (KIP-430).
-pub(super) fn authorized(call: &Call<'_>, resource: &Resource<'_>, operations: &[(u8, Operation)]) -> i32 {
-    let broker = &call.service.broker;
-    let allowed = operations.iter().filter(|(code, operation)| {
-        broker.may(&call.context, *operation, resource)
-            || (*code == 11 && broker.permit_configs(&call.context, *resource).is_ok())
-    });
-    allowed.fold(0, |bits, (code, _)| bits | (1 << *code))
 }

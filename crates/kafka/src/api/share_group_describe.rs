@@ -1,15 +1,14 @@
 //! ShareGroupDescribe: returns the members of share groups.
 
-use super::describe_groups::OPERATIONS;
-use super::metadata::authorized;
+use crate::authorized;
 use crate::call::{Call, Handler, Reply};
-use crate::errors::Error;
+use crate::errors::{Code, Error};
 use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::{admin, ids, share};
 use flotilla_broker::queue::share::ShareMember;
-use flotilla_types::{ClusterId, Resource};
+use flotilla_types::ClusterId;
 use kafka_protocol::messages::share_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
 };
@@ -29,7 +28,7 @@ impl Handler for ShareGroupDescribeRequest {
             let result = describe(&call, id).await.map(|described| group = described);
             (group.error_code, group.error_message) = admin::status(&mut call, result);
             if self.include_authorized_operations && group.error_code == 0 {
-                group.authorized_operations = authorized(&call, &Resource::group(id), OPERATIONS);
+                group.authorized_operations = authorized::group(&call, id);
             }
             response.groups.push(group.with_group_id(id.clone()));
         }
@@ -39,8 +38,14 @@ impl Handler for ShareGroupDescribeRequest {
 
 async fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Error> {
     let (broker, id) = (&call.service.broker, groups::group_id(id)?);
-    let group =
-        broker.describe_share_group(&call.context, &id).await.map_err(|error| share::group_error(&error))?;
+    let group = broker.describe_share_group(&call.context, &id).await.map_err(|error| {
+        let mut error = share::group_error(&error);
+        // The broker's message would reveal the name.
+        if error.code == Code::TopicAuthorizationFailed {
+            error.failure.message = format!("group {id} has a topic that the caller may not describe");
+        }
+        error
+    })?;
     Ok(DescribedGroup::default()
         .with_group_state(text(group.state))
         .with_group_epoch(group.epoch)

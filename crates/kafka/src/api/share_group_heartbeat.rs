@@ -66,7 +66,7 @@ fn heartbeat_error(error: HeartbeatError) -> Error {
     let code = match &error {
         HeartbeatError::UnknownMember => Code::UnknownMemberId,
         HeartbeatError::FencedEpoch => Code::FencedMemberEpoch,
-        HeartbeatError::Full => Code::GroupMaxSizeReached,
+        HeartbeatError::Full | HeartbeatError::Reserved(_) => Code::GroupMaxSizeReached,
         // The topic was deleted during the request. Clients do not expect its code here.
         HeartbeatError::Queue(error) => {
             return share::group_error(error)

@@ -6,7 +6,7 @@ use super::topic::{Change, changed_value};
 use crate::admin::{self, Changes};
 use crate::call::Call;
 use crate::errors::{Code, Error};
-use flotilla_types::Resource;
+use flotilla_types::Permission;
 use std::collections::BTreeMap;
 
 pub(super) async fn alter(
@@ -16,8 +16,7 @@ pub(super) async fn alter(
     parsed: &[(&str, Change<'_>)],
 ) -> Result<(), Error> {
     let broker = &call.service.broker;
-    let permitted = broker.permit_configs(&call.context, Resource::CLUSTER);
-    permitted.map_err(|denied| admin::cluster_error(&denied, Code::InvalidRequest))?;
+    admin::authorize_cluster_change(call, "set_topic_defaults", Permission::AlterConfigs)?;
     let current = &broker.routes().topic_defaults.clone();
     let is_default = alteration.name.is_empty();
     let mut labels = BTreeMap::new();

@@ -1,5 +1,6 @@
 //! Authentication, authorization and throttling of every API in [`rows()`].
 
+mod kafka_operations;
 mod rows;
 
 use super::sasl::{self, Tokens};
@@ -30,6 +31,10 @@ pub(super) struct Row {
     frame: Vec<u8>,
     format: fn(Bytes, i16) -> String,
     needs: Vec<Need>,
+    /// The same with Kafka's operations, without their prefix.
+    kafka_needs: Vec<Need>,
+    /// The name under which the audit log has the request, if it is a change.
+    audit_name: Option<&'static str>,
     is_listing: bool,
 }
 
@@ -42,8 +47,26 @@ impl Row {
             frame,
             format: format_response::<R::Response>,
             needs: needs.to_vec(),
+            kafka_needs: needs.to_vec(),
+            audit_name: None,
             is_listing: false,
         }
+    }
+
+    /// Replaces the operation of one need, where Kafka's has another name.
+    pub fn in_kafka(mut self, index: usize, operation: &'static str) -> Self {
+        self.kafka_needs[index].0 = operation;
+        self
+    }
+
+    /// Adds a need that native ACLs do not have.
+    fn only_in_kafka(mut self, need: Need) -> Self {
+        self.kafka_needs.push(need);
+        self
+    }
+
+    pub fn audited(self, name: &'static str) -> Self {
+        Self { audit_name: Some(name), ..self }
     }
 
     /// Marks a request whose response has the name `secret` if the caller may describe that resource.
@@ -141,7 +164,9 @@ async fn each_acl_is_necessary_and_together_they_suffice() {
             let response = row.call(&mut client).await;
             assert_eq!(denials(&response), [code], "without {operation} on {resource}: {response}");
         }
-        let mut client = connect_as(&first, &format!("allowed-{index}"), &row.needs).await;
+        // A principal without any ACL is subject to Kafka's rules.
+        let acls = [row.needs.as_slice(), &[("describe", "subject:other", 0)]].concat();
+        let mut client = connect_as(&first, &format!("allowed-{index}"), &acls).await;
         let response = row.call(&mut client).await;
         assert_eq!(denials(&response).len(), 0, "{response}");
     }

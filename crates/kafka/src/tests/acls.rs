@@ -3,8 +3,10 @@
 use super::access::{connect_as, grant};
 use super::admin::{self, Text};
 use super::{Client, TOPIC, batch, produce_request, start_latest};
+use crate::acls::Binding;
 use flotilla_broker::admin::{ListAccess, Rule};
 use flotilla_broker::testing::{Node, administrator};
+use flotilla_types::FeatureLevel;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -89,7 +91,7 @@ async fn native(node: &Node) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn every_acl_is_read_back_as_it_was_created_and_deleted_alone() {
     let (node, mut client) = start_latest().await;
-    let table: [(Acl, &[&str]); 10] = [
+    let table: [(Acl, &[&str]); 13] = [
         ((2, "orders", 3, "User:a", "*", 3, 3), &["a read topic:orders"]),
         ((2, "ord", 4, "User:a", "*", 4, 3), &["a write topic:ord*"]),
         ((2, "*", 3, "User:*", "*", 8, 3), &["* describe topic:*"]),
@@ -100,6 +102,9 @@ async fn every_acl_is_read_back_as_it_was_created_and_deleted_alone() {
         ((2, "orders", 3, "User:a", "*", 10, 3), &["a describe topic:orders"]),
         ((2, "orders", 3, "User:a", "*", 11, 3), &["a alter topic:orders"]),
         ((4, "kafka-cluster", 3, "User:a", "*", 12, 3), &[]),
+        ((4, "kafka-cluster", 3, "User:a", "*", 9, 3), &[]),
+        ((5, "t", 3, "User:a", "*", 15, 3), &[]),
+        ((5, "t", 3, "User:a", "*", 7, 2), &[]),
     ];
     for (version, (acl, rules)) in (1..=3).cycle().zip(table) {
         assert_eq!(client.call(version, &create(&[acl, acl])).await.results[1].error_code, 0, "{acl:?}");
@@ -110,6 +115,7 @@ async fn every_acl_is_read_back_as_it_was_created_and_deleted_alone() {
     }
     codes(&mut client, &table.map(|(acl, _)| acl)).await;
     grant(&node.broker, "a", "read", "subject:*").await;
+    grant(&node.broker, "a", "read", "topic:orders").await;
     for (filter, expected) in [
         ((2, "orders", 2, "", "", 1, 1), 5),
         ((2, "orders", 1, "", "", 1, 1), 3),
@@ -117,7 +123,7 @@ async fn every_acl_is_read_back_as_it_was_created_and_deleted_alone() {
         ((1, "", 4, "", "", 1, 1), 2),
         ((1, "", 1, "User:*", "*", 1, 3), 1),
         ((1, "", 1, "", "10.0.0.1", 1, 1), 0),
-        ((1, "", 1, "", "", 1, 2), 0),
+        ((1, "", 1, "", "", 1, 2), 1),
         ((1, "", 1, "", "", 2, 1), 1),
     ] {
         assert_eq!(listed(&mut client, filter).await.len(), expected, "{filter:?}");
@@ -132,7 +138,7 @@ async fn an_acl_that_cannot_be_expressed_is_refused() {
     let (_node, mut client) = start_latest().await;
     for (acl, reason) in [
         ((2, "t", 3, "User:a", "10.0.0.1", 3, 3), "host"),
-        ((2, "t", 3, "User:a", "*", 3, 2), "DENY"),
+        ((3, "g", 3, "User:a", "*", 4, 2), "does not apply"),
         ((2, "t", 3, "User:a", "*", 3, 1), "permission type"),
         ((2, "t*", 3, "User:a", "*", 3, 3), "has a *"),
         ((3, "*", 4, "User:a", "*", 3, 3), "has a *"),
@@ -141,7 +147,7 @@ async fn an_acl_that_cannot_be_expressed_is_refused() {
         ((2, "t", 3, "Group:a", "*", 3, 3), "principal"),
         ((2, "t", 3, "User:administrator", "*", 3, 3), "reserved"),
         ((4, "kafka", 4, "User:a", "*", 3, 3), "kafka-cluster"),
-        ((4, "kafka-cluster", 3, "User:a", "*", 9, 3), "operation 9"),
+        ((4, "kafka-cluster", 3, "User:a", "*", 13, 3), "operation 13"),
         ((2, "t", 3, "User:a", "*", 1, 3), "operation 1"),
         ((6, "t", 3, "User:a", "*", 3, 3), "resource type 6"),
     ] {
@@ -149,7 +155,7 @@ async fn an_acl_that_cannot_be_expressed_is_refused() {
         assert_eq!(result.error_code, 42, "{acl:?}");
         assert!(result.error_message.as_ref().unwrap().contains(reason), "{result:?}");
     }
-    let (allow, deny) = ((2, "*", 3, "User:a", "*", 3, 3), (2, "secret", 3, "User:a", "*", 3, 2));
+    let (allow, deny) = ((2, "*", 3, "User:a", "*", 3, 3), (2, "secret", 3, "User:a", "10.0.0.1", 3, 2));
     assert_eq!(codes(&mut client, &[allow, deny]).await, [42, 42]);
     assert_eq!(listed(&mut client, ALL).await, [""; 0]);
 }
@@ -172,5 +178,38 @@ async fn the_operations_for_configs_allow_nothing_else() {
         let rule = Rule::from_id(&format!("topic:{TOPIC}/{}", &principal[5..])).unwrap();
         node.broker.revoke(&administrator(), rule).await.unwrap();
         assert_eq!(listed(&mut client, ALL).await, [""; 0], "the native API revokes them too");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_acls_are_created_and_deleted_in_one_commit_each() {
+    let (node, mut client) = start_latest().await;
+    assert_eq!(codes(&mut client, &[(4, "kafka-cluster", 3, "User:operator", "*", 7, 3)]).await, [0]);
+    let mut operator = connect_as(&client, "operator", &[]).await;
+    let mut request = create(&vec![(2, "", 3, "User:a", "*", 3, 3); 3000]);
+    for (number, creation) in request.creations.iter_mut().enumerate() {
+        creation.resource_name = format!("t{number}").into();
+    }
+    let before = node.broker.routes().version.get();
+    assert!(operator.call(3, &request).await.results.iter().all(|result| result.error_code == 0));
+    let deleted = operator.call(3, &delete((2, "", 1, "", "", 1, 1))).await.filter_results.remove(0);
+    assert_eq!(deleted.matching_acls.iter().filter(|acl| acl.error_code == 0).count(), 3000);
+    assert_eq!(listed(&mut operator, ALL).await.len(), 1);
+    assert_eq!(node.broker.routes().version.get(), before + 2);
+}
+
+#[test]
+fn below_level_16_a_binding_is_stored_as_before() {
+    for (operation, permission_type, expected) in [
+        (2, 3, Some("a admin cluster")),
+        (11, 3, Some("a legacy:alter_configs cluster")),
+        (9, 3, None),
+        (2, 2, None),
+    ] {
+        let (name, principal) = ("kafka-cluster".to_owned(), "User:a".to_owned());
+        let binding =
+            Binding { resource_type: 4, name, pattern_type: 3, principal, operation, permission_type };
+        let stored = binding.to_acl(FeatureLevel::V0_2).ok().map(|acl| acl.to_string());
+        assert_eq!(stored.as_deref(), expected);
     }
 }

@@ -91,7 +91,7 @@ async fn call_all(client: &mut Client, topic: Text) -> [i16; 7] {
 }
 
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<String>>);
+pub(super) struct Log(pub Arc<Mutex<String>>);
 
 impl std::io::Write for Log {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -104,13 +104,22 @@ impl std::io::Write for Log {
     }
 }
 
+/// The audit lines of all tests in this process.
+pub(super) fn audit_log() -> &'static Log {
+    static LOG: std::sync::OnceLock<Log> = std::sync::OnceLock::new();
+    LOG.get_or_init(|| {
+        let log = Log::default();
+        let writer = log.clone();
+        let subscriber =
+            tracing_subscriber::fmt().with_env_filter("flotilla_broker::audit=info").with_ansi(false);
+        subscriber.with_writer(move || writer.clone()).init();
+        log
+    })
+}
+
 #[tokio::test(start_paused = true)]
 async fn every_change_is_authorized_and_audited() {
-    let log = Log::default();
-    let writer = log.clone();
-    let subscriber =
-        tracing_subscriber::fmt().with_env_filter("flotilla_broker::audit=info").with_ansi(false);
-    subscriber.with_writer(move || writer.clone()).init();
+    let log = audit_log();
     let (node, mut anonymous) = start().await;
     node.topic("secret", 1, Default::default()).await;
     let table = [
@@ -126,9 +135,9 @@ async fn every_change_is_authorized_and_audited() {
         node.broker.grant(&testing::administrator(), rule).await.unwrap();
         let context = Context { principal: Principal::Named(operation.into()), ..testing::context() };
         let mut client = Client::connect(Arc::clone(&anonymous.service), context);
-        log.0.lock().clear();
+        let start = log.0.lock().len();
         assert_eq!(call_all(&mut client, TOPIC).await, expected, "{operation}");
-        let text = log.0.lock().clone();
+        let text = log.0.lock()[start..].to_owned();
         let lines: Vec<_> =
             text.lines().filter(|line| line.contains(&format!("principal={operation} "))).collect();
         let calls = ["update_topic", "update_topic", "update_topic", "trim", "delete_topic", "create_topic"];
@@ -141,7 +150,7 @@ async fn every_change_is_authorized_and_audited() {
             );
         }
         client.call(1, &alter(TOPIC, &[]).with_validate_only(true)).await;
-        assert!(log.0.lock().contains("dry_run=true"));
+        assert!(log.0.lock()[start..].contains("dry_run=true"));
 
         for topic in ["secret", "missing"] {
             assert_eq!(call_all(&mut client, topic).await, [29; 7]);
@@ -199,7 +208,7 @@ async fn an_isolated_node_times_out_and_starts_no_further_change() {
 #[tokio::test(start_paused = true)]
 async fn every_version_describes_the_cluster() {
     let (node, mut client) = start().await;
-    for (version, operations) in [(0, i32::MIN), (1, 0b1101_1010_0000)] {
+    for (version, operations) in [(0, i32::MIN), (1, 0b1_1111_1010_0000)] {
         let request =
             DescribeClusterRequest::default().with_include_cluster_authorized_operations(version == 1);
         let response = client.call(version, &request).await;

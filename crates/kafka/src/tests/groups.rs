@@ -402,7 +402,10 @@ async fn groups_and_topics_are_authorized_separately() {
         .with_groups(vec![id(GROUP), id("other")])
         .with_include_authorized_operations(true);
     let groups = guest.call(5, &request).await.groups;
-    assert_eq!((groups[0].authorized_operations, groups[1].error_code), ((1 << 3) | (1 << 8), 30));
+    assert_eq!(
+        (groups[0].authorized_operations, groups[1].error_code),
+        ((1 << 3) | (1 << 8) | (1 << 10), 30)
+    );
     assert_eq!(guest.call(2, &delete(GROUP)).await.results[0].error_code, 30);
     assert_eq!(committed(&mut guest, 9, GROUP, None).await, (0, Vec::new()));
     assert_eq!(committed(&mut guest, 9, GROUP, Some(vec![0])).await.1, [(29, -1, -1, String::new())]);

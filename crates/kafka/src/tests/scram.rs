@@ -1,13 +1,14 @@
 //! Passwords: SCRAM, PLAIN with a user name, and the credential APIs.
 
-use super::access::grant;
+use super::access::{connect_as, grant};
 use super::admin::Text;
 use super::sasl::{Tokens, assert_closed, exchange, handshake};
 use super::{Client, batch, produce_request, start_latest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flotilla_broker::access::scram::{prove, salt_password};
-use flotilla_broker::testing::Node;
+use flotilla_broker::testing::{Node, administrator};
+use flotilla_types::access::AclChanges;
 use flotilla_types::scram::Mechanism;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -133,8 +134,8 @@ async fn an_invalid_exchange_closes_only_its_connection() {
         assert_closed(client, reason).await;
     }
     let table: [(_, _, Change, _); 7] = [
-        (ESCAPED, "wrong", |message| message, "the user name or the password is invalid"),
-        ("unknown", PASSWORD, |message| message, "the user name or the password is invalid"),
+        (ESCAPED, "wrong", |message| message, "is invalid (SCRAM-SHA-256 login of user \"CN=a,O=b\""),
+        ("unknown", PASSWORD, |message| message, "is invalid (SCRAM-SHA-256 login of an unknown user)"),
         (ESCAPED, PASSWORD, |_| "c=biws,r=abc".to_owned(), "another exchange"),
         (ESCAPED, PASSWORD, |message| message.replace(",r=", ",r=x"), "another exchange"),
         (ESCAPED, PASSWORD, |message| message.replace(",r=", ",r=abcabc"), "another exchange"),
@@ -143,24 +144,57 @@ async fn an_invalid_exchange_closes_only_its_connection() {
     ];
     for (user, password, change, reason) in table {
         let mut client = Tokens::connect(&admin);
-        assert_eq!(log_in(&mut client, hash, user, password, change).await.error_code, 58, "{reason}");
+        let response = log_in(&mut client, hash, user, password, change).await;
+        assert_eq!(response.error_code, 58, "{reason}");
+        assert!(!response.error_message.unwrap().contains("login of"), "only the log describes the user");
         assert_closed(client, reason).await;
     }
     assert_eq!(produce(&mut other).await, 0);
-    let salt = |user| admin.service.broker.scram_parameters(user, hash).0;
+    let salt = |user| admin.service.broker.scram_challenge(user, hash).parameters().0;
     assert!(salt("unknown") == salt("unknown") && salt("unknown") != salt("another"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_closes_only_the_connections_of_that_credential() {
-    for change in [delete(1), upsert(USER, 1, "new")] {
+async fn only_a_deletion_ends_the_sessions_and_logins_of_a_credential() {
+    let (hash, same) = (Mechanism::Sha256, || upsert(USER, 1, PASSWORD));
+    // The last column is the result of a later login with the original password.
+    for (changes, is_kept, later) in [
+        (vec![same()], true, 0),
+        (vec![upsert(USER, 1, "new")], true, 58),
+        (vec![delete(2)], true, 0),
+        (vec![delete(1)], false, 58),
+        (vec![delete(1), same()], false, 0),
+    ] {
         let (_node, mut admin) = start().await;
-        let (mut changed, mut kept) = (Tokens::connect(&admin), Tokens::connect(&admin));
-        log_in(&mut changed, Mechanism::Sha256, ESCAPED, PASSWORD, |message| message).await;
-        log_in(&mut kept, Mechanism::Sha512, ESCAPED, PASSWORD, |message| message).await;
-        assert_eq!(code(&mut admin, &change).await, 0);
-        assert_closed(changed, "revoked").await;
-        assert_eq!(produce(&mut kept).await, 0);
+        let [mut session, mut starting, mut next] = [(); 3].map(|()| Tokens::connect(&admin));
+        log_in(&mut session, hash, ESCAPED, PASSWORD, |message| message).await;
+        handshake(&mut starting, 1, hash.name()).await;
+        let challenge = exchange(&mut starting, &format!("n,,n={ESCAPED},r=abc")).await.auth_bytes;
+        for change in &changes {
+            assert_eq!(code(&mut admin, change).await, 0);
+        }
+        let proof = respond(hash, ESCAPED, PASSWORD, &challenge, |message| message);
+        assert_eq!(exchange(&mut starting, &proof).await.error_code, if is_kept { 0 } else { 58 });
+        assert_eq!(log_in(&mut next, hash, ESCAPED, PASSWORD, |message| message).await.error_code, later);
+        if is_kept {
+            assert_eq!(produce(&mut session).await, 0);
+        } else {
+            assert_closed(session, "revoked").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_administrator_changes_the_password_of_an_administrator() {
+    let (node, mut admin) = start().await;
+    let acls = AclChanges::adding(vec!["operator kafka:alter cluster".parse().unwrap()]);
+    node.broker.change_acls(&administrator(), acls).await.unwrap();
+    let mut operator = connect_as(&admin, "operator", &[]).await;
+    assert_eq!(code(&mut operator, &upsert(USER, 1, "first")).await, 0);
+    assert_eq!(code(&mut operator, &upsert("administrator", 1, "first")).await, 93);
+    grant(&node.broker, USER, "admin", "cluster").await;
+    for change in [upsert(USER, 1, "second"), delete(1)] {
+        assert_eq!((code(&mut operator, &change).await, code(&mut admin, &change).await), (31, 0));
     }
 }
 
@@ -193,4 +227,16 @@ async fn invalid_credentials_get_kafkas_codes() {
     let named =
         admin.call(0, &DescribeUserScramCredentialsRequest::default().with_users(Some(users.into()))).await;
     assert_eq!(named.results.iter().map(|user| user.error_code).collect::<Vec<_>>(), [92, 91]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_deletes_the_callers_password_is_applied_completely() {
+    let (node, admin) = start().await;
+    grant(&node.broker, USER, "admin", "cluster").await;
+    let mut client = Tokens::connect(&admin);
+    log_in(&mut client, Mechanism::Sha256, ESCAPED, PASSWORD, |message| message).await;
+    let request =
+        upsert("successor", 1, "new").with_deletions([delete(1).deletions, delete(2).deletions].concat());
+    let results = client.call(0, &request).await.results;
+    assert_eq!(results.iter().map(|user| user.error_code).collect::<Vec<_>>(), [0, 0]);
 }

@@ -137,15 +137,19 @@ pub(super) fn rows() -> Vec<Row> {
     let mut configs = admin::alter(GROUP, &[]);
     configs.resources[0].resource_type = 32;
     vec![
-        Row::new(0, &alter_offsets(0), &[alter, ("read", "topic:orders", 29)]),
+        Row::new(0, &alter_offsets(0), &[alter, ("read", "topic:orders", 29)])
+            .in_kafka(0, "read")
+            .audited("seek_group"),
         Row::new(0, &describe_offsets(), &[describe]),
-        Row::new(0, &delete_offsets().with_topics(Vec::new()), &[delete]),
+        Row::new(0, &delete_offsets(), &[delete, ("describe", "topic:orders", 29)])
+            .in_kafka(1, "read")
+            .audited("delete_offsets"),
         Row::new(1, &describe_group(), &[describe]),
         Row::new(1, &heartbeat(0), &[read, ("describe", "topic:orders", 29)]),
         Row::new(1, &share_fetch(Uuid::nil(), 0, &[]), &[read]),
         Row::new(1, &share_acknowledge(1), &[read]),
-        Row::new(4, &admin::describe(32, GROUP), &[describe]),
-        Row::new(1, &configs, &[alter]),
+        Row::new(4, &admin::describe(32, GROUP), &[describe]).in_kafka(0, "describe_configs"),
+        Row::new(1, &configs, &[alter]).in_kafka(0, "alter_configs").audited("update_group"),
     ]
 }
 

@@ -1,18 +1,21 @@
 //! Tokens, access rules and quotas as they were set. What they allow at a moment is the broker's to decide.
 
+mod acls;
 mod kafka;
+mod quotas;
 
+pub use acls::{Acls, ApplicableAcls, Namespace};
 pub use kafka::PASSWORDS_MAX;
+pub use quotas::{AppliedLimit, Quotas};
 
 use super::outcome::{Outcome, Refusal};
 use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{
-    ChangeSet, Operations, Quota, ResourcePattern, TimestampMs, TokenHash, TokenId, principal,
-};
+use flotilla_types::{ChangeSet, TimestampMs, TokenHash, TokenId, principal};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Most tokens, those that have ended included.
 pub const TOKENS_MAX: usize = 10_000;
@@ -56,10 +59,9 @@ impl Token {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
     tokens: BTreeMap<TokenId, Token>,
-    /// By principal, [`EVERYBODY`] among them. No principal without a rule, no rule without an operation.
-    rules: BTreeMap<String, BTreeMap<ResourcePattern, Operations>>,
-    /// By principal, [`EVERYBODY`] among them. None without a limit.
-    quotas: BTreeMap<String, Quota>,
+    /// Shared with readers, and copied on write.
+    acls: Arc<Acls>,
+    quotas: Arc<Quotas>,
     kafka: kafka::KafkaAccess,
 }
 
@@ -78,18 +80,12 @@ impl Access {
         &self.tokens
     }
 
-    /// What each principal may do.
-    pub fn rules(&self) -> &BTreeMap<String, BTreeMap<ResourcePattern, Operations>> {
-        &self.rules
-    }
-
-    pub fn quotas(&self) -> &BTreeMap<String, Quota> {
+    pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }
 
-    /// A principal's own quota, else the one that everybody has.
-    pub fn quota(&self, principal: &str) -> Option<&Quota> {
-        self.quotas.get(principal).or_else(|| self.quotas.get(EVERYBODY))
+    pub(super) fn quotas_mut(&mut self) -> &mut Quotas {
+        Arc::make_mut(&mut self.quotas)
     }
 
     pub(super) fn create_token(
@@ -160,109 +156,14 @@ impl Access {
         self.tokens.insert(id, token);
     }
 
-    /// Adds operations to what a principal may do with a resource.
-    pub(super) fn grant(
-        &mut self,
-        principal: &str,
-        resource: &ResourcePattern,
-        operations: Operations,
-        changes: &mut ChangeSet,
-    ) -> Result<Outcome, Refusal> {
-        if principal != EVERYBODY {
-            check_principal(principal)?;
-        }
-        if operations.is_empty() {
-            let expected = "expected at least one";
-            return Err(Refusal::Invalid { field: "operations", value: "empty".to_owned(), expected });
-        }
-        let before = self.rule(principal, resource);
-        if before.is_empty() && self.rules.values().map(BTreeMap::len).sum::<usize>() >= RULES_MAX {
-            return Err(Refusal::LimitReached { what: "ACLs", limit: RULES_MAX as u64 });
-        }
-        self.put_rule(principal, resource, before.and(operations), changes);
-        Ok(Outcome::AccessSet)
-    }
-
-    /// Takes operations away. What was never granted is not there afterwards either.
-    pub(super) fn revoke(
-        &mut self,
-        principal: &str,
-        resource: &ResourcePattern,
-        operations: Operations,
-        changes: &mut ChangeSet,
-    ) -> Outcome {
-        let left = self.rule(principal, resource).without(operations);
-        self.put_rule(principal, resource, left, changes);
-        Outcome::AccessSet
-    }
-
-    pub(super) fn set_quota(
-        &mut self,
-        principal: &str,
-        quota: Quota,
-        changes: &mut ChangeSet,
-    ) -> Result<Outcome, Refusal> {
-        if principal != EVERYBODY {
-            check_principal(principal)?;
-        }
-        let none = Quota::default();
-        let before = self.quotas.get(principal).copied().unwrap_or_default();
-        if before == none && quota != none && self.quotas.len() >= QUOTAS_MAX {
-            return Err(Refusal::LimitReached { what: "quotas", limit: QUOTAS_MAX as u64 });
-        }
-        if quota == before {
-            return Ok(Outcome::AccessSet);
-        }
-        if quota == none {
-            self.quotas.remove(principal);
-            row::delete(changes, RowKind::Quota, principal.as_bytes());
-        } else {
-            self.quotas.insert(principal.to_owned(), quota);
-            row::put(changes, RowKind::Quota, principal.as_bytes(), &quota);
-        }
-        Ok(Outcome::AccessSet)
-    }
-
-    /// What one rule allows; nothing, if there is none.
-    fn rule(&self, principal: &str, resource: &ResourcePattern) -> Operations {
-        self.rules.get(principal).and_then(|rules| rules.get(resource)).copied().unwrap_or_default()
-    }
-
-    /// Writes a rule, if it has changed.
-    fn put_rule(
-        &mut self,
-        principal: &str,
-        resource: &ResourcePattern,
-        operations: Operations,
-        changes: &mut ChangeSet,
-    ) {
-        if self.rule(principal, resource) == operations {
-            return;
-        }
-        let id = rule_id(principal, resource);
-        if operations.is_empty() {
-            row::delete(changes, RowKind::AccessRule, &id);
-            if let Some(rules) = self.rules.get_mut(principal) {
-                rules.remove(resource);
-            }
-            self.rules.retain(|_, rules| !rules.is_empty());
-        } else {
-            row::put(changes, RowKind::AccessRule, &id, &operations);
-            self.rules.entry(principal.to_owned()).or_default().insert(resource.clone(), operations);
-        }
-    }
-
     pub(super) fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
         out.extend(
             self.tokens.iter().map(|(id, token)| row::row(RowKind::Token, &id.0.to_be_bytes(), token)),
         );
-        for (principal, rules) in &self.rules {
-            out.extend(rules.iter().map(|(resource, operations)| {
-                row::row(RowKind::AccessRule, &rule_id(principal, resource), operations)
-            }));
-        }
-        out.extend(self.quotas.iter().map(|(name, quota)| row::row(RowKind::Quota, name.as_bytes(), quota)));
+        self.acls.rows(RowKind::AccessRule, out);
+        self.quotas.rows(RowKind::Quota, out);
         self.kafka.rows(out);
+        self.acls.rows(RowKind::KafkaRule, out);
     }
 
     pub(super) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -270,32 +171,8 @@ impl Access {
             self.tokens.insert(TokenId(row.id_u64()?), row.value()?);
             return Ok(());
         }
-        if row.kind == RowKind::Quota {
-            self.quotas.insert(row.id_text()?, row.value()?);
-            return Ok(());
-        }
-        if row.kind != RowKind::AccessRule {
-            return self.kafka.load(row);
-        }
-        let (principal, resource) = parse_rule_id(&row)?;
-        let operations: Operations = row.value()?;
-        if operations.is_empty() {
-            return Err(Broken::new("an ACL has no operations"));
-        }
-        self.rules.entry(principal).or_default().insert(resource, operations);
-        Ok(())
+        self.kafka.load(row)
     }
-}
-
-/// The principal, 0, the resource. No principal has a 0 in its name.
-fn rule_id(principal: &str, resource: &ResourcePattern) -> Vec<u8> {
-    format!("{principal}\0{resource}").into_bytes()
-}
-
-fn parse_rule_id(row: &Row<'_>) -> Result<(String, ResourcePattern), Broken> {
-    let id = row.id_text()?;
-    let (principal, resource) = id.split_once('\0').ok_or_else(|| row.bad_key())?;
-    Ok((principal.to_owned(), resource.parse().map_err(|_| row.bad_key())?))
 }
 
 fn check_principal(name: &str) -> Result<(), Refusal> {

@@ -8,7 +8,8 @@ use super::replica_set::MembershipReport;
 use super::schedules::{PutSchedule, ScheduleDefinition, ScheduleProgress};
 use super::schemas::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
-use flotilla_types::access::KafkaOperations;
+use flotilla_types::access::{AclChanges, KafkaOperations};
+use flotilla_types::quota::QuotaChange;
 use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
 use flotilla_types::scram::{Credential, Mechanism};
 use flotilla_types::topic::TopicSettings;
@@ -200,6 +201,12 @@ pub enum Command {
     SetQueueGroup { group: GroupId, record: Arc<GroupRecord> },
     /// Creates or replaces a schedule with options.
     PutSchedule(Box<PutSchedule>),
+    /// Applies all of these changes, or none.
+    ChangeAcls(AclChanges),
+    /// Changes a quota that may inherit limits, or apply to a client id.
+    ChangeQuota(QuotaChange),
+    /// Sets a SCRAM credential. Unlike `SetPassword`, it keeps the generation of an existing one.
+    PutPassword { principal: String, mechanism: Mechanism, credential: Credential },
 }
 
 /// A node as an operator describes it.
@@ -260,6 +267,9 @@ mod kind {
     pub const SET_GROUP_CONFIGS: u8 = 135;
     pub const SET_QUEUE_GROUP: u8 = 136;
     pub const PUT_SCHEDULE: u8 = 137;
+    pub const CHANGE_ACLS: u8 = 138;
+    pub const CHANGE_QUOTA: u8 = 139;
+    pub const PUT_PASSWORD: u8 = 145;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -349,6 +359,11 @@ impl Command {
                 put!(out, kind::SET_GROUP_CONFIGS, group, values);
             }
             Self::SetQueueGroup { group, record } => put!(out, kind::SET_QUEUE_GROUP, group, record),
+            Self::PutPassword { principal, mechanism, credential } => {
+                put!(out, kind::PUT_PASSWORD, principal, mechanism, credential);
+            }
+            Self::ChangeQuota(change) => put!(out, kind::CHANGE_QUOTA, change),
+            Self::ChangeAcls(changes) => put!(out, kind::CHANGE_ACLS, changes),
             Self::PutSchedule(schedule) => put!(out, kind::PUT_SCHEDULE, schedule),
             Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
             Self::ConfigureSubject { subject, settings } => {
@@ -410,6 +425,9 @@ impl Command {
             kind::DELETE_SCHEDULE => take!(r, DeleteSchedule { created }),
             kind::SET_GROUP_CONFIGS => take!(r, SetGroupConfigs { group, values }),
             kind::SET_QUEUE_GROUP => take!(r, SetQueueGroup { group, record }),
+            kind::PUT_PASSWORD => take!(r, PutPassword { principal, mechanism, credential }),
+            kind::CHANGE_QUOTA => Self::ChangeQuota(Field::take(r)?),
+            kind::CHANGE_ACLS => Self::ChangeAcls(Field::take(r)?),
             kind::PUT_SCHEDULE => Self::PutSchedule(Box::new(Field::take(r)?)),
             _ => return Ok(None),
         }))

@@ -140,6 +140,17 @@ impl Schemas {
         subjects.chain(versions).chain(self.definitions.values().map(|definition| definition.bytes())).sum()
     }
 
+    /// The size of each subject. A definition that several versions share counts for each.
+    pub fn subject_sizes(&self) -> impl Iterator<Item = (&SubjectName, usize)> {
+        self.subjects.iter().map(move |(name, subject)| {
+            let versions = subject.versions.values().map(|version| {
+                version_bytes(name, &version.labels)
+                    + self.definitions.get(&version.id).map_or(0, |definition| definition.bytes())
+            });
+            (name, subject.settings().bytes(name) + versions.sum::<usize>())
+        })
+    }
+
     /// Refuses topic settings that require a subject without versions, or that apply only with a subject.
     pub fn check_topic(&self, config: &TopicSettings) -> Result<(), Refusal> {
         let extra_subjects = config.schema_extra_subjects.as_ref().map(SubjectPatterns::as_str);

@@ -436,12 +436,11 @@ fn access(checked: &Checked) -> String {
         let (made, expires, revoked) = (token.created_at, time(token.expires_at), time(token.revoked_at));
         writeln!(out, "{id}: {} made {made} expires {expires} revoked {revoked}", token.principal).unwrap();
     }
-    for (principal, rules) in access.rules() {
-        for (resource, operations) in rules {
-            writeln!(out, "{principal} may {operations} {resource}").unwrap();
-        }
+    for acl in access.acls().all() {
+        writeln!(out, "{} may {} {}", acl.principal, acl.operations, acl.resource).unwrap();
     }
-    for (principal, Quota { produce_bytes, fetch_bytes, requests }) in access.quotas() {
+    for (principal, limits) in access.quotas().entries() {
+        let Quota { produce_bytes, fetch_bytes, requests } = limits.resolve(Default::default());
         writeln!(out, "{principal} uses {produce_bytes}/{fetch_bytes}/{requests}").unwrap();
     }
     if out.is_empty() { "none\n".to_owned() } else { out }

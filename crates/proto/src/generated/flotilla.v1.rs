@@ -763,8 +763,7 @@ pub struct Quota {
     /// its own.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
-    /// Reserved: if set, the request fails with INVALID_ARGUMENT. A client chooses its own ID, so it
-    /// could evade such a quota. Give the client its own principal instead.
+    /// Reserved: if set, the request fails with INVALID_ARGUMENT. Use SetQuotaEntry.
     #[prost(string, tag = "2")]
     pub client_id: ::prost::alloc::string::String,
     /// This limit and the following ones apply per node. 0 means unlimited.
@@ -780,19 +779,48 @@ pub struct SetQuotaRequest {
     #[prost(message, optional, tag = "1")]
     pub quota: ::core::option::Option<Quota>,
 }
+/// Each limit comes from the most specific entry that has it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaEntry {
+    /// A name, or "\*" for each principal. If empty, all clients with the client ID share the quota.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// A Kafka client ID, or "\*" for each one. If empty, all clients of the principal share the quota.
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// This limit and the following ones apply per node. Unset inherits, and 0 means unlimited.
+    #[prost(int64, optional, tag = "3")]
+    pub produce_bytes_per_second: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "4")]
+    pub fetch_bytes_per_second: ::core::option::Option<i64>,
+    #[prost(int32, optional, tag = "5")]
+    pub requests_per_second: ::core::option::Option<i32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaEntryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<QuotaEntry>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQuotasRequest {
     #[prost(int32, tag = "1")]
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Requests `entries` instead of `quotas`. Nodes before version 0.3 ignore it.
+    #[prost(bool, tag = "3")]
+    pub exact: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListQuotasResponse {
+    /// The quotas without a client ID, including the limits that they inherit from "\*".
     #[prost(message, repeated, tag = "1")]
     pub quotas: ::prost::alloc::vec::Vec<Quota>,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// All quotas, as they are stored.
+    #[prost(message, repeated, tag = "3")]
+    pub entries: ::prost::alloc::vec::Vec<QuotaEntry>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Acl {
@@ -806,12 +834,11 @@ pub struct Acl {
     /// A resource name, or a prefix followed by "\*".
     #[prost(string, tag = "4")]
     pub resource: ::prost::alloc::string::String,
-    /// The allowed operations: read, write, create, delete, alter, describe or admin.
+    /// The operations: read, write, create, delete, alter, describe or admin. ChangeAcls and the calls
+    /// with `exact` also use operations with Kafka's meaning, such as kafka:read.
     #[prost(string, repeated, tag = "5")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Reserved: if true, the request fails with INVALID_ARGUMENT. Any operation that no ACL allows is
-    /// denied, so no ACL overrides another, and deleting one never grants access. The field stays
-    /// declared because a node would otherwise read a deny ACL as an allow ACL.
+    /// If true, the operations are denied, regardless of other ACLs. CreateAcl rejects it; use ChangeAcls.
     #[prost(bool, tag = "6")]
     pub deny: bool,
 }
@@ -880,6 +907,10 @@ pub struct ListAclsRequest {
     /// Optional filter of the form `principal=NAME`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
+    /// If true, ACLs are listed as they are stored. Otherwise deny ACLs are omitted, and Kafka's
+    /// operations are replaced with the most similar native ones.
+    #[prost(bool, tag = "4")]
+    pub exact: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListAclsResponse {
@@ -887,12 +918,30 @@ pub struct ListAclsResponse {
     pub acls: ::prost::alloc::vec::Vec<Acl>,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// Whether `exact` was applied. Nodes of version 0.2 ignore it.
+    #[prost(bool, tag = "3")]
+    pub exact: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeAclsRequest {
+    /// The operations to remove first. Those that an ACL does not list are ignored.
+    #[prost(message, repeated, tag = "1")]
+    pub remove: ::prost::alloc::vec::Vec<Acl>,
+    /// The operations to add afterwards.
+    #[prost(message, repeated, tag = "2")]
+    pub add: ::prost::alloc::vec::Vec<Acl>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeAclsResponse {
+    /// Nodes that could not be notified. They apply the old ACLs until they are reachable again.
+    #[prost(int32, repeated, tag = "1")]
+    pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAclRequest {
     #[prost(string, tag = "1")]
     pub acl_id: ::prost::alloc::string::String,
-    /// The operations to revoke. If empty, the entire ACL is deleted.
+    /// The operations to revoke; read also revokes kafka:read. If empty, the entire ACL is deleted.
     #[prost(string, repeated, tag = "2")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -911,6 +960,7 @@ pub struct CheckAccessRequest {
     /// A resource name, or a prefix followed by "\*".
     #[prost(string, tag = "3")]
     pub resource: ::prost::alloc::string::String,
+    /// A native operation, or another permission such as alter_configs.
     #[prost(string, tag = "4")]
     pub operation: ::prost::alloc::string::String,
 }
@@ -918,9 +968,12 @@ pub struct CheckAccessRequest {
 pub struct CheckAccessResponse {
     #[prost(bool, tag = "1")]
     pub allowed: bool,
-    /// An ACL that allows the operation, if any.
+    /// An ACL that allows the operation, if any, with the most similar native operations.
     #[prost(message, optional, tag = "2")]
     pub acl: ::core::option::Option<Acl>,
+    /// The ACL that allows or denies the operation, if any, as it is stored.
+    #[prost(message, optional, tag = "3")]
+    pub deciding_acl: ::core::option::Option<Acl>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Token {
@@ -1405,6 +1458,29 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "SetQuota"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sets a quota that may inherit limits or apply to a Kafka client ID, which requires feature
+        /// level 16. An entry without limits is removed.
+        pub async fn set_quota_entry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaEntryRequest>,
+        ) -> std::result::Result<tonic::Response<super::QuotaEntry>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/SetQuotaEntry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "SetQuotaEntry"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists quotas.
         pub async fn list_quotas(
             &mut self,
@@ -1501,6 +1577,32 @@ pub mod admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "DeleteAcl"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies many changes in one commit, or none of them. Deny ACLs, Kafka's operations and more than
+        /// one change require feature level 16.
+        pub async fn change_acls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Admin/ChangeAcls",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Admin", "ChangeAcls"));
             self.inner.unary(req, path, codec).await
         }
         /// Checks whether a principal may perform an operation on a resource.
@@ -1628,8 +1730,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "RevokeToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sets the password with which Kafka clients log in as a principal, and closes the connections
-        /// that use the previous one. Requires feature level 15.
+        /// Sets the password with which Kafka clients log in as a principal. Requires feature level 15.
+        /// From feature level 16, the connections that used the previous password stay open.
         pub async fn set_password(
             &mut self,
             request: impl tonic::IntoRequest<super::SetPasswordRequest>,
@@ -1777,6 +1879,12 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::SetQuotaRequest>,
         ) -> std::result::Result<tonic::Response<super::Quota>, tonic::Status>;
+        /// Sets a quota that may inherit limits or apply to a Kafka client ID, which requires feature
+        /// level 16. An entry without limits is removed.
+        async fn set_quota_entry(
+            &self,
+            request: tonic::Request<super::SetQuotaEntryRequest>,
+        ) -> std::result::Result<tonic::Response<super::QuotaEntry>, tonic::Status>;
         /// Lists quotas.
         async fn list_quotas(
             &self,
@@ -1805,6 +1913,15 @@ pub mod admin_server {
             request: tonic::Request<super::DeleteAclRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteAclResponse>,
+            tonic::Status,
+        >;
+        /// Applies many changes in one commit, or none of them. Deny ACLs, Kafka's operations and more than
+        /// one change require feature level 16.
+        async fn change_acls(
+            &self,
+            request: tonic::Request<super::ChangeAclsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeAclsResponse>,
             tonic::Status,
         >;
         /// Checks whether a principal may perform an operation on a resource.
@@ -1847,8 +1964,8 @@ pub mod admin_server {
             tonic::Response<super::RevokeTokenResponse>,
             tonic::Status,
         >;
-        /// Sets the password with which Kafka clients log in as a principal, and closes the connections
-        /// that use the previous one. Requires feature level 15.
+        /// Sets the password with which Kafka clients log in as a principal. Requires feature level 15.
+        /// From feature level 16, the connections that used the previous password stay open.
         async fn set_password(
             &self,
             request: tonic::Request<super::SetPasswordRequest>,
@@ -2340,6 +2457,51 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/flotilla.v1.Admin/SetQuotaEntry" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaEntrySvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::SetQuotaEntryRequest>
+                    for SetQuotaEntrySvc<T> {
+                        type Response = super::QuotaEntry;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaEntryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::set_quota_entry(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaEntrySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/flotilla.v1.Admin/ListQuotas" => {
                     #[allow(non_camel_case_types)]
                     struct ListQuotasSvc<T: Admin>(pub Arc<T>);
@@ -2497,6 +2659,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteAclSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Admin/ChangeAcls" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeAclsSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::ChangeAclsRequest>
+                    for ChangeAclsSvc<T> {
+                        type Response = super::ChangeAclsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeAclsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::change_acls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeAclsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -13,6 +13,16 @@ pub struct Caller {
     pub token: Option<ShownToken>,
 }
 
+impl Caller {
+    /// Whether it has proved no identity.
+    pub(super) fn is_anonymous(&self) -> bool {
+        match &self.principal {
+            Principal::Named(name) => &**name == flotilla_types::principal::ANONYMOUS,
+            principal => *principal == Principal::Anonymous,
+        }
+    }
+}
+
 impl From<Principal> for Caller {
     fn from(principal: Principal) -> Self {
         Self { principal, token: None }

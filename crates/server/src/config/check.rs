@@ -4,6 +4,7 @@ use super::Config;
 use super::error::{InvalidConfig, invalid};
 use crate::auth::{AdminTokens, Provider};
 use flotilla_broker::store::OpenError;
+use flotilla_input::principal_mapping::MappingRules;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::time::SystemClock;
 use std::sync::Arc;
@@ -58,6 +59,11 @@ impl Config {
         self.archive.check()?;
         flotilla_tls::NodeTls::open(&self.tls)
             .map_err(|error| invalid(error.part.setting(), error.to_string(), ""))?;
+        self.check_listeners()?;
+        self.auth
+            .principal_mapping_rules
+            .parse::<MappingRules>()
+            .map_err(|why| invalid("auth.principal_mapping_rules", why, ""))?;
         AdminTokens::read(&self.auth).map_err(|why| invalid("auth.admin_token_file", why, ""))?;
         Provider::open(&self.auth.openid, Arc::new(SystemClock::new()))
             .map_err(|(key, why)| invalid(key, why, ""))?;

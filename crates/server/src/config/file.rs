@@ -8,6 +8,9 @@ use std::path::Path;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
+/// The prefix of the tables whose names the operator chooses.
+pub(super) const LISTENERS: &str = "kafka.listeners.";
+
 /// A setting and where it was given.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Given {
@@ -88,7 +91,10 @@ fn flatten(prefix: &str, table: Table, known: &BTreeSet<String>, found: &mut Vec
 
 /// Whether `key` is a table that contains settings.
 fn is_table(key: &str, known: &BTreeSet<String>) -> bool {
-    known.iter().any(|setting| setting.strip_prefix(key).is_some_and(|rest| rest.starts_with('.')))
+    let is_listener = key.strip_prefix(LISTENERS).is_some_and(|name| !name.contains('.'));
+    is_listener
+        || LISTENERS.strip_suffix('.') == Some(key)
+        || known.iter().any(|setting| setting.strip_prefix(key).is_some_and(|rest| rest.starts_with('.')))
 }
 
 /// Where the lines of a text end.

@@ -70,7 +70,7 @@ impl Config {
         Some(entries.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty())
     }
 
-    fn explicit_kafka_address(&self, listener: &str) -> Option<&str> {
+    pub(super) fn explicit_kafka_address(&self, listener: &str) -> Option<&str> {
         listeners(&self.kafka.advertise).find(|(name, _)| *name == listener).map(|(_, address)| address)
     }
 

@@ -1,7 +1,8 @@
 //! Where settings come from, and in which order they win.
 
-use super::file::{Given, read};
+use super::file::{Given, LISTENERS, read};
 use super::layers::{Layer, merge};
+use super::listeners::table_name;
 use super::{Config, InitialNode, InvalidConfig};
 use flotilla_types::NodeId;
 use flotilla_types::text::abbreviate;
@@ -67,6 +68,10 @@ const PATHS: [&str; 16] = [
     "telemetry.metrics.key",
 ];
 
+/// The settings of a Kafka listener.
+const LISTENER_WORDS: [&str; 2] = ["anonymous", "tls"];
+const LISTENER_PATHS: [&str; 3] = ["certificate", "key", "ca"];
+
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command
 /// line tool's, those of scripts and tests, and the faults and mutants of test builds.
 const NOT_SETTINGS: [&str; 16] = [
@@ -106,15 +111,13 @@ pub fn load(
     ];
     let mut explicit = merge(layers).map_err(LoadError::Read)?.explicit;
     // Values are checked only after merging, so an invalid value that is overridden is not an error.
-    for key in WORDS {
-        if let Some(word) = explicit.get_mut(key) {
-            word.value = lowercase(&word.value);
-        }
-    }
-    for key in PATHS {
-        if let Some(path) = explicit.get_mut(key) {
-            path.value =
-                whole_path(&path.value, home.as_deref()).map_err(|why| LoadError::Read(path.refused(why)))?;
+    for (key, given) in &mut explicit {
+        let of_listener = listener_key(key).map_or("", |(_, setting)| setting);
+        if WORDS.contains(&key.as_str()) || LISTENER_WORDS.contains(&of_listener) {
+            given.value = lowercase(&given.value);
+        } else if PATHS.contains(&key.as_str()) || LISTENER_PATHS.contains(&of_listener) {
+            given.value = whole_path(&given.value, home.as_deref())
+                .map_err(|why| LoadError::Read(given.refused(why)))?;
         }
     }
     let mut config = deserialize(explicit.values().cloned()).map_err(|error| {
@@ -138,6 +141,11 @@ pub fn load(
 /// Rejects unknown keys and converts each value to the type of its setting.
 fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
     for setting in &mut settings {
+        if let Some((listener, name)) = listener_key(&setting.key) {
+            setting.key = format!("{LISTENERS}{}.{name}", table_name(listener));
+            setting.value = fitted(setting.value.clone(), &Value::String(String::new()));
+            continue;
+        }
         let default = at(&DEFAULTS, &setting.key).filter(|default| !default.is_table());
         let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &DEFAULTS))) };
         let value = setting.value.clone();
@@ -148,6 +156,15 @@ fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
         };
     }
     Ok(Layer::new(settings))
+}
+
+/// The listener and the setting in a valid key such as `kafka.listeners.outside.tls`.
+fn listener_key(key: &str) -> Option<(&str, &str)> {
+    let (listener, setting) = key.strip_prefix(LISTENERS)?.split_once('.')?;
+    let is_name = !listener.is_empty()
+        && listener.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    (is_name && (LISTENER_WORDS.contains(&setting) || LISTENER_PATHS.contains(&setting)))
+        .then_some((listener, setting))
 }
 
 /// The settings of the command line. `--data-dir` overrides `--set`.
@@ -251,6 +268,10 @@ fn unknown(given: &Given, defaults: &Table) -> String {
     if at(defaults, key).is_some() {
         return format!("{place}: {shown} is a table, not a setting: write [{shown}] above its settings");
     }
+    if key.starts_with("kafka.listener") {
+        let known = [&LISTENER_WORDS[..], &LISTENER_PATHS[..]].concat().join(", ");
+        return format!("{place}: {shown} is not a setting; {LISTENERS}NAME has {known}");
+    }
     let in_small = Some(key.to_lowercase()).filter(|key| at(defaults, key).is_some());
     let hint = match in_small.or_else(|| nearest(key)) {
         Some(known) => format!("; did you mean {known}?"),
@@ -296,7 +317,8 @@ fn variables(environment: impl IntoIterator<Item = (String, String)>) -> (Vec<Gi
     for (name, value) in environment {
         let Some(rest) = name.strip_prefix(PREFIX).filter(|_| !value.trim().is_empty()) else { continue };
         let key = rest.to_lowercase().replace("__", ".");
-        if known.contains(&key) {
+        // Ignoring a misspelled setting of a listener could leave it open.
+        if known.contains(&key) || key.starts_with(LISTENERS) {
             settings.push(Given { key, value: Value::String(value), place: name });
         } else if !NOT_SETTINGS.iter().any(|other| rest.starts_with(other)) && !is_of_a_service(rest) {
             unknown.push(name);
@@ -330,6 +352,7 @@ impl Config {
     pub fn differing_keys(&self, other: &Self) -> Vec<String> {
         let [ours, theirs] = [self, other].map(table);
         let mut differing = keys();
+        differing.insert("kafka.listeners".to_owned());
         differing.retain(|key| at(&ours, key) != at(&theirs, key));
         // Headers are redacted in the tables.
         for ((name, ours), (_, theirs)) in

@@ -16,9 +16,18 @@ impl Config {
             ca: Some(self.auth.openid.ca.clone()),
             ..ClientFiles::default()
         });
+        let mut listeners = Vec::new();
+        for listener in self.kafka_security() {
+            let Ok(Some(tls)) = listener.open_files() else { continue };
+            let address = self.explicit_kafka_address(&listener.name).map(str::to_owned);
+            for warning in tls.warnings(address.as_slice(), now) {
+                listeners.push(format!("{}: {warning}", listener.file_key(warning.part)));
+            }
+        }
         node.iter()
             .map(|warning| format!("{}: {warning}", warning.part.setting()))
             .chain(provider.iter().map(|warning| format!("auth.openid.ca: {warning}")))
+            .chain(listeners)
             .collect()
     }
 }

@@ -1,14 +1,15 @@
 //! Tokens, access rules and quotas on the wire. Their calls are in [`super::admin`], like the contract's.
 
+pub(super) mod acls;
 pub(super) mod passwords;
 
 use super::count;
 use crate::auth::hash;
-use flotilla_broker::admin::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
+use flotilla_broker::admin::{AccessPage, ListAccess, NewToken, TokenInfo};
 use flotilla_proto::convert::{Invalid, timestamp_to_wire};
 use flotilla_proto::v1;
-use flotilla_proto::v1::acl::ResourceType;
-use flotilla_types::{NodeId, Operation, Operations, Quota, ResourceClass, ResourcePattern, Token, TokenId};
+use flotilla_types::quota::{QuotaEntity, QuotaEntry, QuotaLimits};
+use flotilla_types::{NodeId, Quota, Token, TokenId};
 use std::time::Duration;
 
 /// A new token: the whole for its user, and what the cluster is to know.
@@ -43,7 +44,7 @@ pub(super) fn list(filter: &str, size: i32, page_token: String) -> Result<ListAc
 
 pub(super) fn quota(wire: v1::Quota) -> Result<(String, Quota), Invalid> {
     if !wire.client_id.is_empty() {
-        let why = "is reserved; leave it unset, and give the client its own principal to limit it separately";
+        let why = "is reserved; leave it unset, or use SetQuotaEntry";
         return Err(Invalid::new("quota.client_id", why));
     }
     let quota = Quota {
@@ -54,6 +55,28 @@ pub(super) fn quota(wire: v1::Quota) -> Result<(String, Quota), Invalid> {
     Ok((wire.principal, quota))
 }
 
+pub(super) fn quota_entry(wire: v1::QuotaEntry) -> Result<QuotaEntry, Invalid> {
+    let limit = |field: &'static str, limit: Option<i64>| {
+        limit.map(|limit| count::<_, u64>(field, limit)).transpose()
+    };
+    let limits = QuotaLimits {
+        produce_bytes: limit("entry.produce_bytes_per_second", wire.produce_bytes_per_second)?,
+        fetch_bytes: limit("entry.fetch_bytes_per_second", wire.fetch_bytes_per_second)?,
+        requests: limit("entry.requests_per_second", wire.requests_per_second.map(i64::from))?,
+    };
+    Ok((QuotaEntity { principal: wire.principal, client_id: wire.client_id }, limits))
+}
+
+pub(super) fn quota_entry_to_wire((entity, limits): QuotaEntry) -> v1::QuotaEntry {
+    v1::QuotaEntry {
+        principal: entity.principal,
+        client_id: entity.client_id,
+        produce_bytes_per_second: limits.produce_bytes.map(|limit| limit as i64),
+        fetch_bytes_per_second: limits.fetch_bytes.map(|limit| limit as i64),
+        requests_per_second: limits.requests.map(|limit| limit as i32),
+    }
+}
+
 pub(super) fn quota_to_wire((principal, quota): (String, Quota)) -> v1::Quota {
     v1::Quota {
         principal,
@@ -61,66 +84,6 @@ pub(super) fn quota_to_wire((principal, quota): (String, Quota)) -> v1::Quota {
         produce_bytes_per_second: quota.produce_bytes as i64,
         fetch_bytes_per_second: quota.fetch_bytes as i64,
         requests_per_second: quota.requests as i32,
-    }
-}
-
-pub(super) fn rule(acl: v1::Acl) -> Result<Rule, Invalid> {
-    if acl.deny {
-        let why = "is reserved; anything that no ACL allows is denied, so grant only the required operations";
-        return Err(Invalid::new("acl.deny", why));
-    }
-    let (resource, operations) = (resource(acl.resource_type, &acl.resource)?, operations(&acl.operations)?);
-    Ok(Rule { principal: acl.principal, resource, operations })
-}
-
-/// What is taken from a rule: the operations named, or all.
-pub(super) fn rule_to_delete(wire: &v1::DeleteAclRequest) -> Result<Rule, Invalid> {
-    let rule = Rule::from_id(&wire.acl_id);
-    let rule = rule.ok_or_else(|| {
-        Invalid::new("acl_id", "is not a valid ACL id; CreateAcl and ListAcls return the ids")
-    })?;
-    if wire.operations.is_empty() {
-        return Ok(rule);
-    }
-    Ok(Rule { operations: operations(&wire.operations)?, ..rule })
-}
-
-pub(super) fn resource(kind: i32, name: &str) -> Result<ResourcePattern, Invalid> {
-    let kind = match ResourceType::try_from(kind) {
-        Ok(ResourceType::Cluster) => ResourceClass::Cluster,
-        Ok(ResourceType::Topic) => ResourceClass::Topic,
-        Ok(ResourceType::Group) => ResourceClass::Group,
-        Ok(ResourceType::TransactionalId) => ResourceClass::TransactionalId,
-        Ok(ResourceType::Unspecified) => return Err(Invalid::missing("resource_type")),
-        Ok(ResourceType::Subject) => ResourceClass::Subject,
-        Err(_) => return Err(Invalid::unknown("resource_type", kind)),
-    };
-    ResourcePattern::of(kind, name).map_err(|why| Invalid::new("resource", why))
-}
-
-pub(super) fn operation(name: &str) -> Result<Operation, Invalid> {
-    name.parse().map_err(|why: String| Invalid::new("operation", why))
-}
-
-fn operations(names: &[String]) -> Result<Operations, Invalid> {
-    names.iter().map(|name| operation(name)).collect()
-}
-
-pub(super) fn rule_to_wire(rule: Rule) -> v1::Acl {
-    let resource_type = match rule.resource.class() {
-        ResourceClass::Subject => ResourceType::Subject,
-        ResourceClass::Cluster => ResourceType::Cluster,
-        ResourceClass::Topic => ResourceType::Topic,
-        ResourceClass::Group => ResourceType::Group,
-        ResourceClass::TransactionalId => ResourceType::TransactionalId,
-    };
-    v1::Acl {
-        acl_id: rule.id(),
-        resource_type: resource_type.into(),
-        resource: rule.resource.name().to_owned(),
-        operations: rule.operations.each().map(|operation| operation.name().to_owned()).collect(),
-        principal: rule.principal,
-        deny: false,
     }
 }
 

@@ -10,6 +10,7 @@ use flotilla_proto::convert::{self, Invalid, errors, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::Admin;
 use flotilla_proto::v1::partition_state::replica::Role as WireRole;
+use flotilla_types::quota::QuotaChange;
 use flotilla_types::{Offset, TopicId};
 use tonic::{Request, Response, Status};
 
@@ -149,26 +150,48 @@ impl Admin for Api {
         self.calls.unary("SetQuota", &context, Changes::State, work).await
     }
 
+    async fn set_quota_entry(
+        &self,
+        request: Request<v1::SetQuotaEntryRequest>,
+    ) -> Result<Response<v1::QuotaEntry>, Status> {
+        let (context, (entity, limits)) = self.calls.accept("SetQuotaEntry", request, |wire| {
+            access::quota_entry(wire.entry.ok_or_else(|| Invalid::missing("entry"))?)
+        })?;
+        let work = async {
+            self.broker.change_quota(&context, QuotaChange::replacing(entity.clone(), limits), false).await?;
+            Ok::<_, admin::Error>(access::quota_entry_to_wire((entity, limits)))
+        };
+        self.calls.unary("SetQuotaEntry", &context, Changes::State, work).await
+    }
+
     async fn list_quotas(
         &self,
         request: Request<v1::ListQuotasRequest>,
     ) -> Result<Response<v1::ListQuotasResponse>, Status> {
-        let (context, list) = self
-            .calls
-            .accept("ListQuotas", request, |wire| access::list("", wire.page_size, wire.page_token))?;
+        let (context, (list, exact)) = self.calls.accept("ListQuotas", request, |wire| {
+            Ok((access::list("", wire.page_size, wire.page_token)?, wire.exact))
+        })?;
         let work = async {
-            let page = self.broker.list_quotas(&context, list).await?;
-            let (quotas, next_page_token) = access::page_to_wire(page, access::quota_to_wire);
-            Ok::<_, admin::Error>(v1::ListQuotasResponse { quotas, next_page_token })
+            let mut response = v1::ListQuotasResponse::default();
+            if exact {
+                let page = self.broker.list_quota_entries(&context, list).await?;
+                (response.entries, response.next_page_token) =
+                    access::page_to_wire(page, access::quota_entry_to_wire);
+            } else {
+                let page = self.broker.list_quotas(&context, list).await?;
+                (response.quotas, response.next_page_token) =
+                    access::page_to_wire(page, access::quota_to_wire);
+            }
+            Ok::<_, admin::Error>(response)
         };
         self.calls.unary("ListQuotas", &context, Changes::Nothing, work).await
     }
 
     async fn create_acl(&self, request: Request<v1::CreateAclRequest>) -> Result<Response<v1::Acl>, Status> {
         let (context, rule) = self.calls.accept("CreateAcl", request, |wire| {
-            access::rule(wire.acl.ok_or_else(|| Invalid::missing("acl"))?)
+            access::acls::rule(wire.acl.ok_or_else(|| Invalid::missing("acl"))?)
         })?;
-        let work = async { self.broker.grant(&context, rule).await.map(access::rule_to_wire) };
+        let work = async { self.broker.grant(&context, rule).await.map(access::acls::to_wire) };
         self.calls.unary("CreateAcl", &context, Changes::State, work).await
     }
 
@@ -176,15 +199,31 @@ impl Admin for Api {
         &self,
         request: Request<v1::ListAclsRequest>,
     ) -> Result<Response<v1::ListAclsResponse>, Status> {
-        let (context, list) = self.calls.accept("ListAcls", request, |wire| {
-            access::list(&wire.filter, wire.page_size, wire.page_token)
+        let (context, (list, exact)) = self.calls.accept("ListAcls", request, |wire| {
+            Ok((access::list(&wire.filter, wire.page_size, wire.page_token)?, wire.exact))
         })?;
         let work = async {
-            let page = self.broker.list_rules(&context, list).await?;
-            let (acls, next_page_token) = access::page_to_wire(page, access::rule_to_wire);
-            Ok::<_, admin::Error>(v1::ListAclsResponse { acls, next_page_token })
+            let (acls, next_page_token) = if exact {
+                access::page_to_wire(self.broker.list_acls(&context, list).await?, access::acls::to_wire)
+            } else {
+                access::page_to_wire(self.broker.list_rules(&context, list).await?, access::acls::to_wire)
+            };
+            Ok::<_, admin::Error>(v1::ListAclsResponse { acls, next_page_token, exact })
         };
         self.calls.unary("ListAcls", &context, Changes::Nothing, work).await
+    }
+
+    async fn change_acls(
+        &self,
+        request: Request<v1::ChangeAclsRequest>,
+    ) -> Result<Response<v1::ChangeAclsResponse>, Status> {
+        let (context, changes) = self.calls.accept("ChangeAcls", request, access::acls::changes)?;
+        let work = async {
+            let unreached = self.broker.change_acls(&context, changes).await?;
+            let unreached_node_ids = access::nodes_to_wire(&unreached);
+            Ok::<_, admin::Error>(v1::ChangeAclsResponse { unreached_node_ids })
+        };
+        self.calls.unary("ChangeAcls", &context, Changes::State, work).await
     }
 
     async fn delete_acl(
@@ -192,7 +231,7 @@ impl Admin for Api {
         request: Request<v1::DeleteAclRequest>,
     ) -> Result<Response<v1::DeleteAclResponse>, Status> {
         let (context, rule) =
-            self.calls.accept("DeleteAcl", request, |wire| access::rule_to_delete(&wire))?;
+            self.calls.accept("DeleteAcl", request, |wire| access::acls::rule_to_delete(&wire))?;
         let work = async {
             let unreached = self.broker.revoke(&context, rule).await?;
             let unreached_node_ids = access::nodes_to_wire(&unreached);
@@ -205,15 +244,11 @@ impl Admin for Api {
         &self,
         request: Request<v1::CheckAccessRequest>,
     ) -> Result<Response<v1::CheckAccessResponse>, Status> {
-        let (context, (principal, operation, resource)) =
-            self.calls.accept("CheckAccess", request, |wire| {
-                let operation = access::operation(&wire.operation)?;
-                Ok((wire.principal, operation, access::resource(wire.resource_type, &wire.resource)?))
-            })?;
+        let (context, (principal, permission, resource)) =
+            self.calls.accept("CheckAccess", request, access::acls::check)?;
         let work = async {
-            let rule = self.broker.check_access(&context, principal, operation, resource).await?;
-            let acl = rule.map(access::rule_to_wire);
-            Ok::<_, admin::Error>(v1::CheckAccessResponse { allowed: acl.is_some(), acl })
+            let verdict = self.broker.check_access(&context, principal, permission, resource).await;
+            verdict.map(access::acls::verdict_to_wire)
         };
         self.calls.unary("CheckAccess", &context, Changes::Nothing, work).await
     }

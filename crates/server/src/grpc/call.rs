@@ -59,7 +59,18 @@ impl Calls {
         let Caller { principal, token } = caller.unwrap_or_else(|| Principal::Anonymous.into());
         let forwarding =
             request.metadata().get(forwarding::HEADER).is_some_and(|value| value == forwarding::ENABLED);
-        Context { principal, token, deadline, client, carried, trace, forwarding, propagated: None }
+        Context {
+            principal,
+            token,
+            deadline,
+            client,
+            client_id: None,
+            carried,
+            trace,
+            forwarding,
+            propagated: None,
+            needs: Default::default(),
+        }
     }
 
     /// The same for streams that stay: no deadline but what the call itself brings.

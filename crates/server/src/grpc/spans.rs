@@ -45,9 +45,11 @@ fn service(call: &str) -> &'static str {
         | "Stats" | "Cancel" | "CreateSchedule" | "ListSchedules" | "PauseSchedule" | "RunSchedule"
         | "DeleteSchedule" | "GetJob" | "ListJobs" | "Reschedule" => "flotilla.v1.Queue",
         "CreateTopic" | "GetTopic" | "ListTopics" | "UpdateTopic" | "DeleteTopic" | "TrimTopic"
-        | "CheckTopicUsage" | "CompactTopic" | "CreateAcl" | "ListAcls" | "DeleteAcl" | "CheckAccess"
-        | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota" | "ListQuotas"
-        | "SetPassword" | "DeletePassword" | "ListPasswords" => "flotilla.v1.Admin",
+        | "CheckTopicUsage" | "CompactTopic" | "ChangeAcls" | "CreateAcl" | "ListAcls" | "DeleteAcl"
+        | "CheckAccess" | "CreateToken" | "ListTokens" | "RotateToken" | "RevokeToken" | "SetQuota"
+        | "SetQuotaEntry" | "ListQuotas" | "SetPassword" | "DeletePassword" | "ListPasswords" => {
+            "flotilla.v1.Admin"
+        }
         "RegisterSchema" | "GetSchema" | "ListSchemas" | "CheckCompatibility" | "GetSubject"
         | "ListSubjects" | "UpdateSubject" | "DeleteSchema" => "flotilla.v1.Schemas",
         _ => "flotilla.v1.Cluster",

@@ -3,7 +3,7 @@
 use super::unauthenticated::Unauthenticated;
 use flotilla_types::TimestampMs;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The remote end of a connection. All requests on the connection share it.
 #[derive(Debug)]
@@ -20,6 +20,8 @@ pub struct Client {
 pub struct Certificate {
     /// The subject, formatted as a principal.
     pub principal: Arc<str>,
+    /// Caches the result of `auth.principal_mapping_rules`. Written by the authenticator.
+    pub mapped: OnceLock<Result<Arc<str>, String>>,
     /// When the certificate expires.
     pub expires_at: TimestampMs,
 }

@@ -34,7 +34,8 @@ impl<P: Protocol> Handler<P> {
         permit: OwnedSemaphorePermit,
         unauthenticated: Unauthenticated,
     ) {
-        let (settings, label) = (&self.settings, self.settings.label());
+        let settings = self.protocol.socket_settings(socket).unwrap_or(&self.settings);
+        let label = settings.label();
         let _notify = NotifyClosed(settings.on_closed.clone(), remote);
         let _open = GaugeGuard::new(self.metrics.connections.get_or_create_owned(&label));
         // Nagle's algorithm would delay small responses.

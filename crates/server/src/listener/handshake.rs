@@ -6,6 +6,7 @@ use super::settings::Settings;
 use flotilla_tls::{Accepted, Port, Stream, TlsError};
 use flotilla_types::TimestampMs;
 use std::net::SocketAddr;
+use std::sync::OnceLock;
 use tokio::net::TcpStream;
 
 /// The outcome of a handshake.
@@ -36,7 +37,11 @@ impl Security {
         let millis = stream.expires().map(|seconds| seconds.saturating_add(1).saturating_mul(1000));
         let expires_at = millis.map(|millis| TimestampMs::try_from(millis).unwrap_or(TimestampMs::MAX));
         let named = stream.principal().zip(expires_at);
-        let certificate = named.map(|(name, expires_at)| Certificate { principal: name.into(), expires_at });
+        let certificate = named.map(|(name, expires_at)| Certificate {
+            principal: name.into(),
+            mapped: OnceLock::new(),
+            expires_at,
+        });
         Self { is_plain: stream.is_plain(), certificate, expires_at }
     }
 }

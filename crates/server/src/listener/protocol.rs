@@ -1,6 +1,7 @@
 //! The interface between the listener and an application protocol.
 
 use super::client::Client;
+use super::settings::Settings;
 use crate::shutdown::{Phase, Phases};
 use flotilla_tls::{Stream, TlsError};
 use flotilla_types::{Clock, TimestampMs};
@@ -15,6 +16,11 @@ const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(3600);
 pub trait Protocol: Send + Sync + 'static {
     /// A connection that has completed the protocol's handshake.
     type Io: Send;
+
+    /// The settings for the connections of one socket, if they differ. All sockets share the connection limits.
+    fn socket_settings(&self, _socket: usize) -> Option<&Settings> {
+        None
+    }
 
     /// Reads what a client must send before its first request, if anything. An error or a timeout closes the
     /// connection and counts as a failed handshake, except for `Unsupported`, which marks a diagnostic probe.

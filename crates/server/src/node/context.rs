@@ -34,6 +34,8 @@ pub(super) struct Context {
     pub spans: Arc<Collected>,
     pub tracer: Tracer,
     pub tls: Option<Arc<NodeTls>>,
+    /// The Kafka listeners that have their own TLS files, by name.
+    pub listener_tls: BTreeMap<String, Arc<NodeTls>>,
     pub bucket: Option<Arc<dyn Bucket>>,
     pub members: KnownMembers,
     pub callers: Callers,
@@ -53,6 +55,12 @@ impl Context {
         let (spans, queue) = Collected::new(&config.telemetry.traces, Arc::clone(&clock), metrics.clone());
         let tracer = spans.tracer(Arc::clone(&clock), Arc::clone(&random));
         let tls = NodeTls::open(&config.tls)?;
+        let mut listener_tls = BTreeMap::new();
+        for listener in config.kafka_security() {
+            if let Some(files) = listener.open_files().map_err(StartError::system)? {
+                listener_tls.insert(listener.name, files);
+            }
+        }
         let bucket = config.archive.open().map_err(StartError::system)?;
         let (members, callers) = (KnownMembers::default(), Callers::new(config.cluster_id, config.node_id));
         Ok((
@@ -68,6 +76,7 @@ impl Context {
                 spans,
                 tracer,
                 tls,
+                listener_tls,
                 bucket,
                 members,
                 callers,

@@ -20,7 +20,7 @@ pub enum StartError {
     )]
     Exposed {
         /// The exposed port and the remedy.
-        why: &'static str,
+        why: String,
     },
     /// A new node has an address that cannot work.
     #[error("cannot initialize the node: {0}")]

@@ -38,6 +38,16 @@ pub(super) struct Ports {
     pub kafka: Vec<(String, TcpListener)>,
 }
 
+impl Ports {
+    /// The names and addresses of the Kafka listeners.
+    pub fn kafka_addresses(&self) -> Vec<(&str, SocketAddr)> {
+        self.kafka
+            .iter()
+            .filter_map(|(name, socket)| Some((name.as_str(), socket.local_addr().ok()?)))
+            .collect()
+    }
+}
+
 pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError> {
     let (client, client_at) = bind("listen.client", &config.listen.client)?;
     let (peer, peer_at) = bind("listen.peer", &config.listen.peer)?;
@@ -95,14 +105,19 @@ fn bind(key: &'static str, address: &str) -> Result<(TcpListener, SocketAddr), S
 pub(super) fn check_exposure(
     config: &Config,
     at: &Addresses,
+    kafka: &[(&str, SocketAddr)],
     expected: &Expected,
 ) -> Result<bool, StartError> {
-    let Some(why) = why_exposed(config, at) else { return Ok(false) };
+    let mut reasons: Vec<String> = why_exposed(config, at).into_iter().map(str::to_owned).collect();
+    reasons.extend(kafka.iter().filter_map(|(name, address)| why_listener_exposed(config, name, *address)));
+    let Some(why) = reasons.first().cloned() else { return Ok(false) };
     // Earlier versions did not have this check, so an existing node still starts.
     if !config.listen.insecure && expected.makes_store() {
         return Err(StartError::Exposed { why });
     }
-    tracing::warn!(client = %at.client, peer = %at.peer, "{why}");
+    for why in reasons {
+        tracing::warn!(client = %at.client, peer = %at.peer, "{why}");
+    }
     Ok(true)
 }
 
@@ -131,7 +146,11 @@ pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
         Require::None => "optional",
         Require::Tls | Require::Certificate => "required",
     };
-    format!("{authentication}{scope}; TLS is {tls}")
+    let mut parts = vec![format!("{authentication}{scope}; TLS is {tls}")];
+    if !config.kafka.listeners.is_empty() {
+        parts.extend(config.kafka_security().iter().map(ToString::to_string));
+    }
+    parts.join("; ")
 }
 
 pub(super) fn is_loopback(address: SocketAddr) -> bool {
@@ -152,18 +171,22 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
              \"required\"",
         );
     }
-    if !authenticates_clients(config) && !at.remote_kafka.or(at.kafka).is_none_or(is_loopback) {
-        return Some(
-            "authentication is not required and other hosts can reach the Kafka port; set auth.mode = \
-             \"required\"",
-        );
-    }
     // ACLs do not apply to the peer port.
     let authenticates_nodes = config.tls.is_on() && config.tls.require != Require::None;
     (!authenticates_nodes && !is_loopback(at.peer)).then_some(
         "other hosts can reach the peer port and act as a node without authentication; enable TLS, with \
          tls.require other than \"none\"",
     )
+}
+
+fn why_listener_exposed(config: &Config, name: &str, address: SocketAddr) -> Option<String> {
+    let listener = config.listener_security(name);
+    (listener.is_open() && !is_loopback(address)).then(|| {
+        format!(
+            "authentication is not required and other hosts can reach the Kafka port {address}; set {} = \"refuse\"",
+            listener.key("anonymous")
+        )
+    })
 }
 
 #[cfg(test)]
@@ -195,8 +218,14 @@ mod tests {
             remote_kafka: None,
         };
         assert!(why_exposed(&Config::default(), &at).unwrap().contains("the web port"));
-        let at = Addresses { web: None, kafka: Some(far), ..at };
-        assert!(why_exposed(&Config::default(), &at).unwrap().contains("the Kafka port"));
+        let mut config = Config::default();
+        config.kafka.listeners.entry("outside".to_owned()).or_default().anonymous =
+            Some(crate::config::Anonymous::Refuse);
+        assert!(
+            why_listener_exposed(&config, "", far).unwrap().contains("kafka.listeners.default.anonymous")
+        );
+        assert_eq!(why_listener_exposed(&config, "", near), None);
+        assert_eq!(why_listener_exposed(&config, "outside", far), None);
         let (clients, nodes) = (Some(true), Some(false));
         for mode in [AuthMode::Off, AuthMode::Optional] {
             assert_eq!(exposed(mode, Some(Require::Tls), far, far), clients);

@@ -5,11 +5,11 @@ use super::context::Context;
 use super::error::StartError;
 use super::{ports, watch};
 use crate::auth::{AdminTokens, Authenticator, Provider};
-use crate::certificates;
+use crate::certificates::{self, Watched};
 use crate::config::AuthMode;
 use crate::grpc;
 use crate::http;
-use crate::kafka::Kafka;
+use crate::kafka::{Kafka, Listener};
 use crate::listener::{self, OnClosed};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
@@ -18,6 +18,7 @@ use crate::telemetry::export;
 use crate::web;
 use flotilla_broker::{Broker, NodeSpec};
 use flotilla_console::Console;
+use flotilla_input::principal_mapping::MappingRules;
 use flotilla_otlp::Outgoing;
 use flotilla_tls::Port;
 use prometheus_client::registry::Registry;
@@ -30,6 +31,7 @@ use tokio::task::JoinSet;
 pub(super) struct AuthSources {
     admin_tokens: AdminTokens,
     provider: Option<Arc<Provider>>,
+    mapping_rules: MappingRules,
 }
 
 impl AuthSources {
@@ -40,13 +42,17 @@ impl AuthSources {
             .map_err(|why| StartError::System(format!("auth.admin_token_file: {why}")))?;
         let provider = Provider::open(&auth.openid, Arc::clone(&context.clock))
             .map_err(|(key, why)| StartError::System(format!("{key}: {why}")))?;
-        for warning in crate::auth::warnings(auth) {
+        let mapping_rules = auth
+            .principal_mapping_rules
+            .parse::<MappingRules>()
+            .map_err(|why| StartError::System(format!("auth.principal_mapping_rules: {why}")))?;
+        for warning in context.config.auth_warnings() {
             tracing::warn!("{warning}");
         }
-        Ok(Self { admin_tokens, provider })
+        Ok(Self { admin_tokens, provider, mapping_rules })
     }
 
-    /// Creates the authenticator and starts refreshing the OpenID keys. Returns `None` if authentication is off.
+    /// Creates the authenticator and starts refreshing the OpenID keys. Returns `None` if no port needs it.
     pub fn start(
         self,
         context: &Context,
@@ -54,7 +60,7 @@ impl AuthSources {
         tasks: &mut JoinSet<()>,
     ) -> Option<Authenticator> {
         let (mode, metrics) = (context.config.auth.mode, context.metrics.clone());
-        if mode == AuthMode::Off {
+        if !context.config.authenticates() {
             return None;
         }
         if let Some(provider) = &self.provider {
@@ -68,7 +74,10 @@ impl AuthSources {
                 },
             ));
         }
-        Some(Authenticator::new(Arc::clone(broker), mode, self.admin_tokens, self.provider, metrics))
+        Some(
+            Authenticator::new(Arc::clone(broker), mode, self.admin_tokens, self.provider, metrics)
+                .with_mapping_rules(self.mapping_rules),
+        )
     }
 }
 
@@ -135,7 +144,7 @@ pub(super) async fn serve_clients(
     Ok(())
 }
 
-/// Serves the Kafka protocol, with the TLS settings and the authentication of the client port.
+/// Serves the Kafka protocol on all of its listeners.
 pub(super) fn serve_kafka(
     context: &Context,
     sockets: Vec<(String, std::net::TcpListener)>,
@@ -144,7 +153,7 @@ pub(super) fn serve_kafka(
     tasks: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
     let Context { config, clock, phases, metrics, kafka_metrics, tracer, .. } = context;
-    let (listeners, sockets): (Vec<_>, Vec<_>) = sockets.into_iter().unzip();
+    let (names, sockets): (Vec<String>, Vec<_>) = sockets.into_iter().unzip();
     let sockets = sockets
         .into_iter()
         .map(TcpListener::from_std)
@@ -153,10 +162,30 @@ pub(super) fn serve_kafka(
     let settings = listener::Settings {
         name: "kafka",
         connections: config.limits.kafka_connections,
-        tls: context.acceptor(Port::Client),
-        ends_with_certificate: ports::authenticates_clients(config),
         ..listener::Settings::client(&config.limits)
     };
+    let mut listeners = Vec::new();
+    for name in names {
+        let security = config.listener_security(&name);
+        let files = context.listener_tls.get(&name).or(context.tls.as_ref());
+        let tls = match (security.require, files) {
+            (None, _) => None,
+            (Some(require), Some(files)) => Some(files.acceptor(Port::Client).requiring(require)),
+            (Some(_), None) => {
+                return Err(StartError::System(format!("{} is not set", security.key("certificate"))));
+            }
+        };
+        let authenticator = authenticator.as_ref().filter(|_| security.authenticates);
+        listeners.push(Listener {
+            settings: listener::Settings {
+                tls,
+                ends_with_certificate: !security.is_open(),
+                ..settings.clone()
+            },
+            authenticator: authenticator.map(|shared| shared.for_listener(security.anonymous)),
+            security,
+        });
+    }
     let options = flotilla_kafka::Options {
         auto_create_topics: config.kafka.auto_create_topics,
         idle_timeout: config.limits.idle_timeout,
@@ -174,7 +203,6 @@ pub(super) fn serve_kafka(
         broker: Arc::clone(broker),
         service,
         listeners,
-        authenticator,
         login_timeout: config.limits.handshake_timeout,
     };
     let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
@@ -298,12 +326,22 @@ pub(super) fn export_telemetry(
 
 /// Reloads the TLS files when they change. A new certificate must stay valid for the addresses of `own`.
 pub(super) fn reload_certificates(context: &Context, own: NodeSpec, tasks: &mut JoinSet<()>) {
-    let Context { tls: Some(tls), clock, phases, metrics, .. } = context else { return };
-    let (mut addresses, clock) = (vec![own.client, own.peer], Arc::clone(clock));
-    // Only an explicit address is added, because --dev binds to loopback regardless of the certificate.
-    let kafka = context.kafka_address.iter().filter(|_| !context.config.kafka_is_automatic);
-    addresses.extend(
-        kafka.flat_map(|list| crate::config::kafka_listeners(list)).map(|(_, address)| address.to_owned()),
-    );
-    tasks.spawn(certificates::keep(Arc::clone(tls), addresses, metrics.clone(), clock, phases.clone()));
+    let Context { config, clock, phases, metrics, .. } = context;
+    let (mut addresses, mut all) = (vec![own.client, own.peer], Vec::new());
+    for (name, address) in
+        crate::config::kafka_listeners(context.kafka_address.as_deref().unwrap_or_default())
+    {
+        let listener = config.listener_security(name);
+        // Only an explicit address is added, because --dev binds to loopback regardless of the certificate.
+        let is_covered = listener.require.is_some() && !config.kafka_is_automatic;
+        let covered = if is_covered { vec![address.to_owned()] } else { Vec::new() };
+        match context.listener_tls.get(name).cloned() {
+            Some(tls) => all.push(Watched { tls, listener: Some(listener), addresses: covered }),
+            None => addresses.extend(covered),
+        }
+    }
+    all.extend(context.tls.clone().map(|tls| Watched { tls, listener: None, addresses }));
+    if !all.is_empty() {
+        tasks.spawn(certificates::run(all, metrics.clone(), Arc::clone(clock), phases.clone()));
+    }
 }

@@ -13,7 +13,7 @@ use super::services::{self, AuthSources};
 use super::startup::Startup;
 use super::storage::{self, Storage};
 use super::{advertised, heal, join, records, scrub, watch};
-use crate::config::{AuthMode, Config, InitialNode};
+use crate::config::{Anonymous, AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
@@ -38,14 +38,13 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     // An address that is in use is reported before the store is read.
     let (sockets, addresses) = ports::bind_all(&context.config)?;
     context.grpc_ports = (addresses.client.port(), addresses.peer.port());
-    let bound =
-        sockets.kafka.iter().filter_map(|(name, socket)| Some((name.as_str(), socket.local_addr().ok()?)));
-    context.kafka_address = context.config.advertised_kafka(bound, addresses.client);
+    let bound = sockets.kafka_addresses();
+    context.kafka_address = context.config.advertised_kafka(bound.iter().copied(), addresses.client);
     let config = &context.config;
     // With `join`, an empty directory gets a store without --init.
     let expected =
         if config.join.is_empty() { startup.expected(config) } else { Startup::InitAll.expected(config) };
-    let is_exposed = ports::check_exposure(config, &addresses, &expected)?;
+    let is_exposed = ports::check_exposure(config, &addresses, &bound, &expected)?;
     advertised::check(config, &own_spec(config, &addresses), addresses.client, expected.makes_store())
         .await?;
     // Probes come first, so that a supervisor does not restart a node that is replaying a long log.
@@ -83,8 +82,14 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let (registry, own) = (Arc::new(registry), info.own.clone());
     context.pages.show(Arc::clone(&registry));
     let broker = start_broker(&context, raft, &peers, &transport, info, is_exposed).await?;
+    if config.auth.mode == AuthMode::Off {
+        broker.open_client_quotas();
+    }
     broker.advertise_kafka(context.kafka_address.clone());
     broker.set_security_summary(ports::security_summary(config, &addresses));
+    let has_listener =
+        |anonymous: Anonymous| config.kafka_security().iter().any(|one| one.anonymous == anonymous);
+    broker.set_anonymous_listeners(has_listener(Anonymous::Allow), has_listener(Anonymous::Acls));
 
     if let Some(damage) = damage {
         start_serving(&context, damage, &peers, &broker, &transport, &mut tasks);
@@ -103,11 +108,12 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     services::export_telemetry(&context, spans, registry, &mut tasks);
     tasks.spawn(advertised::run(own.clone(), addresses.client, Arc::clone(&broker), context.phases.clone()));
     services::reload_certificates(&context, own, &mut tasks);
-    if let Some(socket) = sockets.web {
-        services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
-    }
     if !sockets.kafka.is_empty() {
         services::serve_kafka(&context, sockets.kafka, &broker, authenticator.clone(), &mut tasks)?;
+    }
+    let authenticator = authenticator.filter(|_| config.auth.mode != AuthMode::Off);
+    if let Some(socket) = sockets.web {
+        services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
     }
     services::serve_clients(
         &context,

@@ -121,6 +121,10 @@ pub(super) fn check_permissions(config: &Config) {
     {
         permissions::check_trusted(path);
     }
+    for listener in config.kafka.listeners.values() {
+        permissions::check(&listener.key);
+        permissions::check_trusted(&listener.ca);
+    }
 }
 
 /// Loads this node's identity and its records of the other nodes.

@@ -10,7 +10,6 @@ mod settings;
 mod wire;
 mod write;
 
-#[cfg(test)]
 pub(crate) use routes::ROUTES;
 pub(super) use routes::{Route, find};
 

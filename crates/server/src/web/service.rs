@@ -114,10 +114,12 @@ impl Service {
             token: caller.token,
             deadline: Some(self.clock.monotonic().plus(self.limits.deadline)),
             client: client.address.to_string().into(),
+            client_id: None,
             carried: observation.and_then(|observation| observation.carried),
             trace: observation.and_then(|observation| observation.trace.clone()),
             forwarding: false,
             propagated: None,
+            needs: Default::default(),
         }
     }
 

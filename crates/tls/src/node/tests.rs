@@ -281,3 +281,47 @@ fn files_that_can_never_work_are_refused_with_what_to_do() {
 fn expired() -> Issued {
     node_of(&authority().lasting(0..86_400))
 }
+
+#[tokio::test]
+async fn p384_is_used_only_if_the_client_offers_nothing_faster() {
+    use rustls::crypto::CryptoProvider;
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    let files = Files::of(&authority());
+    let server = files.open();
+    let roots = Arc::new(Pem::read(Part::Authorities, &files.config.ca).unwrap().authorities().unwrap());
+    for version in rustls::ALL_VERSIONS {
+        for (kx_groups, expected) in [
+            (provider().kx_groups.clone(), X25519),
+            (vec![SECP384R1, X25519, SECP256R1], X25519),
+            (vec![SECP384R1, SECP256R1], SECP256R1),
+            (vec![SECP384R1], SECP384R1),
+        ] {
+            let offer = Arc::new(CryptoProvider { kx_groups, ..CryptoProvider::clone(provider()) });
+            let builder =
+                ClientConfig::builder_with_provider(offer).with_protocol_versions(&[*version]).unwrap();
+            let config = Arc::new(builder.with_root_certificates(Arc::clone(&roots)).with_no_client_auth());
+            let (accepted, _) = meet(&server, Port::Client, |address| {
+                Connector::new(address, false, move || Arc::clone(&config))
+            })
+            .await;
+            let Ok(Accepted::Admitted(Stream::Tls(stream, _))) = accepted else { panic!("{accepted:?}") };
+            assert_eq!(stream.get_ref().1.negotiated_key_exchange_group().unwrap().name(), expected.name());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_listener_without_a_ca_reloads_its_certificate() {
+    let (files, next) = (Files::of(&authority()), authority());
+    let config = Config { ca: std::path::PathBuf::new(), ..files.config.clone() };
+    let server = NodeTls::open_listener(&config).unwrap();
+    files.replace(&next.client("billing").unwrap());
+    assert_eq!(NodeTls::open_listener(&config).unwrap_err().part, Part::Certificate);
+    assert_eq!(server.renew(&[]).await, Ok(false));
+    files.replace(&node_of(&next));
+    assert_eq!(server.renew(&[]).await, Ok(true));
+    let trusted = Files::of(&next);
+    let (accepted, _) =
+        meet(&server, Port::Client, |address| client(&trusted, None).connector(address)).await;
+    assert!(matches!(accepted, Ok(Accepted::Admitted(Stream::Tls(..)))), "{accepted:?}");
+}

@@ -1,19 +1,19 @@
-//! The ACL operations that only Kafka has. They are stored because tools read back what they create.
+//! The encoding of [`AclOperations::LEGACY`] in the commands and rows of feature level 15.
 
-use super::{Operation, Operations};
+use super::{AclOperations, Operations};
 
-/// A set of them.
+/// A set of legacy operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct KafkaOperations(pub u8);
 
 impl KafkaOperations {
     /// The empty set.
     pub const NONE: Self = Self(0);
-    /// Allows `describe`.
+    /// `legacy:describe_configs`.
     pub const DESCRIBE_CONFIGS: Self = Self(1);
-    /// Allows `describe`, and changes of Kafka configs.
+    /// `legacy:alter_configs`.
     pub const ALTER_CONFIGS: Self = Self(2);
-    /// Allows nothing, because no request requires it.
+    /// `legacy:idempotent_write`.
     pub const IDEMPOTENT_WRITE: Self = Self(4);
 
     /// Whether the sets have an operation in common.
@@ -23,17 +23,11 @@ impl KafkaOperations {
 
     /// The operations as which the native API lists these.
     pub fn listed_as(self) -> Operations {
-        let pairs = [(Self::DESCRIBE_CONFIGS, Operation::Describe), (Self::ALTER_CONFIGS, Operation::Alter)];
-        pairs.into_iter().filter(|(own, _)| self.intersects(*own)).map(|(_, listed)| listed).collect()
+        AclOperations::from(self).listed_as()
     }
 
     /// The operations that the native API revokes together with these.
     pub fn revoked_with(operations: Operations) -> Self {
-        let pairs = [
-            (Operation::Describe, Self::DESCRIBE_CONFIGS),
-            (Operation::Alter, Self::ALTER_CONFIGS),
-            (Operation::Write, Self::IDEMPOTENT_WRITE),
-        ];
-        Self(pairs.into_iter().filter(|(native, _)| operations.has(*native)).map(|(_, own)| own.0).sum())
+        AclOperations::from(operations).with_similar().legacy()
     }
 }

@@ -11,6 +11,11 @@
 {{- if not (or $secure $values.insecure) -}}
   {{- fail "the cluster would accept plaintext or anonymous clients; set tls.secretName and auth.mode=required, or set insecure=true" -}}
 {{- end -}}
+{{- with $values.listeners.kafka -}}
+  {{- if and (or (has .anonymous (list "allow")) (has .tls (list "off" "optional"))) (not $values.insecure) -}}
+    {{- fail "port 9092 would accept plaintext or give anonymous clients full access; change listeners.kafka, or set insecure=true" -}}
+  {{- end -}}
+{{- end -}}
 {{- with $values.zones.racks -}}
   {{- if lt (len .) (int $values.replicas) -}}
     {{- fail (printf "zones.racks has %d zones, but replicas is %d; list the zone of each pod" (len .) (int $values.replicas)) -}}

@@ -44,6 +44,8 @@ see settings that it would reject.
   "auth.admin_token_file" (and $values.auth.adminTokenSecretName "/run/flotilla/auth/admin.token")
   "auth.openid.issuer" $values.auth.openid.issuer
   "auth.openid.audience" $values.auth.openid.audience
+  "kafka.listeners.default.anonymous" (and $values.listeners.kafka.enabled $values.listeners.kafka.anonymous)
+  "kafka.listeners.default.tls" (and $values.listeners.kafka.enabled $values.listeners.kafka.tls)
   "archive.url" $values.archive.url
   "archive.endpoint" $values.archive.endpoint
   "archive.region" $values.archive.region

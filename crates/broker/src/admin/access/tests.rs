@@ -7,8 +7,9 @@ use crate::groups::{CommitOffsets, ListGroups};
 use crate::queue::{Event, Open, Policy, Room, UpdateQueue};
 use crate::testing::{Cluster, Node, administrator, batch, config, context, offset_commit};
 use crate::{Broker, Denied, ShownToken};
+use flotilla_types::access::Verdict;
 use flotilla_types::error::Describe;
-use flotilla_types::{Clock as _, Failure, GroupId, PartitionId, Principal, Reason, TopicName};
+use flotilla_types::{Clock as _, Failure, GroupId, PartitionId, Permission, Principal, Reason, TopicName};
 
 fn billing() -> Context {
     Context { principal: Principal::Named("billing".into()), ..context() }
@@ -247,6 +248,6 @@ async fn access_is_for_administrators_also_where_nobody_has_to_say_who_it_is() {
     let of_you = ListAccess { principal: Some("you".to_owned()), ..ListAccess::default() };
     assert_eq!(broker.list_tokens(&billing(), of_you).await.unwrap().items, second.items);
     let (orders, who) = ("topic:orders*".parse().unwrap(), "billing".to_owned());
-    let allowed = broker.check_access(&billing(), who, Operation::Write, orders).await.unwrap();
-    assert_eq!(allowed, Some(granted));
+    let allowed = broker.check_access(&billing(), who, Permission::Write, orders).await.unwrap();
+    assert_eq!(allowed, Verdict::Allowed(granted.into()));
 }

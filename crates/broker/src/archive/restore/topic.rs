@@ -4,6 +4,7 @@ use super::finish::wanted_factors;
 use super::losses::salvage;
 use super::selection::{Search, with_remedies};
 use super::{Coordinators, PLAN_RETRY_TIME, restored_term};
+use crate::access::dead_letters::additional_readers;
 use crate::archive::point::{self, Point, PointTopic};
 use crate::archive::replay::Archive;
 use crate::archive::state::{self, TopicRestore};
@@ -15,6 +16,7 @@ use crate::forward::{
 };
 use crate::membership::placement::place;
 use crate::recovery::amend::Amendment;
+use crate::routes::Routes;
 use flotilla_machine::controller::{Command, Outcome, PutSchedule, Schedule, ScheduleDefinition, Topic};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_types::format::rfc3339;
@@ -179,6 +181,23 @@ fn earlier_topic(point: &Point, name: &TopicName) -> Option<String> {
     ))
 }
 
+/// Warns that a topic under a new name is less restricted than the original is now.
+fn wider_rules(routes: &Routes, original: &TopicName, name: &TopicName) -> Vec<String> {
+    let (readers, mut warnings) = (additional_readers(routes, name.as_str(), original.as_str()), Vec::new());
+    if !readers.is_empty() {
+        let (count, first) = (readers.len(), readers[..readers.len().min(NAMED_MAX)].join("; "));
+        warnings.push(format!(
+            "ACLs allow reading {name} but not {original} for {count} of the principals, including {first}"
+        ));
+    }
+    if routes.topics.get(original).is_some_and(|topic| !topic.resolved.archive) {
+        warnings.push(format!(
+            "{name} is archived, although {original} is now excluded; set --archive false to exclude it"
+        ));
+    }
+    warnings
+}
+
 impl Archiver {
     pub async fn restore_topic(&self, request: &RestoreTopic) -> Result<RestoredTopic, Error> {
         let objects = self.cluster_objects()?.retrying_for(PLAN_RETRY_TIME);
@@ -192,6 +211,7 @@ impl Archiver {
             rewind_to_ends(&mut offsets, &point, topic);
         }
         let name = request.new_name.clone().unwrap_or_else(|| request.topic.clone());
+        warnings.extend(wider_rules(&self.core.routes(), &request.topic, &name));
         let create = CreateRestoredTopic {
             name: name.clone(),
             source: topic.id,

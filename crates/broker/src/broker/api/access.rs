@@ -1,97 +1,96 @@
-//! Authentication, the request quota, and the administration of tokens, ACLs and quotas.
+//! Authentication, and the administration of tokens.
 //!
 //! Administration requires an authenticated administrator, even if authentication is otherwise optional.
 
 use crate::access::Denied;
-use crate::access::quotas::Used;
-use crate::admin::{self, AccessPage, ListAccess, NewToken, Rule, TokenInfo};
+use crate::admin::{self, AccessPage, ListAccess, NewToken, TokenInfo};
 use crate::broker::Broker;
+use crate::broker::audit::values;
 use crate::broker::needs::cluster;
 use crate::context::{Context, ShownToken};
 use crate::monitor::AccessState;
-use flotilla_types::{NodeId, Operation, Principal, Quota, ResourcePattern, TokenHash, TokenId};
+use flotilla_types::{NodeId, Permission, Principal, TokenHash, TokenId, duration};
 use std::time::Duration;
 
+#[crate::operations]
 impl Broker {
     /// Validates a token that this cluster issued, and returns its principal.
+    #[exempt("it checks a credential")]
     pub fn authenticate(&self, id: TokenId, hash: &TokenHash) -> Result<Principal, Denied> {
         self.core.authenticate(id, hash)
     }
 
-    /// Waits while a principal exceeds its request quota, then charges one request. Call it for every request.
-    ///
-    /// Credentials can expire or be revoked during the delay, so `revalidate` is called after one. Returns how long the
-    /// quota will delay the next request.
-    pub async fn admit_request(
-        &self,
-        principal: &Principal,
-        revalidate: impl FnOnce() -> Result<(), Denied>,
-    ) -> Result<Duration, Denied> {
-        if !self.core.charge(principal, Used::Requests, 0).is_zero() {
-            self.core.await_quota(principal, Used::Requests).await;
-            revalidate()?;
-        }
-        Ok(self.core.charge(principal, Used::Requests, 1))
-    }
-
     /// The time until the caller's token or certificate ends: zero if it has, and `None` if no end is set.
+    #[exempt("it checks a credential")]
     pub fn token_lifetime(&self, context: &Context) -> Option<Duration> {
         self.core.token_lifetime(context)
     }
 
     /// Returns when the caller's token or certificate expires or is revoked. Streams must end then.
-    #[crate::boxed]
+    #[exempt("it checks a credential")]
     pub async fn token_ended(&self, context: &Context) {
         self.core.token_ended(context).await;
     }
 
     /// All ACLs, tokens and quotas, as this node enforces them. Needs no quorum.
+    #[gate(needs = [cluster(Permission::Admin)])]
     pub fn access_state(&self, context: &Context) -> Result<AccessState, Denied> {
-        self.core.permit(context, [cluster(Operation::Admin)])?;
         self.core.serving().map_err(|_| Denied::NotReady)?;
         Ok(AccessState::new(&self.core.routes().access))
     }
 
     /// The ACLs and the quota that apply to the caller, and the token that it has presented. Requires no permission.
+    #[gate(list)]
     pub fn own_access(&self, context: &Context) -> Result<AccessState, Denied> {
-        self.core.permit_list(context)?;
         let Principal::Named(name) = &context.principal else { return Ok(AccessState::default()) };
         let mut state = AccessState::new(&self.core.routes().access).for_principal(name);
         state.tokens.retain(|token| context.token == Some(ShownToken::Own(token.id)));
         Ok(state)
     }
 
-    administered_by! { admin:
-        /// Creates a token for a principal.
-        create_token(principal: String, new: NewToken) -> Result<TokenInfo, admin::Error>,
-            needs [cluster(Operation::Admin)], about &principal;
-        /// Creates a replacement for a token. The old token stays valid for `overlap`.
-        rotate_token(old: TokenId, overlap: Duration, new: NewToken) -> Result<TokenInfo, admin::Error>,
-            needs [cluster(Operation::Admin)], about old;
-        /// Revokes a token immediately. Also returns the nodes that could not be notified.
-        revoke_token(id: TokenId) -> Result<(TokenInfo, Vec<NodeId>), admin::Error>,
-            needs [cluster(Operation::Admin)], about id;
-        /// Adds operations to an ACL, and returns the updated ACL.
-        grant(rule: Rule) -> Result<Rule, admin::Error>, needs [cluster(Operation::Admin)], about &rule;
-        /// Removes operations from an ACL. Returns the nodes that could not be notified.
-        revoke(rule: Rule) -> Result<Vec<NodeId>, admin::Error>, needs [cluster(Operation::Admin)], about &rule;
-        /// Sets a principal's quota. A quota without limits removes it.
-        set_quota(principal: String, quota: Quota) -> Result<(), admin::Error>,
-            needs [cluster(Operation::Admin)], about format_args!("{principal} {quota:?}");
+    /// Creates a token for a principal.
+    #[gate(needs = [cluster(Permission::Admin)],
+        audit, about = principal, new = values::lifetime(new.lifetime).with("token", new.id))]
+    pub async fn create_token(
+        &self,
+        context: &Context,
+        principal: String,
+        new: NewToken,
+    ) -> Result<TokenInfo, admin::Error> {
+        self.admin.create_token(context, principal, new).await
     }
 
-    handled_by! { admin:
-        /// Lists tokens.
-        list_tokens(list: ListAccess) -> Result<AccessPage<TokenInfo>, admin::Error>,
-            needs [cluster(Operation::Admin)];
-        /// Lists ACLs.
-        list_rules(list: ListAccess) -> Result<AccessPage<Rule>, admin::Error>,
-            needs [cluster(Operation::Admin)];
-        /// Lists quotas, ordered by principal.
-        list_quotas(list: ListAccess) -> Result<AccessPage<(String, Quota)>, admin::Error>,
-            needs [cluster(Operation::Admin)];
-        /// Finds an ACL that allows the operation.
-        check_access(principal: String, operation: Operation, resource: ResourcePattern)
-            -> Result<Option<Rule>, admin::Error>, needs [cluster(Operation::Admin)];
+    /// Creates a replacement for a token. The old token stays valid for `overlap`.
+    #[gate(needs = [cluster(Permission::Admin)],
+        audit, about = old,
+        new = values::lifetime(new.lifetime).with("token", new.id).with("overlap", duration::format(overlap)))]
+    pub async fn rotate_token(
+        &self,
+        context: &Context,
+        old: TokenId,
+        overlap: Duration,
+        new: NewToken,
+    ) -> Result<TokenInfo, admin::Error> {
+        self.admin.rotate_token(context, old, overlap, new).await
+    }
+
+    /// Revokes a token immediately. Also returns the nodes that could not be notified.
+    #[gate(needs = [cluster(Permission::Admin)], audit, about = id)]
+    pub async fn revoke_token(
+        &self,
+        context: &Context,
+        id: TokenId,
+    ) -> Result<(TokenInfo, Vec<NodeId>), admin::Error> {
+        self.admin.revoke_token(context, id).await
+    }
+
+    /// Lists tokens.
+    #[gate(needs = [cluster(Permission::Admin)])]
+    pub async fn list_tokens(
+        &self,
+        context: &Context,
+        list: ListAccess,
+    ) -> Result<AccessPage<TokenInfo>, admin::Error> {
+        self.admin.list_tokens(context, list).await
     }
 }

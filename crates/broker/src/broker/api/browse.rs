@@ -1,34 +1,29 @@
 //! Reading records through any node, for people rather than consumers: see [`crate::browse`].
 
-use crate::access::quotas::Used;
 use crate::admin::Error;
 use crate::broker::{Broker, needs};
 use crate::browse::{Converter, Page, Query, Record, RecordState, Selection};
 use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_types::position::Point;
-use flotilla_types::{Failure, Offset, Operation, PartitionId, Reason, TopicName};
+use flotilla_types::{Failure, Offset, PartitionId, Permission, Reason, TopicName};
 use std::time::Duration;
 
 /// A longer throttle time is reported as an error, so that the user learns the cause of the delay.
 const THROTTLE_MAX: Duration = Duration::from_secs(5);
 
+#[crate::operations]
 impl Broker {
-    /// Reads a page of records, and charges the scanned bytes to the caller's fetch quota on this node.
-    #[crate::boxed]
+    /// Reads a page of records, and charges the scanned or returned bytes to the caller's fetch quota on this node.
+    #[gate(needs = [needs::topic(Permission::Read, &query.topic)], recheck = response, quota = Fetched,
+        throttle = THROTTLE_MAX,
+        charge = response.stored_bytes.max(response.records.iter().map(Record::content_bytes).sum()))]
     pub async fn browse(&self, context: &Context, query: &Query) -> Result<Page, Error> {
-        self.core.permit(context, [needs::topic(Operation::Read, &query.topic)])?;
-        self.core
-            .require_quota(&context.principal, Used::Fetched, THROTTLE_MAX)
-            .await
-            .map_err(Error::remote)?;
-        let page = self.browser.browse(context, query).await?;
-        self.core.charge(&context.principal, Used::Fetched, page.stored_bytes as u64);
-        Ok(page)
+        self.browser.browse(context, query).await
     }
 
     /// Reads one record, even if it is not committed.
-    #[crate::boxed]
+    #[gate(needs = [needs::topic(Permission::Read, topic)])]
     pub async fn read_record(
         &self,
         context: &Context,
@@ -62,13 +57,13 @@ impl Broker {
     }
 
     /// Runs `work` on the blocking pool, with a converter that uses only the schemas that the caller may read.
+    #[gate(needs = [needs::topic(Permission::Describe, topic)])]
     pub async fn with_converter<T: Send + 'static>(
         &self,
         context: &Context,
         topic: &TopicName,
         work: impl FnOnce(&Converter) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        self.core.permit(context, [needs::topic(Operation::Describe, topic)])?;
         self.browser.with_converter(context, topic, work).await
     }
 }

@@ -1,33 +1,28 @@
 //! Manual compaction, and the check that compaction removes no record that a queue group needs.
 
 use crate::admin::{self, CreateTopic, UpdateTopic};
-use crate::broker::needs::topic;
-use crate::broker::{Broker, audit};
+use crate::broker::Broker;
+use crate::broker::needs::manage_topic;
 use crate::compaction::CompactionPage;
 use crate::context::Context;
 use crate::core::control::find_topic;
 use crate::forward::RequestError;
-use flotilla_types::{FeatureLevel, Operation, TopicName};
+use flotilla_types::{FeatureLevel, TopicName};
 
+#[crate::operations]
 impl Broker {
     /// Starts a compaction pass on each partition. To wait for them, pass the returned token until it is empty.
-    #[crate::boxed]
+    #[gate(needs = manage_topic(name), audit)]
     pub async fn compact_topic(
         &self,
         context: &Context,
         name: &TopicName,
         page_token: &str,
     ) -> Result<CompactionPage, admin::Error> {
-        let needs = [topic(Operation::Alter, name)];
-        let result = match self.core.permit(context, needs) {
-            Ok(()) => self.core.counted(self.compactor.compact(name, page_token).await),
-            Err(denied) => Err(denied.into()),
-        };
-        let is_poll = !page_token.is_empty() && result.is_ok();
-        if !is_poll && let Some(entry) = audit::Entry::new(context, "compact_topic", needs) {
-            entry.log(context, result.as_ref().err());
+        if !page_token.is_empty() {
+            audit.skip();
         }
-        result
+        self.core.counted(self.compactor.compact(name, page_token).await)
     }
 
     /// A queue group may have a dead-letter topic that does not exist yet.

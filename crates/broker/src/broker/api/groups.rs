@@ -3,21 +3,23 @@
 //! Both types share one namespace. A name is looked up as a consumer group first, and then as a queue group.
 
 mod list;
-mod operate;
+pub(super) mod operate;
 
 pub use list::{GroupList, GroupType, ListedGroup};
 
+use super::visibility::end_page;
 use crate::broker::Broker;
-use crate::broker::needs::{group, of_commit, of_partitions, topic};
+use crate::broker::audit::Fields;
+use crate::broker::needs::{group, of_commit, of_heartbeat, of_partitions, pattern_prefix};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{
     CommitOffsets, Error, FetchOffsets, FetchedOffsets, Group, GroupPage, Heartbeat, HeartbeatAnswer,
-    ListGroups, PartitionFailure, instead, prefix_of,
+    ListGroups, PartitionFailure, instead,
 };
 use crate::queue::QueueGroup;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, InstanceId, Operation, Reason, Resource};
+use flotilla_types::{GroupId, InstanceId, Permission, Reason, Resource};
 
 /// The description of a group of either type.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,10 +30,10 @@ pub enum AnyGroup {
     Queue(QueueGroup),
 }
 
-/// Both group types.
+#[crate::operations]
 impl Broker {
     /// Describes a group of either type.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, &id)])]
     pub async fn describe_group(&self, context: &Context, id: GroupId) -> Result<AnyGroup, Error> {
         let not_found = match self.get_group(context, id.clone()).await {
             Err(error) if is_not_found(&error) => error,
@@ -43,7 +45,7 @@ impl Broker {
     }
 
     /// Lists the groups of the given types, ordered by name.
-    #[crate::boxed]
+    #[gate(list)]
     pub async fn list_groups_by_type(
         &self,
         context: &Context,
@@ -70,12 +72,9 @@ impl Broker {
 
     /// Deletes a group of either type. With `force`, it succeeds even if the group has members, which are fenced, or
     /// records in flight.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Delete, &id)], audit, new = Fields::new().with("force", force))]
     pub async fn delete_group(&self, context: &Context, id: GroupId, force: bool) -> Result<(), Error> {
-        let name = id.clone();
-        let deleted =
-            audited!(self, groups, delete_group(context, name, force), needs[group(Operation::Delete, &id)]);
-        let not_found = match deleted {
+        let not_found = match self.groups.delete_group(context, id.clone(), force).await {
             Err(error) if is_not_found(&error) => error,
             result => return result,
         };
@@ -102,59 +101,68 @@ impl Broker {
         }
         result
     }
-}
 
-/// Consumer groups.
-impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group and on every topic that the member subscribes to.
-    #[crate::boxed]
+    #[gate(needs = of_heartbeat(&heartbeat, pattern_prefix(&heartbeat).as_deref()), recheck = response)]
     pub async fn heartbeat(&self, context: &Context, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
-        self.core.permit(context, [group(Operation::Read, &heartbeat.group)])?;
-        if let Some(subscription) = &heartbeat.subscription {
-            self.core.permit(context, subscription.topics.iter().map(|name| topic(Operation::Read, name)))?;
-            if !subscription.pattern.is_empty() {
-                // The pattern also matches topics that are created later, so every possible match must be allowed.
-                let prefix = prefix_of(&subscription.pattern);
-                self.core.permit(context, [(Operation::Read, Resource::topics(&prefix))])?;
-            }
-        }
         self.core.require_id_levels([heartbeat.member.level()])?;
         self.core.require_id_levels(heartbeat.instance.as_ref().map(InstanceId::level))?;
-        let id = heartbeat.group.clone();
-        let response = self.groups.heartbeat(context, heartbeat).await?;
-        // The permission may have been revoked during a long poll.
-        self.core.permit(context, [group(Operation::Read, &id)])?;
-        Ok(response)
+        self.groups.heartbeat(context, heartbeat).await
     }
 
     /// Reports that the client connection from `address` was closed.
+    #[exempt("it reports a connection, not a request")]
     pub fn client_closed(&self, address: &str) {
         self.groups.client_closed(address);
     }
 
-    handled_by! { groups:
-        /// Commits offsets. Returns the partitions that failed.
-        commit_offsets(commit: CommitOffsets) -> Result<Vec<PartitionFailure>, Error>, needs of_commit(&commit);
-        /// Describes a consumer group.
-        get_group(id: GroupId) -> Result<Group, Error>, needs [group(Operation::Describe, &id)];
+    /// Commits offsets. Returns the partitions that failed.
+    #[gate(needs = of_commit(&commit))]
+    pub async fn commit_offsets(
+        &self,
+        context: &Context,
+        commit: CommitOffsets,
+    ) -> Result<Vec<PartitionFailure>, Error> {
+        self.groups.commit_offsets(context, commit).await
     }
 
-    listed_by! { groups:
-        /// Lists consumer groups.
-        list_groups(ListGroups) -> Result<GroupPage, Error>, groups by id as group, or reduce_to_owned_consumer;
+    /// Describes a consumer group.
+    #[gate(needs = [group(Permission::Describe, &id)])]
+    pub async fn get_group(&self, context: &Context, id: GroupId) -> Result<Group, Error> {
+        let mut found = self.groups.get_group(context, id).await?;
+        found.positions.retain(|of| self.sees_offsets(context, &found.id, of.topic.as_str()));
+        Ok(found)
+    }
+
+    /// Lists consumer groups.
+    #[gate(list)]
+    pub async fn list_groups(&self, context: &Context, mut list: ListGroups) -> Result<GroupPage, Error> {
+        loop {
+            let mut page = self.groups.list_groups(context, list.clone()).await?;
+            page.groups.retain_mut(|item| {
+                self.core.may(context, Permission::Describe, &Resource::group(item.id.as_str()))
+                    || self.reduce_to_owned_consumer(context, item)
+            });
+            let last = page.groups.last().map(|item| item.id.as_str());
+            if self.core.sees_all(context) || end_page(&mut page.next_page_token, last) {
+                return Ok(page);
+            }
+            list.page_token = page.next_page_token;
+        }
     }
 
     /// Reads committed offsets.
-    #[crate::boxed]
+    #[gate(needs = of_partitions(&fetch.partitions).chain([group(Permission::Describe, &fetch.group)]))]
     pub async fn fetch_offsets(
         &self,
         context: &Context,
         fetch: FetchOffsets,
     ) -> Result<FetchedOffsets, Error> {
         let id = fetch.group.clone();
-        self.core
-            .permit(context, of_partitions(&fetch.partitions).chain([group(Operation::Describe, &id)]))?;
-        let fetched = self.groups.fetch_offsets(context, fetch).await;
+        let mut fetched = self.groups.fetch_offsets(context, fetch).await;
+        if let Ok(fetched) = &mut fetched {
+            fetched.offsets.retain(|of| self.sees_offsets(context, &id, &of.topic));
+        }
         self.check_group_type(id, fetched, instead::OF_FETCH).await
     }
 }

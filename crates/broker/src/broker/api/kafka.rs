@@ -1,17 +1,17 @@
 //! Calls for the Kafka protocol, which authorizes and fails each item of a request separately.
 
 use crate::access::Denied;
-use crate::access::quotas::Used;
 use crate::admin;
 use crate::broker::Broker;
+use crate::broker::audit::Audit;
 use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::produce::{KafkaRequest, KafkaSession, Pending, Permit};
 use crate::routes::{PartitionRoute, RouteError, Routes, TopicRoute};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, FeatureLevel, GroupId, NodeId, Operation, ProducerId, Reason, Resource, ShardId, TopicName,
-    TransactionalId,
+    Failure, FeatureLevel, GroupId, NodeId, Permission, Principal, ProducerId, Reason, Resource,
+    ResourceClass, ShardId, TopicName, TransactionalId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,14 +39,26 @@ pub enum CoordinatorKey<'a> {
     Transaction(&'a str),
 }
 
+impl<'a> CoordinatorKey<'a> {
+    fn resource(self) -> Resource<'a> {
+        match self {
+            Self::Group(id) => Resource::group(id),
+            Self::Transaction(id) => Resource::transactional_id(id),
+        }
+    }
+}
+
+#[crate::operations]
 impl Broker {
     /// Registers the `host:port` of this node's Kafka listener in the background, followed by `,name=host:port` for each
     /// named listener. Call it at every startup, with `None` if the listener is disabled.
+    #[exempt("it concerns this node, not a caller")]
     pub fn advertise_kafka(&self, address: Option<String>) {
         self.membership.advertise_kafka(address);
     }
 
     /// Fails until the cluster has the required feature level and this node's Kafka address is registered.
+    #[exempt("it concerns this node, not a caller")]
     pub fn kafka_ready(&self) -> Result<(), Failure> {
         self.core.require_level(FeatureLevel::KAFKA)?;
         if self.membership.is_kafka_registered() {
@@ -57,31 +69,87 @@ impl Broker {
     }
 
     /// Whether the cluster has reached a feature level.
+    #[exempt("it concerns this node, not a caller")]
     pub fn has_level(&self, level: FeatureLevel) -> bool {
         self.core.has_level(level)
     }
 
     /// Authorizes one item of a request.
+    #[exempt("it only evaluates the caller's own access")]
     pub fn authorize(
         &self,
         context: &Context,
-        operation: Operation,
+        permission: Permission,
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
-        self.core.permit(context, [(operation, resource)])
+        self.core.permit(context, [(permission, resource)])
+    }
+
+    /// Like [`Broker::authorize`], before a change. A denial appears in the audit log as `call`.
+    #[exempt("it only evaluates the caller's own access")]
+    pub fn authorize_change(
+        &self,
+        context: &Context,
+        call: &'static str,
+        permission: Permission,
+        resource: Resource<'_>,
+    ) -> Result<(), Denied> {
+        self.authorize(context, permission, resource).inspect_err(|denied| {
+            let audit = Audit::new(context, call);
+            audit.set_resources(&[(permission, resource)]);
+            audit.fail(denied);
+        })
+    }
+
+    /// Like [`Broker::authorize`], for a permission on the cluster that only Kafka has. No native operation stands for it,
+    /// so a principal with native ACLs needs none.
+    #[exempt("it only evaluates the caller's own access")]
+    pub fn authorize_unless_native(&self, context: &Context, permission: Permission) -> Result<(), Denied> {
+        let is_native = !self.core.has_level(FeatureLevel::V0_3)
+            || matches!(&context.principal, Principal::Named(name) if self.core.routes().acls_of(name).has_native());
+        if is_native && !self.core.is_denied(context, permission, &Resource::CLUSTER) {
+            return Ok(());
+        }
+        self.authorize(context, permission, Resource::CLUSTER)
+    }
+
+    /// Like [`Broker::may`], but `kafka:create` on the cluster does not count as a permission on a topic.
+    #[exempt("it only evaluates the caller's own access")]
+    pub fn may_directly(&self, context: &Context, permission: Permission, resource: Resource<'_>) -> bool {
+        let is_direct = match &context.principal {
+            Principal::Named(name) if permission == Permission::Create => {
+                let routes = self.core.routes();
+                let mut acls = routes.acls_of(name).allowing(permission, resource);
+                acls.any(|acl| acl.covers_everything() || acl.resource.class() == resource.class())
+            }
+            _ => true,
+        };
+        is_direct && self.core.may(context, permission, &resource)
+    }
+
+    /// The permission to require where native operations need another one than Kafka's.
+    #[exempt("it only evaluates the caller's own access")]
+    pub fn native_or_kafka(
+        &self,
+        context: &Context,
+        native: Permission,
+        kafka: Permission,
+        resource: Resource<'_>,
+    ) -> Permission {
+        let Principal::Named(name) = &context.principal else { return native };
+        if self.core.routes().acls_of(name).allows_natively(native, resource) { native } else { kafka }
     }
 
     /// Looks up topics, or all that the caller may describe if `requested` is `None`. Catches up with the controller
     /// before it reports a topic as unknown, because the topic may have just been created through another node.
-    #[crate::boxed]
+    #[gate(list, each = "describe on each topic")]
     pub async fn kafka_metadata(
         &self,
         context: &Context,
         requested: Option<&[TopicName]>,
     ) -> Result<KafkaMetadata, Denied> {
-        self.core.permit_list(context)?;
         let known = self.core.serving_routes().map_err(|_| Denied::NotReady)?;
-        let permit = |name: &TopicName| self.core.permit(context, [topic(Operation::Describe, name)]);
+        let permit = |name: &TopicName| self.core.permit(context, [topic(Permission::Describe, name)]);
         let is_missing = |name: &TopicName| !known.topics.contains_key(name) && permit(name).is_ok();
         let has_missing = requested.unwrap_or_default().iter().any(is_missing);
         let catch_up_error = if has_missing { self.core.freshen().await.err() } else { None };
@@ -109,7 +177,7 @@ impl Broker {
     }
 
     /// The in-sync replicas of the partitions in `metadata` that have a leader. Waits briefly for the leaders' responses.
-    #[crate::boxed]
+    #[exempt("it completes the response of `kafka_metadata`")]
     pub async fn in_sync_replicas(&self, metadata: &KafkaMetadata) -> BTreeMap<ShardId, Vec<NodeId>> {
         let partitions: Vec<&PartitionRoute> =
             metadata.topics.iter().flatten().flat_map(|topic| &topic.partitions).collect();
@@ -117,6 +185,7 @@ impl Broker {
     }
 
     /// Returns the leader of a coordinator and its Kafka address. Requires `describe` on the key.
+    #[gate(needs = [(Permission::Describe, key.resource())])]
     pub fn find_coordinator(
         &self,
         context: &Context,
@@ -124,18 +193,13 @@ impl Broker {
     ) -> Result<(NodeId, String), Failure> {
         let routes = self.core.routes();
         let count = routes.coordinators.len() as u32;
-        let (resource, shard) = match key {
-            CoordinatorKey::Group(id) => {
-                (Resource::group(id), GroupId::new(id).map(|id| id.coordinator(count)))
-            }
-            CoordinatorKey::Transaction(id) => {
-                (Resource::transactional_id(id), TransactionalId::new(id).map(|id| id.coordinator(count)))
-            }
+        let shard = match key {
+            CoordinatorKey::Group(id) => GroupId::new(id).map(|id| id.coordinator(count)),
+            CoordinatorKey::Transaction(id) => TransactionalId::new(id).map(|id| id.coordinator(count)),
         };
-        self.authorize(context, Operation::Describe, resource).map_err(|denied| denied.describe())?;
         let shard = shard.map_err(|error| Failure::new(Reason::InvalidArgument, error.to_string()))?;
         let unavailable = |why: &str| {
-            Failure::new(Reason::CoordinatorLoading, format!("the coordinator of {resource} {why}"))
+            Failure::new(Reason::CoordinatorLoading, format!("the coordinator of {} {why}", key.resource()))
         };
         let coordinator = routes.coordinators.iter().find(|placed| Some(placed.shard) == shard);
         let (node, _) =
@@ -149,13 +213,16 @@ impl Broker {
     }
 
     /// Allocates an id, at epoch 0, for a producer without a transactional id. The client increments the epoch itself.
-    #[crate::boxed]
+    #[exempt("it calls `init_producer`")]
     pub async fn init_kafka_producer(&self, context: &Context) -> Result<ProducerId, admin::Error> {
+        if !self.core.may_any(context, Permission::Write, ResourceClass::Topic) {
+            self.authorize_unless_native(context, Permission::IdempotentWrite)?;
+        }
         self.init_producer(context, None).await.map(|(id, _)| id)
     }
 
     /// Waits without a time limit for the memory of a produce request. [`Permit::split`] divides it among the batches.
-    #[crate::boxed]
+    #[exempt("it is a step of `produce_kafka`")]
     pub async fn admit_frame(&self, bytes: usize) -> Permit {
         let started = self.core.clock.monotonic();
         let mut permit = self.core.admission.reserve(bytes).await;
@@ -165,8 +232,8 @@ impl Broker {
 
     /// Like [`Broker::produce`], for a batch in Kafka's format. Waits for a busy partition until the request's timeout.
     /// Meanwhile, the caller must poll its earlier batches, which hold their permits until then.
-    #[crate::boxed]
     #[expect(clippy::async_yields_async, reason = "the caller awaits the outcome separately")]
+    #[gate(each = "write on the topic and on the transactional id", recheck = each, quota = Produced)]
     pub async fn produce_kafka(
         &self,
         context: &Context,
@@ -174,9 +241,7 @@ impl Broker {
         request: KafkaRequest,
         permit: Permit,
     ) -> Pending {
-        let for_bytes = self.core.charge(&context.principal, Used::Produced, request.records.len() as u64);
-        let for_request = self.core.charge(&context.principal, Used::Requests, 1);
-        let pending = self.writer.produce_kafka(context, session, request, permit).await;
-        pending.with_throttle_time(for_bytes.max(for_request))
+        let throttle_time = self.charge_batch(context, request.records.len());
+        self.writer.produce_kafka(context, session, request, permit).await.with_throttle_time(throttle_time)
     }
 }

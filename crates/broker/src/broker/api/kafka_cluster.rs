@@ -3,17 +3,18 @@
 use crate::access::Denied;
 use crate::admin;
 use crate::broker::Broker;
+use crate::broker::needs::cluster;
 use crate::context::Context;
 use crate::core::control::shard_state::Role;
 use flotilla_machine::partitions::Partition;
-use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
+use flotilla_types::{LogIndex, NodeId, Permission, Resource, ShardId, Term, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The partitions on this node, and its disk.
 #[derive(Clone, Debug)]
 pub struct LocalReplicas {
-    /// The topics that the caller may describe, with the index and the retained bytes of each local partition.
+    /// The topics that the caller may list, with the index and the retained bytes of each local partition.
     pub topics: Vec<(TopicName, Vec<(u32, u64)>)>,
     /// The size of the volume.
     pub total_bytes: u64,
@@ -45,15 +46,20 @@ pub struct QuorumReplica {
     pub lag: Duration,
 }
 
+#[crate::operations]
 impl Broker {
     /// Requires `describe` on the cluster.
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub fn local_replicas(&self, context: &Context) -> Result<LocalReplicas, Denied> {
-        self.permit_cluster(context)?;
-        let routes = self.core.visible(context, &self.core.routes());
+        let routes = self.core.routes();
         let size = |shard| {
             Some(self.core.shard(shard)?.read(|state| state.partition().map_or(0, Partition::retained_bytes)))
         };
-        let topics = routes.topics.values().filter_map(|topic| {
+        let listed = routes
+            .topics
+            .values()
+            .filter(|topic| self.core.may_list(context, &Resource::topic(topic.name.as_str())));
+        let topics = listed.filter_map(|topic| {
             let partitions = (0..).zip(&topic.partitions);
             let sizes: Vec<_> =
                 partitions.filter_map(|(index, placed)| Some((index, size(placed.shard)?))).collect();
@@ -64,9 +70,8 @@ impl Broker {
     }
 
     /// Requires `describe` on the cluster.
-    #[crate::boxed]
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub async fn quorum(&self, context: &Context) -> Result<Quorum, admin::Error> {
-        self.permit_cluster(context)?;
         let no_leader = || admin::Error::NoLeader("the controller".to_owned());
         let (leader, _) = self.core.routes().controller.ok_or_else(no_leader)?;
         let mut reports = self.core.reports([leader], Some(&BTreeSet::from([ShardId::CONTROLLER]))).await;

@@ -5,17 +5,17 @@ use crate::broker::needs::group;
 use crate::context::Context;
 use crate::groups::classic::{Error, Identity};
 use crate::groups::kafka::{Description, Heartbeat, HeartbeatResponse, Intent};
-use flotilla_types::{FeatureLevel, GroupId, Operation, Resource, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TopicName};
 
+#[crate::operations]
 impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group, and `describe` on the topics that it names.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Read, &request.group)], each = "describe on each topic")]
     pub async fn kafka_heartbeat(
         &self,
         context: &Context,
         request: Heartbeat,
     ) -> Result<HeartbeatResponse, Error> {
-        self.core.permit(context, [group(Operation::Read, &request.group)])?;
         self.core.require_level(FeatureLevel::KAFKA_ASSIGNMENT).map_err(Error::Other)?;
         if !matches!(request.intent, Intent::Leave(_)) {
             self.permit_group_topics(context, request.topics.iter().flatten())?;
@@ -24,13 +24,12 @@ impl Broker {
     }
 
     /// Describes a group with server-side assignment. Requires `describe` on it and on its assigned topics.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, id)], each = "describe on each topic")]
     pub async fn describe_kafka_consumers(
         &self,
         context: &Context,
         id: &GroupId,
     ) -> Result<Description, Error> {
-        self.core.permit(context, [group(Operation::Describe, id)])?;
         let description = self.groups.describe_kafka_consumers(id).await?;
         let topics =
             description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
@@ -39,14 +38,13 @@ impl Broker {
     }
 
     /// Checks the id and the epoch with which a member fetches offsets.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, id)])]
     pub async fn check_kafka_member(
         &self,
         context: &Context,
         id: &GroupId,
         identity: &Identity,
     ) -> Result<(), Error> {
-        self.core.permit(context, [group(Operation::Describe, id)])?;
         self.groups.check_kafka_member(id, identity).await
     }
 
@@ -55,7 +53,8 @@ impl Broker {
         context: &Context,
         mut topics: impl Iterator<Item = &'a TopicName>,
     ) -> Result<(), Error> {
-        if topics.all(|topic| self.core.may(context, Operation::Describe, &Resource::topic(topic.as_str()))) {
+        if topics.all(|topic| self.core.may(context, Permission::Describe, &Resource::topic(topic.as_str())))
+        {
             return Ok(());
         }
         // A node that has just started may lack the ACL, which must not be a fatal error.

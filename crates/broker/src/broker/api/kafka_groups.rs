@@ -1,7 +1,6 @@
 //! The Kafka group APIs. Only the leader of a group's coordinator serves them.
 
 use crate::broker::Broker;
-use crate::broker::audit::Entry;
 use crate::broker::needs::group;
 use crate::context::Context;
 use crate::groups::OffsetCommit;
@@ -9,66 +8,64 @@ use crate::groups::classic::{
     Description, Error, FetchedOffset, Identity, Join, Joined, Listed, SyncGroup, Synced,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, FeatureLevel, GroupId, InstanceId, Operation, Reason, Resource};
+use flotilla_types::{Failure, FeatureLevel, GroupId, InstanceId, Permission, Reason, Resource};
 use std::collections::BTreeSet;
 
+#[crate::operations]
 impl Broker {
     /// Joins a group, and waits for its next generation. The rebalance timeout bounds the wait.
     /// `reservation` accounts for the memory of the request, and is dropped before the wait for other members.
+    #[gate(needs = [group(Permission::Read, &join.group)], recheck = response)]
     pub async fn join_classic_group(
         &self,
         context: &Context,
         join: Join,
         reservation: impl Send,
     ) -> Result<Joined, Error> {
-        let id = join.group.clone();
-        self.permit_kafka_group(context, Operation::Read, &id)?;
-        let joined = self.groups.join_classic(context, join, reservation).await?;
-        // The permission may have been revoked during the wait.
-        self.permit_kafka_group(context, Operation::Read, &id).map(|()| joined)
+        self.require_kafka_groups()?;
+        self.groups.join_classic(context, join, reservation).await
     }
 
     /// Waits for the member's assignment. The request of the group's leader contains all assignments.
     /// `reservation` accounts for the memory of the request, and is dropped before the wait for other members.
+    #[gate(needs = [group(Permission::Read, &sync.group)], recheck = response)]
     pub async fn sync_classic_group(
         &self,
         context: &Context,
         sync: SyncGroup,
         reservation: impl Send,
     ) -> Result<Synced, Error> {
-        let id = sync.group.clone();
-        self.permit_kafka_group(context, Operation::Read, &id)?;
-        let synced = self.groups.sync_classic(context, sync, reservation).await?;
-        self.permit_kafka_group(context, Operation::Read, &id).map(|()| synced)
+        self.require_kafka_groups()?;
+        self.groups.sync_classic(context, sync, reservation).await
     }
 
     /// Renews a member's session, also if it fails because the group is rebalancing.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Read, id)])]
     pub async fn classic_heartbeat(
         &self,
         context: &Context,
         id: &GroupId,
         identity: &Identity,
     ) -> Result<(), Error> {
-        self.permit_kafka_group(context, Operation::Read, id)?;
+        self.require_kafka_groups()?;
         self.groups.classic_heartbeat(id, identity).await
     }
 
     /// Removes members by member id, by instance id, or by both. Returns a result for each, in request order.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Read, id)])]
     pub async fn leave_classic_group(
         &self,
         context: &Context,
         id: &GroupId,
         members: Vec<(String, Option<InstanceId>)>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.permit_kafka_group(context, Operation::Read, id)?;
+        self.require_kafka_groups()?;
         self.groups.remove_members(id, members).await
     }
 
     /// Commits offsets, and returns a result for each, in request order. Offset -2 stores the partition's start offset,
     /// and any other negative offset deletes the stored one.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Read, id)], each = "read on each topic")]
     pub async fn commit_kafka_offsets(
         &self,
         context: &Context,
@@ -76,13 +73,13 @@ impl Broker {
         identity: Identity,
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.permit_kafka_group(context, Operation::Read, id)?;
+        self.require_kafka_groups()?;
         self.refresh_topics_of(&offsets).await;
         self.groups.commit_kafka(context, id, identity, None, offsets).await
     }
 
     /// Reads committed offsets in request order, or all that the caller may describe if `partitions` is `None`.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, id)], each = "describe on each topic")]
     pub async fn fetch_kafka_offsets(
         &self,
         context: &Context,
@@ -90,7 +87,7 @@ impl Broker {
         partitions: Option<Vec<(String, i32)>>,
         require_stable: bool,
     ) -> Result<Vec<FetchedOffset>, Error> {
-        self.permit_kafka_group(context, Operation::Describe, id)?;
+        self.require_kafka_groups()?;
         if partitions.iter().flatten().any(|(topic, partition)| self.is_unknown_partition(topic, *partition))
         {
             // Stale metadata would hide a committed offset, and the consumer would reset its position.
@@ -100,70 +97,71 @@ impl Broker {
     }
 
     /// Deletes offsets of topics that no member subscribes to. Returns a result for each, in request order.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Delete, id)], each = "read on each topic",
+        audit = "delete_offsets",
+        new = partitions.iter().map(|(topic, partition)| (format!("{topic}/{partition}"), "none")).collect())]
     pub async fn delete_kafka_offsets(
         &self,
         context: &Context,
         id: &GroupId,
         partitions: Vec<(String, i32)>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let result = match self.permit_kafka_group(context, Operation::Delete, id) {
-            Ok(()) => self.groups.delete_kafka_offsets(context, id, &partitions).await,
-            Err(error) => Err(error),
-        };
+        self.require_kafka_groups()?;
         let routes = self.core.routes();
         let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-        let topics = topics.into_iter().filter(|topic| routes.topics.contains_key(*topic));
-        let needs = std::iter::once(group(Operation::Delete, id))
-            .chain(topics.map(|topic| (Operation::Read, Resource::topic(topic))));
-        if let Some(entry) = Entry::new(context, "delete_offsets", needs) {
-            let error = match &result {
-                Ok(results) if results.iter().any(Result::is_ok) => None,
-                Ok(results) => results.iter().find_map(|result| result.as_ref().err()),
-                Err(error) => Some(error),
-            };
-            entry.log(context, error);
+        let mut named = vec![group(Permission::Delete, id)];
+        named.extend(
+            topics
+                .into_iter()
+                .filter(|topic| routes.topics.contains_key(*topic))
+                .map(|topic| (Permission::Read, Resource::topic(topic))),
+        );
+        audit.set_resources(&named);
+        let results = self.groups.delete_kafka_offsets(context, id, &partitions).await?;
+        if let Some(Err(error)) = results.first().filter(|_| results.iter().all(Result::is_err)) {
+            audit.fail(error);
+            return Ok(results);
         }
-        result
+        let deleted = partitions.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        audit.set_new(
+            deleted.map(|((topic, partition), _)| (format!("{topic}/{partition}"), "none")).collect(),
+        );
+        // Each denied topic gets its own line.
+        for &(permission, resource) in &named[1..] {
+            self.authorize_change(context, "delete_offsets", permission, resource).ok();
+        }
+        Ok(results)
     }
 
     /// Deletes an empty consumer group and its offsets, or a share group without workers.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Delete, id)], audit = "delete_group")]
     pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
-        let result = match self.permit_kafka_group(context, Operation::Delete, id) {
-            Ok(()) => match self.groups.delete_kafka_group(context, id).await {
-                Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => {
-                    self.delete_share_group(context, id).await
-                }
-                result => result,
-            },
-            Err(error) => Err(error),
-        };
-        if let Some(entry) = Entry::new(context, "delete_group", [group(Operation::Delete, id)]) {
-            entry.log(context, result.as_ref().err());
+        self.require_kafka_groups()?;
+        match self.groups.delete_kafka_group(context, id).await {
+            Err(Error::GroupIdNotFound) if self.core.has_level(FeatureLevel::V0_2) => {
+                self.delete_share_group(context, id).await
+            }
+            result => result,
         }
-        result
     }
 
     /// Describes a consumer group of either protocol. Returns `None` if it does not exist.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, id)])]
     pub async fn describe_kafka_group(
         &self,
         context: &Context,
         id: &GroupId,
     ) -> Result<Option<Description>, Error> {
-        self.permit_kafka_group(context, Operation::Describe, id)?;
+        self.require_kafka_groups()?;
         self.groups.describe_kafka(id).await
     }
 
-    /// Lists the consumer groups that this node coordinates and that the caller may describe.
-    #[crate::boxed]
+    /// Lists the consumer groups that this node coordinates and that the caller may list.
+    #[gate(list)]
     pub async fn list_kafka_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
-        self.core.permit_list(context)?;
-        self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)?;
+        self.require_kafka_groups()?;
         let mut listed = self.groups.list_kafka().await?;
-        listed
-            .retain(|group| self.core.may(context, Operation::Describe, &Resource::group(group.id.as_str())));
+        listed.retain(|group| self.core.may_list(context, &Resource::group(group.id.as_str())));
         Ok(listed)
     }
 
@@ -182,13 +180,7 @@ impl Broker {
         })
     }
 
-    pub(super) fn permit_kafka_group(
-        &self,
-        context: &Context,
-        operation: Operation,
-        id: &GroupId,
-    ) -> Result<(), Error> {
-        self.core.permit(context, [group(operation, id)])?;
+    pub(super) fn require_kafka_groups(&self) -> Result<(), Error> {
         self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)
     }
 

@@ -1,18 +1,19 @@
 //! Kafka's share groups (KIP-932), which are queue groups.
 
 use crate::broker::Broker;
-use crate::broker::audit::Entry;
-use crate::broker::needs::{group, topic};
+use crate::broker::audit::{Fields, values};
+use crate::broker::needs::{Need, group, topic};
 use crate::context::Context;
 use crate::groups::classic::Listed;
 use crate::groups::{ListGroups, OffsetCommit, Seek, SeekTo, Seeked};
+use crate::monitor::NODE_TIMEOUT;
 use crate::queue::share::{
     GroupConfig, GroupConfigEdit, HeartbeatError, ShareHeartbeat, ShareHeartbeatResponse, ShareMember,
     ShareSession,
 };
 use crate::queue::{Error, QueueGroup};
 use flotilla_machine::queue::Refusal;
-use flotilla_types::{FeatureLevel, GroupId, MemberId, Operation, Resource, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, MemberId, Permission, Resource, TopicName};
 use std::collections::BTreeSet;
 
 /// The type and the protocol type of a share group.
@@ -29,39 +30,37 @@ pub struct ShareGroup {
     pub members: Vec<ShareMember>,
 }
 
+#[crate::operations]
 impl Broker {
     /// Handles a member's heartbeat. Requires `read` on the group, and `describe` on the topics that it names.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Read, &request.group)].into_iter()
+        .chain(request.topics.iter().flatten().map(|name| topic(Permission::Describe, name))))]
     pub async fn share_heartbeat(
         &self,
         context: &Context,
         request: ShareHeartbeat,
     ) -> Result<ShareHeartbeatResponse, HeartbeatError> {
-        let topics = request.topics.iter().flatten().map(|name| topic(Operation::Describe, name));
-        self.core
-            .permit(context, [group(Operation::Read, &request.group)].into_iter().chain(topics))
-            .map_err(Error::from)?;
         self.shares.heartbeat(context, request).await
     }
 
     /// Opens a session without partitions. Each of its requests must pass [`Broker::permit_share_session`].
+    #[gate(each = "read on the group and on each topic, in each fetch", recheck = each, quota = Fetched)]
     pub fn open_share_session(&self, context: &Context, id: GroupId, member: &MemberId) -> ShareSession {
         ShareSession::new(&self.queues, context, id, member)
     }
 
     /// Requires `read` on the group. The session checks the permissions on its topics.
+    #[gate(needs = [group(Permission::Read, id)])]
     pub fn permit_share_session(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
-        self.core.permit(context, [group(Operation::Read, id)])?;
         crate::queue::check_group(id)
     }
 
     /// Describes a group that this node coordinates. Requires `describe` on it and on the topics of its members.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::Describe, id)], each = "describe on each topic")]
     pub async fn describe_share_group(&self, context: &Context, id: &GroupId) -> Result<ShareGroup, Error> {
-        self.core.permit(context, [group(Operation::Describe, id)])?;
         let (epoch, members) = self.shares.members(id)?;
         let topics = members.iter().flat_map(|member| &member.topics);
-        self.core.permit(context, topics.map(|name| topic(Operation::Describe, name)))?;
+        self.core.permit(context, topics.map(|name| topic(Permission::Describe, name)))?;
         let is_stable = !members.is_empty() || {
             let found = self.queues.get_queue_group(context, id).await?;
             workers(&found.ok_or_else(|| Refusal::UnknownGroup(id.clone()))?) > 0
@@ -69,14 +68,14 @@ impl Broker {
         Ok(ShareGroup { state: state(is_stable), epoch, members })
     }
 
-    /// Lists the queue groups whose coordinator this node leads, and that the caller may describe.
-    #[crate::boxed]
+    /// Lists the queue groups whose coordinator this node leads, and that the caller may list.
+    #[gate(list)]
     pub async fn list_share_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
         let (mut listed, mut list) = (Vec::new(), ListGroups { page_size: 1_000, ..ListGroups::default() });
         while self.core.has_level(FeatureLevel::V0_2) {
             let page = self.queues.list_queue_groups(context, list.clone()).await?;
             for queue in page.groups {
-                if self.core.may(context, Operation::Describe, &Resource::group(queue.group.as_str()))
+                if self.core.may_list(context, &Resource::group(queue.group.as_str()))
                     && let Ok((_, members)) = self.shares.members(&queue.group)
                 {
                     let state = state(queue.is_used || !members.is_empty());
@@ -97,7 +96,9 @@ impl Broker {
     }
 
     /// Moves the first unsettled offsets of a group without workers. A missing group is created.
-    #[crate::boxed]
+    #[gate(needs = self.needs_to_move_share_group(context, id).into_iter()
+        .chain(offsets.iter().map(|offset| (Permission::Read, Resource::topic(&offset.topic)))),
+        audit = "seek_group", new = values::offsets(&offsets))]
     pub async fn alter_share_offsets(
         &self,
         context: &Context,
@@ -106,8 +107,6 @@ impl Broker {
     ) -> Result<Seeked, Error> {
         let names: BTreeSet<TopicName> =
             offsets.iter().filter_map(|offset| TopicName::new(&offset.topic).ok()).collect();
-        let topics = names.iter().map(|name| topic(Operation::Read, name));
-        self.core.permit(context, [group(Operation::Alter, id)].into_iter().chain(topics))?;
         self.check_share_group_empty(context, id).await?;
         if offsets.is_empty() {
             return Ok(Seeked::default());
@@ -119,38 +118,54 @@ impl Broker {
             to: SeekTo::Offsets(offsets),
             validate_only: false,
         };
-        Ok(self.seek_group(context, seek).await?)
+        Ok(self.audited_seek(context, &audit, seek, true).await?)
     }
 
-    /// Fails if the group has members or workers. The caller must have checked its permission on the group.
-    #[crate::boxed]
-    pub async fn check_share_group_empty(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
+    /// `alter` and `kafka:read` imply the first permission. The second applies a deny of that operation.
+    fn needs_to_move_share_group<'a>(&self, context: &Context, id: &'a GroupId) -> [Need<'a>; 2] {
+        let implying =
+            self.native_or_kafka(context, Permission::Alter, Permission::Read, Resource::group(id.as_str()));
+        [group(Permission::AlterShareOffsets, id), group(implying, id)]
+    }
+
+    /// Fails if the group has members or workers, and returns whether it exists. The caller must have checked its
+    /// permission on the group.
+    #[exempt("it is a step of the changes of a share group")]
+    pub async fn check_share_group_empty(&self, context: &Context, id: &GroupId) -> Result<bool, Error> {
         let members = self.shares.members(id)?.1.len() as u64;
         let found = self.queues.get_queue_group(context, id).await?;
         match members.max(found.as_ref().map_or(0, workers)) {
-            0 => Ok(()),
+            0 => Ok(found.is_some()),
             workers => Err(Error::InUse { group: id.clone(), workers, records: 0 }),
         }
     }
 
-    handled_by! { queues:
-        /// The Kafka configs of a share group, which need not exist.
-        describe_group_configs(id: &GroupId) -> Result<Vec<GroupConfig>, Error>, needs [group(Operation::Describe, id)];
+    /// The Kafka configs of a share group, which need not exist.
+    #[gate(needs = [group(Permission::DescribeConfigs, id)])]
+    pub async fn describe_group_configs(
+        &self,
+        context: &Context,
+        id: &GroupId,
+    ) -> Result<Vec<GroupConfig>, Error> {
+        self.queues.describe_group_configs(context, id).await
     }
 
     /// Changes Kafka configs of a share group. Selecting a dead-letter topic also requires `write` on it.
-    #[crate::boxed]
+    #[gate(needs = [group(Permission::AlterConfigs, &edit.group)].into_iter()
+        .chain(edit.dead_letter_topic().map(|name| (Permission::Write, Resource::topic(name)))),
+        audit = "update_group", dry_run = edit.validate_only,
+        old = self.replaced_group_configs(context, edit).await, new = values::configs(&edit.values))]
     pub async fn edit_group_configs(&self, context: &Context, edit: &GroupConfigEdit) -> Result<(), Error> {
-        let letters = edit.dead_letter_topic().map(|name| (Operation::Write, Resource::topic(name)));
-        let permitted = self.core.permit_configs(context, Resource::group(edit.group.as_str()));
-        let result = match permitted.and_then(|()| self.core.permit(context, letters)) {
-            Ok(()) => self.queues.edit_group_configs(context, edit).await,
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = Entry::new(context, "update_group", [group(Operation::Alter, &edit.group)]) {
-            entry.dry_run(edit.validate_only).log(context, result.as_ref().err());
-        }
-        result
+        self.queues.edit_group_configs(context, edit).await
+    }
+
+    async fn replaced_group_configs(&self, context: &Context, edit: &GroupConfigEdit) -> Fields {
+        let described =
+            tokio::time::timeout(NODE_TIMEOUT, self.queues.describe_group_configs(context, &edit.group))
+                .await;
+        let mut configs = described.ok().and_then(Result::ok).unwrap_or_default();
+        configs.retain(|of| edit.values.contains_key(of.name) || (edit.replaces_all && !of.is_default));
+        configs.into_iter().map(|config| (config.name, config.value)).collect()
     }
 }
 

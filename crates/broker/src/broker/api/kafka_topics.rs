@@ -1,15 +1,15 @@
 //! Topic administration for the Kafka protocol. The audit log uses the names of the equivalent gRPC calls.
 
-use crate::access::Denied;
 use crate::admin::{self, Topic, Trim, UpdateTopic};
+use crate::broker::Broker;
+use crate::broker::audit::values;
 use crate::broker::needs::{cluster, topic};
-use crate::broker::{Broker, audit};
 use crate::config::Config;
 use crate::context::Context;
 use crate::core::control::find_topic;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_types::topic::{Cleanup, Entry, TopicSettings};
-use flotilla_types::{Offset, Operation, Resource, TopicName};
+use flotilla_types::{Offset, Permission, Resource, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,21 +26,23 @@ pub struct TopicEdit {
     pub labels: BTreeMap<String, String>,
 }
 
+#[crate::operations]
 impl Broker {
     /// The `[broker]` settings of this node.
+    #[exempt("it concerns this node, not a caller")]
     pub fn settings(&self) -> &Config {
         &self.core.config
     }
 
     /// Like [`Broker::routes`], after catching up with the controller.
-    #[crate::boxed]
+    #[exempt("it concerns this node, not a caller")]
     pub async fn current_routes(&self) -> Result<Arc<Routes>, admin::Error> {
         self.core.freshen().await?;
         Ok(self.core.routes())
     }
 
     /// Waits for a limited time until all reachable nodes have the current metadata, and `topics` have leaders.
-    #[crate::boxed]
+    #[exempt("it concerns this node, not a caller")]
     pub async fn await_propagation(&self, topics: &[TopicName]) {
         let propagated = async {
             if let Ok(routes) = self.current_routes().await {
@@ -59,7 +61,7 @@ impl Broker {
             let age =
                 routes.topics.get(name).map(|topic| Duration::from_millis(now.abs_diff(topic.created_at)));
             age.is_some_and(|age| age < self.core.config.create_wait)
-                && self.core.may(context, Operation::Describe, &Resource::topic(name.as_str()))
+                && self.core.may(context, Permission::Describe, &Resource::topic(name.as_str()))
         });
         self.await_topic_leaders(&new, NEW_LEADERS_WAIT).await;
     }
@@ -75,7 +77,8 @@ impl Broker {
 
     /// Applies the change that `edit` computes from the current topic. If the labels change concurrently, `edit` is
     /// called again. Its error is returned as an invalid argument.
-    #[crate::boxed]
+    #[gate(needs = [topic(Permission::AlterConfigs, name)], recheck = body,
+        audit = "update_topic", dry_run = validate_only, after = values::topic(&response))]
     pub async fn edit_topic(
         &self,
         context: &Context,
@@ -102,61 +105,32 @@ impl Broker {
         let checked_edit = async {
             let routes = self.current_routes().await?;
             let planned = update(find_topic(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
+            audit.set_old(values::current_topic(&routes, name));
+            audit.set_new(values::topic_update(&planned));
             self.check_compacted_update(&planned).await?;
             self.admin.edit_topic(context, name, &update).await
         };
-        let needs = [topic(Operation::Alter, name)];
-        let result = match self.permit_configs(context, needs[0].1) {
-            Ok(()) => self.core.counted(checked_edit.await),
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = audit::Entry::new(context, "update_topic", needs) {
-            entry.dry_run(validate_only).log(context, result.as_ref().err());
-        }
-        result
-    }
-
-    /// Authorizes a change of Kafka configs.
-    pub fn permit_configs(&self, context: &Context, resource: Resource<'_>) -> Result<(), Denied> {
-        self.core.permit_configs(context, resource)
+        self.core.counted(checked_edit.await)
     }
 
     /// Sets or removes cluster-wide defaults of Kafka's topic configs, by label. The caller has validated the values.
-    #[crate::boxed]
+    #[gate(needs = [cluster(Permission::AlterConfigs)],
+        audit, about = format!("{labels:?}"), dry_run = validate_only,
+        old = audit.requested(self.routes().topic_defaults.iter().collect()), new = values::configs(&labels))]
     pub async fn set_topic_defaults(
         &self,
         context: &Context,
         labels: BTreeMap<String, Option<String>>,
         validate_only: bool,
     ) -> Result<(), admin::Error> {
-        let entry = audit::Entry::new(context, "set_topic_defaults", [cluster(Operation::Alter)]);
-        let entry = entry.map(|entry| entry.about(format_args!("{labels:?}")).dry_run(validate_only));
-        let result = match self.permit_configs(context, Resource::CLUSTER) {
-            Ok(()) => self.core.counted(self.admin.set_topic_defaults(context, labels, validate_only).await),
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = entry {
-            entry.log(context, result.as_ref().err());
-        }
-        result
+        self.core.counted(self.admin.set_topic_defaults(context, labels, validate_only).await)
     }
 
     /// Like [`Broker::trim`], for one partition. Returns its log start. As in Kafka, it fails with an invalid argument if the
     /// cleanup policy is `compact` alone.
-    #[crate::boxed]
+    #[gate(needs = [topic(Permission::Delete, &trim.topic)], recheck = body,
+        audit = "trim", new = values::trims(std::slice::from_ref(trim)))]
     pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
-        let needs = [topic(Operation::Delete, &trim.topic)];
-        let result = match self.core.permit(context, needs) {
-            Ok(()) => self.trim_unless_compacted(context, trim).await,
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = audit::Entry::new(context, "trim", needs) {
-            entry.log(context, result.as_ref().err());
-        }
-        result
-    }
-
-    async fn trim_unless_compacted(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
         let (routes, name) = (self.core.counted(self.current_routes().await)?, &trim.topic);
         if routes.topics.get(name).is_some_and(|route| route.resolved.cleanup == Cleanup::Compact) {
             return self.core.counted(Err(admin::Error::Refused(format!(

@@ -12,14 +12,15 @@ use crate::transactions::lead::JoinTransaction;
 use crate::transactions::{Holder, Transaction};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, FeatureLevel, GroupId, Operation, PartitionId, ProducerEpoch, ProducerId, Reason, Resource,
+    Failure, FeatureLevel, GroupId, PartitionId, Permission, ProducerEpoch, ProducerId, Reason, Resource,
     ShardId, TopicId, TopicName, TransactionalId,
 };
 
+#[crate::operations]
 impl Broker {
     /// Assigns a transactional id to the caller, after aborting its open transaction. With a `claim`, fails unless that
     /// producer still holds the id (KIP-360).
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Write, id)])]
     pub async fn init_kafka_transactional(
         &self,
         context: &Context,
@@ -27,12 +28,12 @@ impl Broker {
         timeout_ms: i32,
         claim: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<(ProducerId, ProducerEpoch), Error> {
-        self.permit_kafka_transaction(context, Operation::Write, id)?;
+        self.require_kafka_transactions()?;
         Ok(self.transactions.init_kafka(id, timeout_ms, claim).await?)
     }
 
     /// Adds all of the partitions to the producer's transaction, or none.
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Write, &holder.id)], each = "write on each topic")]
     pub async fn add_kafka_partitions(
         &self,
         context: &Context,
@@ -40,7 +41,7 @@ impl Broker {
         holder: &Holder,
         partitions: &[(String, i32)],
     ) -> Result<(), Error> {
-        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        self.require_kafka_transactions()?;
         if partitions.iter().any(|(name, partition)| self.is_unknown_partition(name, *partition)) {
             self.refresh_topics().await.map_err(Error::other)?;
         }
@@ -59,7 +60,7 @@ impl Broker {
     }
 
     /// Adds a group to the producer's transaction.
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Write, &holder.id)], each = "read on the group")]
     pub async fn add_kafka_group(
         &self,
         context: &Context,
@@ -67,8 +68,8 @@ impl Broker {
         holder: &Holder,
         group: &GroupId,
     ) -> Result<(), Error> {
-        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
-        self.permit_kafka_group(context, Operation::Read, group)?;
+        self.require_kafka_transactions()?;
+        self.permit_transaction_group(context, group)?;
         let join =
             JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups: vec![group.clone()] };
         self.transactions.join_kafka(session.connection, join).await
@@ -76,7 +77,8 @@ impl Broker {
 
     /// Stores offsets that take effect when the transaction commits. Returns a result for each, in request order. Only
     /// the leader of the group's coordinator serves this.
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Write, &holder.id)],
+        each = "read on the group and on each topic")]
     pub async fn commit_kafka_transaction_offsets(
         &self,
         context: &Context,
@@ -86,8 +88,15 @@ impl Broker {
         identity: Identity,
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), classic::Error>>, Error> {
-        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
-        self.permit_kafka_group(context, Operation::Read, group)?;
+        self.require_kafka_transactions()?;
+        self.permit_transaction_group(context, group)?;
+        let may_read =
+            |offset: &OffsetCommit| self.core.may(context, Permission::Read, &Resource::topic(&offset.topic));
+        // As in Kafka, the denial takes precedence over the state of the transaction.
+        if !offsets.is_empty() && !offsets.iter().any(may_read) {
+            self.core.permit_list(context).map_err(Error::other)?;
+            return Err(Error::Group(classic::Error::TopicAuthorizationFailed));
+        }
         self.refresh_topics_of(&offsets).await;
         let transaction = self.transactions.verify_group(context, session.connection, holder, group).await?;
         let results = self.groups.commit_kafka(context, group, identity, Some(&transaction), offsets).await;
@@ -98,7 +107,7 @@ impl Broker {
     }
 
     /// Commits or aborts the producer's transaction. Returns before the markers are written.
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Write, &holder.id)])]
     pub async fn end_kafka_transaction(
         &self,
         context: &Context,
@@ -106,46 +115,44 @@ impl Broker {
         holder: &Holder,
         commit: bool,
     ) -> Result<(), Error> {
-        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        self.require_kafka_transactions()?;
         self.transactions.end_kafka(session.connection, holder, commit).await
     }
 
     /// Describes a transaction of either API, without the topics that the caller may not describe.
-    #[crate::boxed]
+    #[gate(needs = [transactional_id(Permission::Describe, id)])]
     pub async fn describe_kafka_transaction(
         &self,
         context: &Context,
         id: &TransactionalId,
     ) -> Result<Transaction, Error> {
-        self.permit_kafka_transaction(context, Operation::Describe, id)?;
+        self.require_kafka_transactions()?;
         let mut found = self.transactions.describe_here(id).await?;
-        found
-            .partitions
-            .retain(|(name, _)| self.core.may(context, Operation::Describe, &Resource::topic(name.as_str())));
+        found.partitions.retain(|(name, _)| {
+            self.core.may(context, Permission::Describe, &Resource::topic(name.as_str()))
+        });
         Ok(found)
     }
 
     /// Lists the transactional ids that this node coordinates and that the caller may describe.
-    #[crate::boxed]
+    #[gate(list)]
     pub async fn list_kafka_transactions(&self, context: &Context) -> Result<Vec<Transaction>, Error> {
-        self.core.permit_list(context).map_err(Error::other)?;
-        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)?;
+        self.require_kafka_transactions()?;
         let mut listed = self.transactions.list_led().await?;
         listed.retain(|found| {
-            self.core.may(context, Operation::Describe, &Resource::transactional_id(found.id.as_str()))
+            self.core.may(context, Permission::Describe, &Resource::transactional_id(found.id.as_str()))
         });
         Ok(listed)
     }
 
     /// Lists the producers of a partition that this node leads.
-    #[crate::boxed]
+    #[gate(needs = [topic(Permission::Read, name)])]
     pub async fn describe_kafka_producers(
         &self,
         context: &Context,
         name: &TopicName,
         partition: PartitionId,
     ) -> Result<Vec<ActiveProducer>, Failure> {
-        self.core.permit(context, [topic(Operation::Read, name)]).map_err(|denied| denied.describe())?;
         self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS)?;
         let routes = self.core.routes();
         let located = self.core.locate_soon(&routes, name, partition, None).await;
@@ -153,13 +160,12 @@ impl Broker {
         Ok(shard.read(|state| state.partition().map(ActiveProducer::list)).unwrap_or_default())
     }
 
-    fn permit_kafka_transaction(
-        &self,
-        context: &Context,
-        operation: Operation,
-        id: &TransactionalId,
-    ) -> Result<(), Error> {
-        self.core.permit(context, [transactional_id(operation, id)]).map_err(Error::other)?;
+    /// A denial of the group has its own error code.
+    fn permit_transaction_group(&self, context: &Context, id: &GroupId) -> Result<(), classic::Error> {
+        Ok(self.authorize(context, Permission::Read, Resource::group(id.as_str()))?)
+    }
+
+    fn require_kafka_transactions(&self) -> Result<(), Error> {
         self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)
     }
 
@@ -169,7 +175,7 @@ impl Broker {
         name: &str,
         partition: i32,
     ) -> Result<(ShardId, TopicId, PartitionId), Failure> {
-        self.authorize(context, Operation::Write, Resource::topic(name))
+        self.authorize(context, Permission::Write, Resource::topic(name))
             .map_err(|denied| denied.describe())?;
         let target = find(&self.core.routes(), name, partition, None)
             .map_err(|failure| Failure::new(Reason::UnknownTopicOrPartition, failure.message))?;

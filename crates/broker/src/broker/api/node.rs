@@ -10,6 +10,7 @@ use crate::telemetry::metrics::Metrics;
 use flotilla_types::{ClusterId, NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -23,6 +24,7 @@ macro_rules! from_core {
     )*};
 }
 
+#[crate::operations("only the server and its peers call these")]
 impl Broker {
     from_core! {
         /// This node's id.
@@ -63,13 +65,11 @@ impl Broker {
 
     /// Registers a store on behalf of a peer that has lost its data. Retries are safe. Returns `None` if the store is not
     /// empty and cannot return, because its replicas were rebuilt or it is an old copy.
-    #[crate::boxed]
     pub async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, admin::Error> {
         self.membership.register_store(request).await
     }
 
     /// Adds a node to the cluster on its behalf. Retries with the same store are safe.
-    #[crate::boxed]
     pub async fn join_node(&self, request: JoinNode) -> Result<Joined, admin::Error> {
         self.membership.join_node(request).await
     }
@@ -89,6 +89,12 @@ impl Broker {
         *self.core.notices.security.lock() = Some(summary);
     }
 
+    /// Records whether a Kafka listener gives anonymous clients full access, and whether one applies ACLs to them.
+    pub fn set_anonymous_listeners(&self, is_open: bool, applies_acls: bool) {
+        self.core.notices.has_open_listener.store(is_open, Ordering::Relaxed);
+        self.core.notices.applies_anonymous_acls.store(applies_acls, Ordering::Relaxed);
+    }
+
     /// Sets or clears the problem that the `addresses` health check reports for this node.
     pub fn set_address_error(&self, error: Option<String>) {
         *self.core.notices.address_error.lock() = error;
@@ -100,7 +106,6 @@ impl Broker {
     }
 
     /// The cluster's health for a quarantined node, which has authorized its own caller. `None` if this node stops.
-    #[crate::boxed]
     pub async fn health_for_peer(&self) -> Option<Health> {
         // On the broker's threads: the calling thread may be needed for consensus.
         let (mut task, admin) = (JoinSet::new(), Arc::clone(&self.admin));

@@ -3,39 +3,26 @@
 
 use super::groups::is_not_found;
 use crate::broker::Broker;
-use crate::broker::audit::Entry;
-use crate::broker::needs::{Need, group, topic};
+use crate::broker::audit::values;
+use crate::broker::needs::{Need, group, manage_topic, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{DeleteOffsets, Error, Group, instead};
 use crate::queue::ListedQueue;
+use flotilla_types::Permission;
 use flotilla_types::error::Describe;
-use flotilla_types::{Operation, Resource, TopicName};
 
+#[crate::operations]
 impl Broker {
     /// Detaches a group of either type from a topic that it no longer reads. Returns the number of partitions.
-    #[crate::boxed]
+    #[gate(needs = self.needs_to_detach(context, &delete),
+        audit, new = values::partitions(&delete.partitions))]
     pub async fn delete_offsets(&self, context: &Context, delete: DeleteOffsets) -> Result<u32, Error> {
-        let needs = [group(Operation::Delete, &delete.group), topic(Operation::Describe, &delete.topic)];
-        let entry = Entry::new(context, "delete_offsets", needs);
-        let result = self.try_delete_offsets(context, &delete, &needs).await;
-        if let Some(entry) = entry {
-            entry.log(context, result.as_ref().err());
-        }
-        result
-    }
-
-    async fn try_delete_offsets(
-        &self,
-        context: &Context,
-        delete: &DeleteOffsets,
-        needs: &[Need<'_>],
-    ) -> Result<u32, Error> {
-        if self.owns(context, &delete.topic) {
-            self.core.require_id_levels([delete.group.level()])?;
-        } else {
-            self.core.permit(context, needs.iter().copied())?;
-        }
+        audit.set_resources(&[
+            group(Permission::Delete, &delete.group),
+            topic(Permission::Describe, &delete.topic),
+        ]);
+        self.core.require_id_levels([delete.group.level()])?;
         let not_found = match self.groups.delete_offsets(context, delete.clone()).await {
             Err(error) if is_not_found(&error) => error,
             result => return result,
@@ -46,7 +33,23 @@ impl Broker {
         if !delete.partitions.is_empty() {
             return Err(Error::OtherType(delete.group.clone(), instead::OF_DELETE));
         }
-        self.queues.detach_queue_group(context, delete).await.map_err(|error| Error::remote(error.describe()))
+        self.queues
+            .detach_queue_group(context, &delete)
+            .await
+            .map_err(|error| Error::remote(error.describe()))
+    }
+
+    fn needs_to_detach<'a>(&self, context: &Context, delete: &'a DeleteOffsets) -> [Need<'a>; 2] {
+        let (on_group, read) =
+            (group(Permission::Delete, &delete.group), topic(Permission::Read, &delete.topic));
+        if self.core.owns_reader(context, Permission::Delete, &delete.group, &delete.topic) {
+            manage_topic(&delete.topic)
+        } else if self.core.may(context, read.0, &read.1) || self.core.is_denied(context, read.0, &read.1) {
+            [on_group, read]
+        } else {
+            // The native `describe` is sufficient, but Kafka's is not.
+            [on_group, topic(Permission::DescribeConfigs, &delete.topic)]
+        }
     }
 
     /// Removes what concerns the topics of other owners. Returns whether a topic remains.
@@ -55,7 +58,7 @@ impl Broker {
         listed.topics.sort();
         listed.topics.dedup();
         let count = listed.topics.len();
-        listed.topics.retain(|name| self.owns(context, name));
+        listed.topics.retain(|name| self.core.owns_reader(context, Permission::Describe, &listed.id, name));
         listed.lag = listed.lag.filter(|_| listed.topics.len() == count);
         listed.filter = None;
         !listed.topics.is_empty()
@@ -64,13 +67,11 @@ impl Broker {
     /// The same for a queue group.
     pub(super) fn reduce_to_owned_queue(&self, context: &Context, listed: &mut ListedQueue) -> bool {
         let count = listed.topics.len();
-        listed.topics.retain(|name| self.owns(context, name));
+        listed
+            .topics
+            .retain(|name| self.core.owns_reader(context, Permission::Describe, &listed.group, name));
         listed.lag = listed.lag.filter(|_| listed.topics.len() == count);
         (listed.policy, listed.warnings) = (None, Vec::new());
         !listed.topics.is_empty()
-    }
-
-    fn owns(&self, context: &Context, name: &TopicName) -> bool {
-        self.core.may(context, Operation::Alter, &Resource::topic(name.as_str()))
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+#[crate::operations("it precedes authentication")]
 impl Broker {
     /// Waits briefly until this node has confirmed its tokens and ACLs with the controller, which it does once after a start.
-    #[crate::boxed]
     pub async fn await_access(&self) {
         if !self.core.has_caught_up.load(Ordering::Relaxed) {
             tokio::time::timeout(CATCH_UP_TIMEOUT, self.core.freshen()).await.ok();

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::produce::NewRecord;
 use crate::queue::Pull;
 use flotilla_types::topic::warnings::without_queue_group;
-use flotilla_types::{GroupId, Monotonic, Operation, TopicName};
+use flotilla_types::{GroupId, Monotonic, Permission, TopicName};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -23,9 +23,9 @@ type Key = (TopicName, Option<GroupId>);
 #[derive(Default)]
 pub(crate) struct KnownGroups(Mutex<HashMap<Key, (Monotonic, bool)>>);
 
+#[crate::operations("they complete the responses of `send_records` and `pull`")]
 impl Broker {
     /// The warnings about records that were sent.
-    #[crate::boxed]
     pub async fn send_warnings(&self, name: &TopicName, records: &[NewRecord]) -> Vec<String> {
         let now = self.core.clock.wall();
         let latest =
@@ -41,11 +41,10 @@ impl Broker {
     }
 
     /// The warnings about a pull. Call it first, because a pull creates its group.
-    #[crate::boxed]
     pub async fn pull_warnings(&self, context: &Context, pull: &Pull) -> Vec<String> {
         let Pull { group, topic, .. } = pull;
-        let may_read = |(operation, resource)| self.core.may(context, operation, &resource);
-        let is_permitted = [needs::group(Operation::Read, group), needs::topic(Operation::Read, topic)]
+        let may_read = |(permission, resource)| self.core.may(context, permission, &resource);
+        let is_permitted = [needs::group(Permission::Read, group), needs::topic(Permission::Read, topic)]
             .into_iter()
             .all(may_read);
         if !is_permitted || self.has_queue_group(topic, Some(group)).await {

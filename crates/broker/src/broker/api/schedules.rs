@@ -2,102 +2,37 @@
 
 use crate::admin::Error;
 use crate::broker::Broker;
-use crate::broker::audit::Entry;
-use crate::broker::needs::topic;
+use crate::broker::audit::{Audit, values};
+use crate::broker::needs::{Need, manage_topic, topic};
 use crate::context::Context;
 use crate::produce::Sent;
 use crate::schedules::{ScheduleChange, ScheduleInfo, ScheduleSpec, not_found};
 use flotilla_machine::controller::Refusal;
-use flotilla_types::{Operation, Resource};
+use flotilla_types::{Permission, Resource};
 
 /// How often a replacement is repeated after a concurrent change of the same schedule.
 const CONFLICTS_MAX: usize = 8;
 
+#[crate::operations]
 impl Broker {
-    administered_by! { scheduler:
-        /// Creates a schedule that produces as the caller. With `validate_only`, it is only described.
-        create_schedule(spec: &ScheduleSpec, validate_only: bool) -> Result<ScheduleInfo, Error>,
-            needs [topic(Operation::Write, &spec.topic)], about spec.name.escape_debug(), dry_run validate_only;
-    }
-
-    /// Like [`Self::create_schedule`], but replaces a schedule of the same name if the caller may change that one.
-    #[crate::boxed]
-    pub async fn replace_schedule(
+    /// Creates a schedule that produces as the caller. With `validate_only`, it is only described.
+    #[gate(needs = [topic(Permission::Write, &spec.topic)],
+        audit, about = spec.name.escape_debug(), dry_run = validate_only, new = values::schedule(spec),
+        after = values::schedule(&response.spec))]
+    pub async fn create_schedule(
         &self,
         context: &Context,
         spec: &ScheduleSpec,
         validate_only: bool,
     ) -> Result<ScheduleInfo, Error> {
-        let needs = [topic(Operation::Write, &spec.topic)];
-        let result = match self.core.permit(context, needs) {
-            Ok(()) => self.replace_current_schedule(context, spec, validate_only).await,
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = Entry::new(context, "replace_schedule", needs) {
-            entry.about(spec.name.escape_debug()).dry_run(validate_only).log(context, result.as_ref().err());
-        }
-        result
+        self.scheduler.create_schedule(context, spec, validate_only).await
     }
 
-    /// The schedules of the topics that the caller may describe, by name.
-    #[crate::boxed]
-    pub async fn list_schedules(&self, context: &Context) -> Result<Vec<ScheduleInfo>, Error> {
-        self.core.permit_list(context)?;
-        Ok(self
-            .scheduler
-            .list()
-            .await?
-            .into_iter()
-            .filter_map(|found| self.visible_schedule(context, found))
-            .collect())
-    }
-
-    /// Pauses, resumes or deletes a schedule. Its creator needs `write` on the topic, and other principals need `alter`.
-    /// Returns the schedule after the change, or as it was before its deletion.
-    #[crate::boxed]
-    pub async fn change_schedule(
-        &self,
-        context: &Context,
-        name: &str,
-        change: ScheduleChange,
-    ) -> Result<ScheduleInfo, Error> {
-        let found = self.find_schedule(context, name).await?;
-        let needs =
-            [topic(self.operation_to_change(context, &found.spec, &found.creator), &found.spec.topic)];
-        let result = match self.core.permit(context, needs) {
-            Ok(()) => self.scheduler.change(context, &found, change).await,
-            Err(denied) => Err(denied.into()),
-        };
-        let call = match change {
-            ScheduleChange::Pause => "pause_schedule",
-            ScheduleChange::Resume => "resume_schedule",
-            ScheduleChange::Delete => "delete_schedule",
-        };
-        if let Some(entry) = Entry::new(context, call, needs) {
-            entry.about(name).log(context, result.as_ref().err());
-        }
-        result?;
-        let changed =
-            if change == ScheduleChange::Delete { found } else { self.scheduler.find(name).await? };
-        self.visible_schedule(context, changed).ok_or_else(|| not_found(name))
-    }
-
-    /// Produces a schedule's record now, as the caller.
-    #[crate::boxed]
-    pub async fn run_schedule(&self, context: &Context, name: &str) -> Result<Sent, Error> {
-        let spec = &self.find_schedule(context, name).await?.spec;
-        let needs = [topic(Operation::Write, &spec.topic)];
-        let result = match self.core.permit(context, needs) {
-            Ok(()) => self.scheduler.run_now(context, spec).await,
-            Err(denied) => Err(denied.into()),
-        };
-        if let Some(entry) = Entry::new(context, "run_schedule", needs) {
-            entry.about(name).log(context, result.as_ref().err());
-        }
-        result
-    }
-
-    async fn replace_current_schedule(
+    /// Like [`Self::create_schedule`], but replaces a schedule of the same name if the caller may change that one.
+    #[gate(needs = [topic(Permission::Write, &spec.topic)], each = "those to change the replaced schedule",
+        audit, about = spec.name.escape_debug(), dry_run = validate_only, new = values::schedule(spec),
+        after = values::schedule(&response.spec))]
+    pub async fn replace_schedule(
         &self,
         context: &Context,
         spec: &ScheduleSpec,
@@ -107,11 +42,12 @@ impl Broker {
         for _ in 0..CONFLICTS_MAX {
             if let Some((old, schedule)) = &current {
                 // A denial would reveal the topic.
-                if !self.core.may(context, Operation::Describe, &Resource::topic(old.topic.as_str())) {
+                if !self.core.may(context, Permission::Describe, &Resource::topic(old.topic.as_str())) {
                     return Err(Error::Rules(Box::new(Refusal::ScheduleExists { name: spec.name.clone() })));
                 }
-                let operation = self.operation_to_change(context, old, &schedule.definition.creator);
-                self.core.permit(context, [topic(operation, &old.topic)])?;
+                audit.set_old(values::schedule(old));
+                self.core
+                    .permit(context, self.needs_to_change(context, old, &schedule.definition.creator))?;
             }
             let old = current.map(|(_, schedule)| schedule);
             let authorized = old.as_ref().map(|schedule| schedule.request);
@@ -127,20 +63,65 @@ impl Broker {
         Err(Error::Rules(Box::new(Refusal::ScheduleChanged { name: spec.name.clone() })))
     }
 
-    fn operation_to_change(&self, context: &Context, spec: &ScheduleSpec, creator: &str) -> Operation {
-        let may_write = self.core.may(context, Operation::Write, &Resource::topic(spec.topic.as_str()));
-        if may_write && creator == context.principal.to_string() {
-            Operation::Write
-        } else {
-            Operation::Alter
+    /// The schedules of the topics that the caller may describe, by name.
+    #[gate(list)]
+    pub async fn list_schedules(&self, context: &Context) -> Result<Vec<ScheduleInfo>, Error> {
+        Ok(self
+            .scheduler
+            .list()
+            .await?
+            .into_iter()
+            .filter_map(|found| self.visible_schedule(context, found))
+            .collect())
+    }
+
+    /// Pauses, resumes or deletes a schedule. Its creator needs `write` on the topic, and other principals need `alter`.
+    /// Returns the schedule after the change, or as it was before its deletion.
+    #[gate(list, each = "write or alter on the schedule's topic",
+        audit = call_name(change), about = format!("{name:.255}"))]
+    pub async fn change_schedule(
+        &self,
+        context: &Context,
+        name: &str,
+        change: ScheduleChange,
+    ) -> Result<ScheduleInfo, Error> {
+        let found = self.find_schedule(context, &audit, name).await?;
+        self.core.permit(context, self.needs_to_change(context, &found.spec, &found.creator))?;
+        if change == ScheduleChange::Delete {
+            audit.set_old(values::schedule(&found.spec));
         }
+        self.scheduler.change(context, &found, change).await?;
+        audit.succeed();
+        let changed =
+            if change == ScheduleChange::Delete { found } else { self.scheduler.find(name).await? };
+        self.visible_schedule(context, changed).ok_or_else(|| not_found(name))
+    }
+
+    /// Produces a schedule's record now, as the caller.
+    #[gate(list, each = "write on the schedule's topic", recheck = each, quota = Produced,
+        audit, about = format!("{name:.255}"))]
+    pub async fn run_schedule(&self, context: &Context, name: &str) -> Result<Sent, Error> {
+        let found = self.find_schedule(context, &audit, name).await?;
+        self.core.permit(context, [topic(Permission::Write, &found.spec.topic)])?;
+        self.scheduler.run_now(context, &found.spec).await
+    }
+
+    fn needs_to_change<'a>(&self, context: &Context, spec: &'a ScheduleSpec, creator: &str) -> Vec<Need<'a>> {
+        let write = topic(Permission::Write, &spec.topic);
+        let is_own = self.core.may(context, write.0, &write.1) && creator == context.principal.to_string();
+        if is_own { vec![write] } else { manage_topic(&spec.topic).into() }
     }
 
     /// A schedule of a topic that the caller may not describe does not exist.
-    async fn find_schedule(&self, context: &Context, name: &str) -> Result<ScheduleInfo, Error> {
-        self.core.permit_list(context)?;
+    async fn find_schedule(
+        &self,
+        context: &Context,
+        audit: &Audit<'_>,
+        name: &str,
+    ) -> Result<ScheduleInfo, Error> {
         let found = self.scheduler.find(name).await?;
-        if self.core.may(context, Operation::Describe, &Resource::topic(found.spec.topic.as_str())) {
+        audit.set_resources(&[topic(Permission::Describe, &found.spec.topic)]);
+        if self.core.may(context, Permission::Describe, &Resource::topic(found.spec.topic.as_str())) {
             Ok(found)
         } else {
             Err(not_found(name))
@@ -149,12 +130,21 @@ impl Broker {
 
     /// Only its creator and the readers of its topic see a schedule's record, and the error, which may quote it.
     fn visible_schedule(&self, context: &Context, mut found: ScheduleInfo) -> Option<ScheduleInfo> {
-        let may = |operation| self.core.may(context, operation, &Resource::topic(found.spec.topic.as_str()));
-        let (may_describe, may_read) = (may(Operation::Describe), may(Operation::Read));
+        let may =
+            |permission| self.core.may(context, permission, &Resource::topic(found.spec.topic.as_str()));
+        let (may_describe, may_read) = (may(Permission::Describe), may(Permission::Read));
         if !may_read && found.creator != context.principal.to_string() {
             (found.spec.key, found.spec.value, found.spec.headers) = (None, None, Vec::new());
             found.error = found.error.map(|_| "the record could not be produced".to_owned());
         }
         may_describe.then_some(found)
+    }
+}
+
+const fn call_name(change: ScheduleChange) -> &'static str {
+    match change {
+        ScheduleChange::Pause => "pause_schedule",
+        ScheduleChange::Resume => "resume_schedule",
+        ScheduleChange::Delete => "delete_schedule",
     }
 }

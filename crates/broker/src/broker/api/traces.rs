@@ -3,11 +3,12 @@
 
 use crate::access::Denied;
 use crate::broker::Broker;
+use crate::broker::needs::cluster;
 use crate::context::Context;
 use crate::monitor::{MissingNodes, RecentTraces, RecordLocation, TraceList, TraceSpans};
 use crate::telemetry::span_ring::{Ring, value_text};
 use flotilla_types::trace::{CONVERSATION_ID, Span, SpanStatus, TraceId, TraceSpan};
-use flotilla_types::{Operation, Resource};
+use flotilla_types::{Permission, Resource};
 
 /// The attributes whose values come from a record or from the worker that processed it.
 const RECORD_ATTRIBUTES: [&str; 2] = [CONVERSATION_ID, "messaging.flotilla.reason"];
@@ -24,15 +25,17 @@ enum Visibility {
     Full,
 }
 
+#[crate::operations]
 impl Broker {
     /// The spans of this node. Use [`Broker::local_trace`] for those that a caller may see.
+    #[exempt("it concerns this node, not a caller")]
     pub fn span_ring(&self) -> &Ring {
         &self.monitor.spans
     }
 
     /// This node's spans of a trace.
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub fn local_trace(&self, context: &Context, trace: TraceId) -> Result<Vec<Span>, Denied> {
-        self.permit_cluster(context)?;
         let visible = self.span_ring().trace(trace).into_iter().filter_map(|span| {
             let failed = matches!(span.status, SpanStatus::Error(_));
             let visibility = self.visibility(context, failed, &|key| span.attribute(key).map(value_text));
@@ -52,37 +55,34 @@ impl Broker {
     }
 
     /// The trace of the request that appended a record, if a node retains it and the caller may describe the topic.
-    #[crate::boxed]
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub async fn find_append(
         &self,
         context: &Context,
         record: &RecordLocation,
     ) -> Result<(Option<TraceId>, MissingNodes), Denied> {
-        self.permit_cluster(context)?;
-        if !self.may(context, Operation::Describe, &Resource::topic(record.topic.as_str())) {
+        if !self.may(context, Permission::Describe, &Resource::topic(record.topic.as_str())) {
             return Ok((None, MissingNodes::new()));
         }
         Ok(self.monitor.find_append(record).await)
     }
 
     /// The spans of `traces` on all nodes. With `record`, omits the deliveries and settlements of its topic's other records.
-    #[crate::boxed]
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub async fn trace_spans(
         &self,
         context: &Context,
         traces: &[TraceId],
         record: Option<&RecordLocation>,
     ) -> Result<TraceSpans, Denied> {
-        self.permit_cluster(context)?;
         let mut collected = self.monitor.trace_spans(traces, record).await;
         collected.spans.retain_mut(|span| self.redact(context, span));
         Ok(collected)
     }
 
     /// Up to 100 traces from all nodes.
-    #[crate::boxed]
+    #[gate(needs = [cluster(Permission::Describe)])]
     pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
-        self.permit_cluster(context)?;
         let mut recent = self.monitor.recent_traces(list).await;
         recent.spans.retain_mut(|span| self.redact(context, span));
         Ok(recent)
@@ -104,7 +104,7 @@ impl Broker {
     }
 
     fn names_hidden_topic(&self, context: &Context, span_name: &str) -> bool {
-        span_name.starts_with(MARKER_SPAN) && !self.may(context, Operation::Describe, &Resource::topics(""))
+        span_name.starts_with(MARKER_SPAN) && !self.may(context, Permission::Describe, &Resource::topics(""))
     }
 
     fn visibility(
@@ -124,13 +124,13 @@ impl Broker {
             group.as_deref().map(Resource::group),
             transaction.as_deref().map(Resource::transactional_id),
         ];
-        if !resources.iter().flatten().all(|resource| self.may(context, Operation::Describe, resource)) {
+        if !resources.iter().flatten().all(|resource| self.may(context, Permission::Describe, resource)) {
             return Visibility::Hidden;
         }
         // An error message can quote the request or a schema. Without a topic, it can be about any resource.
         let may_read = match &topic {
-            Some(topic) => self.may(context, Operation::Read, &Resource::topic(topic)),
-            None => self.may(context, Operation::Admin, &Resource::CLUSTER),
+            Some(topic) => self.may(context, Permission::Read, &Resource::topic(topic)),
+            None => self.may(context, Permission::Admin, &Resource::CLUSTER),
         };
         let is_request = attribute("rpc.method").or_else(|| attribute("http.route")).is_some();
         if may_read {

@@ -11,8 +11,8 @@ use crate::queue::ListedQueue;
 use crate::queue::warnings::{Facts, warnings};
 use flotilla_filter::Filter;
 use flotilla_types::topic::warnings as text;
-use flotilla_types::{FeatureLevel, Operation, Resource, TopicName, duration};
-use std::collections::BTreeSet;
+use flotilla_types::{FeatureLevel, Permission, Resource, TopicName, dead_letter, duration};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -28,9 +28,10 @@ pub struct TopicUsage {
     pub filter: String,
 }
 
+#[crate::operations]
 impl Broker {
     /// The warnings about a topic that a creation or an `update` has returned, also in a dry run.
-    #[crate::boxed]
+    #[exempt("it completes the response of another operation")]
     pub async fn topic_warnings(
         &self,
         context: &Context,
@@ -48,21 +49,34 @@ impl Broker {
         if topic.replication_factor == 2 && update.is_none_or(|update| update.lists("replication_factor")) {
             found.push(text::TWO_REPLICAS.to_owned());
         }
+        let is_source = |labels: &BTreeMap<String, String>| {
+            dead_letter::primary_source(labels) == Some(topic.name.as_str())
+        };
+        if update.is_some_and(|update| update.lists("config.archive"))
+            && self.core.routes().topics.values().any(|other| is_source(&other.labels))
+        {
+            found.push(format!("the dead-letter topics of {} are excluded from the archive with it, but each must be included separately", topic.name));
+        }
         let changed = Facts {
             name: topic.name.clone(),
             resolved: topic.config.resolved(),
+            labels: topic.labels.clone(),
             partitions: topic.partition_count as usize,
             replicas: topic.replication_factor as usize,
         };
         let check = async {
             let (groups, routes) = (self.queue_groups_for(context, &topic.name).await?, self.core.routes());
-            let facts = |name: &TopicName| {
-                if *name == changed.name { Some(changed.clone()) } else { Facts::of(&routes, name) }
-            };
             let mut conflicts = Vec::new();
             for listed in groups {
                 conflicts.extend(listed.policy().map(|policy| {
-                    warnings(facts, &listed.group, &policy, &listed.settings(), &listed.topics)
+                    warnings(
+                        &routes,
+                        Some(&changed),
+                        &listed.group,
+                        &policy,
+                        &listed.settings(),
+                        &listed.topics,
+                    )
                 }));
             }
             Ok(conflicts
@@ -77,26 +91,27 @@ impl Broker {
     }
 
     /// The warnings about an intended use of a topic.
-    #[crate::boxed]
+    #[gate(needs = [topic(Permission::Describe, name)])]
     pub async fn usage_warnings(
         &self,
         context: &Context,
         name: &TopicName,
         usage: TopicUsage,
     ) -> Result<Vec<String>, admin::Error> {
-        self.core.permit(context, [topic(Operation::Describe, name)])?;
         let mut found = Filter::parse(&usage.filter).map(|filter| filter.warnings()).unwrap_or_default();
         if usage.trim {
             found.extend(bounded("unsettled records", self.unsettled_warnings(context, name)).await);
         }
         if let Some((delay, route)) = usage.deliver_after.zip(Facts::of(&self.core.routes(), name)) {
+            let is_visible =
+                self.core.may(context, Permission::DescribeConfigs, &Resource::topic(name.as_str()));
+            let retention = route.resolved.retention.filter(|_| is_visible);
             let check = async {
                 // A producer usually may not describe the groups, and the warning names none.
                 let groups = self.queue_groups_for(&Context::administrator(), name).await?;
                 let has_group = groups.iter().any(|group| group.topics.contains(name));
                 Ok(Vec::from_iter(
-                    (!has_group)
-                        .then(|| text::without_queue_group(name.as_str(), delay, route.resolved.retention)),
+                    (!has_group).then(|| text::without_queue_group(name.as_str(), delay, retention)),
                 ))
             };
             found.extend(bounded("a queue group that applies delivery and expiry times", check).await);
@@ -105,12 +120,12 @@ impl Broker {
     }
 
     /// The warnings about a trim. Call it before the trim.
-    #[crate::boxed]
+    #[exempt("it completes the response of another operation")]
     pub async fn trim_warnings(&self, context: &Context, trims: &[Trim]) -> Vec<String> {
         let check = async {
             let mut found = Vec::new();
             for name in trims.iter().map(|trim| &trim.topic).collect::<BTreeSet<_>>() {
-                if self.core.may(context, Operation::Delete, &Resource::topic(name.as_str())) {
+                if self.core.may(context, Permission::Delete, &Resource::topic(name.as_str())) {
                     found.extend(self.unsettled_warnings(context, name).await?);
                 }
             }

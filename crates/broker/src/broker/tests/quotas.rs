@@ -9,9 +9,10 @@ use crate::telemetry::metrics::BoundLabel;
 use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
 use crate::{Context, Denied, fetch};
 use flotilla_types::error::Describe;
+use flotilla_types::quota::{QuotaChange, QuotaEntity, QuotaLimits};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::Carried;
-use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, Reason, TopicName};
+use flotilla_types::{Clock as _, FeatureLevel, GroupId, PartitionId, Principal, Quota, Reason, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ fn seconds(time: Duration) -> u64 {
 
 /// The units that were charged to a quota less than half a second ago.
 fn usage(node: &Node, caller: &Context, used: Used) -> u64 {
-    seconds(node.broker.core.charge(&caller.principal, used, EXCESS)) - DELAY.as_secs()
+    seconds(node.broker.core.charge(caller, used, EXCESS)) - DELAY.as_secs()
 }
 
 /// Performs the call as a protocol does. Returns the throttle time, if the response has one.
@@ -71,7 +72,7 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
     let (broker, source) = (&node.broker, TopicName::new("source").unwrap());
     let group = GroupId::new(&caller.principal.to_string()).unwrap();
     match call {
-        Call::AnyRequest => Some(broker.admit_request(&caller.principal, || Ok(())).await.unwrap()),
+        Call::AnyRequest => Some(broker.admit_request(caller, || Ok(())).await.unwrap()),
         Call::Produce | Call::RejectedProduce => {
             let exists = matches!(call, Call::Produce);
             let topic = TopicName::new(if exists { "sink" } else { "sink-missing" }).unwrap();
@@ -157,7 +158,7 @@ async fn every_operation_charges_and_waits_for_its_quotas() {
             let label = BoundLabel { bound: used.name() };
             let waits = || node.broker.metrics().quota_waits.get_or_create(&label).get();
             let (waits_before, started) = (waits(), node.clock.monotonic());
-            node.broker.core.charge(&caller.principal, used, EXCESS);
+            node.broker.core.charge(&caller, used, EXCESS);
             perform(&node, &caller, call).await;
             let is_delayed = node.clock.monotonic().since(started) >= DELAY;
             let applies = charges.iter().any(|(quota, _)| *quota == used);
@@ -201,12 +202,93 @@ async fn credentials_are_validated_again_only_after_a_delay() {
     let node = start().await;
     let caller = limited(&node, "billing".to_owned()).await;
     let revoked = || Err(Denied::UnknownToken);
-    assert_eq!(node.broker.admit_request(&caller.principal, revoked).await, Ok(Duration::ZERO));
-    node.broker.core.charge(&caller.principal, Used::Requests, EXCESS);
-    assert_eq!(node.broker.admit_request(&caller.principal, revoked).await, Err(Denied::UnknownToken));
+    assert_eq!(node.broker.admit_request(&caller, revoked).await, Ok(Duration::ZERO));
+    node.broker.core.charge(&caller, Used::Requests, EXCESS);
+    assert_eq!(node.broker.admit_request(&caller, revoked).await, Err(Denied::UnknownToken));
     assert_eq!(
         usage(&node, &caller, Used::Requests),
         1,
         "only the burst is left: the request was not charged"
     );
+}
+
+fn kafka_client(principal: &str, client_id: &str) -> Context {
+    Context { principal: Principal::from_name(principal), client_id: Some(client_id.into()), ..context() }
+}
+
+fn replacing((principal, client_id): (&str, &str), limits: [Option<u64>; 3]) -> QuotaChange {
+    QuotaChange::replacing(QuotaEntity::new(principal, client_id), QuotaLimits::from_each(limits))
+}
+
+/// Removes one level after the other. The throttle time shows which level applies, and which clients share its bucket.
+#[tokio::test(start_paused = true)]
+async fn the_most_specific_of_eight_levels_applies() {
+    let node = start().await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let levels = [("u", "c"), ("u", "*"), ("u", ""), ("*", "c"), ("*", "*"), ("*", ""), ("", "c"), ("", "*")];
+    let set = async |entity: (&str, &str), rate: Option<u64>| {
+        // The fetch limit keeps the quota in place.
+        node.broker
+            .change_quota(&administrator(), replacing(entity, [rate, Some(1), None]), false)
+            .await
+            .unwrap();
+    };
+    for (rate, entity) in (1..).zip(levels) {
+        set(entity, Some(rate)).await;
+    }
+    let charge =
+        |caller: Context, bytes: u64| seconds(node.broker.core.charge(&caller, Used::Produced, bytes));
+    for (rate, entity) in (1..).zip(levels) {
+        assert_eq!(charge(kafka_client("u", "c"), EXCESS * rate), DELAY.as_secs(), "{entity:?}");
+        for (other, is_shared) in [
+            (kafka_client("u", "d"), entity.1.is_empty()),
+            (Context { client_id: None, ..kafka_client("u", "") }, entity.1.is_empty()),
+            (kafka_client("v", "c"), entity.0.is_empty()),
+            (kafka_client("anonymous", "c"), entity.0.is_empty()),
+            (kafka_client("administrator", "c"), false),
+        ] {
+            assert_eq!(charge(other.clone(), 0) > 0, is_shared, "{entity:?} {other:?}");
+        }
+        set(entity, None).await;
+        tokio::time::sleep(MAX_WAIT).await;
+    }
+    assert_eq!(charge(kafka_client("u", "c"), 1 << 30), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rate_that_set_quota_omits_stays_unlimited() {
+    let node = start().await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let (broker, admin) = (&node.broker, administrator());
+    let (default, own) =
+        (Quota { produce_bytes: 1, ..Quota::default() }, Quota { requests: 1, ..Quota::default() });
+    broker.set_quota(&admin, "*".to_owned(), default).await.unwrap();
+    broker.set_quota(&admin, "complete".to_owned(), own).await.unwrap();
+    broker.change_quota(&admin, replacing(("partial", ""), [None, None, Some(1)]), false).await.unwrap();
+    broker.change_quota(&admin, replacing(("", "c"), [None, Some(1), None]), false).await.unwrap();
+    for (principal, expected) in
+        [("complete", [false, false, true]), ("partial", [true; 3]), ("anonymous", [false, true, false])]
+    {
+        let is_limited = |used| !broker.core.charge(&kafka_client(principal, "c"), used, EXCESS).is_zero();
+        assert_eq!(Used::ALL.map(is_limited), expected, "{principal}");
+    }
+    let listed = broker.list_quotas(&admin, ListAccess::default()).await.unwrap().items;
+    let listed: Vec<Quota> = listed.into_iter().map(|(_, quota)| quota).collect();
+    assert_eq!(listed, [default, own, Quota { requests: 1, ..default }]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_clients_manage_only_client_ids_and_only_without_authentication() {
+    let node = start().await;
+    node.await_level(FeatureLevel::V0_3).await;
+    limited(&node, "billing".to_owned()).await;
+    for is_open in [false, true] {
+        for entity in [("", "c"), ("u", "c"), ("*", "")] {
+            let result = node.broker.change_quota(&context(), replacing(entity, [Some(1); 3]), false).await;
+            assert_eq!(result.is_ok(), is_open && entity.0.is_empty(), "{entity:?}");
+        }
+        let listed = node.broker.list_quota_entries(&context(), ListAccess::default()).await;
+        assert_eq!(listed.ok().map(|page| page.items.len()), is_open.then_some(1));
+        node.broker.open_client_quotas();
+    }
 }

@@ -1,12 +1,15 @@
-//! `describe` on the cluster reveals neither the names nor the data of topics.
+//! `describe` on the cluster reveals neither the names nor the data of topics, and Kafka's operations reveal no settings.
 
-use crate::admin::{CreateTopic, Rule};
+use crate::admin::{CreateTopic, ListTopics, Rule};
 use crate::monitor::{RecordLocation, TraceList};
+use crate::schemas::{Format, NewSchema, RegisterSchema};
 use crate::telemetry::span_ring::PRODUCE;
 use crate::testing::{Cluster, Node, administrator, config, context, create};
 use crate::{Broker, Context};
+use flotilla_types::access::AclChanges;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{CONVERSATION_ID, Span, SpanId, SpanIds, SpanKind, TraceContext, TraceId};
-use flotilla_types::{NodeId, Offset, PartitionId, Principal, TopicName};
+use flotilla_types::{FeatureLevel, NodeId, Offset, PartitionId, Principal, SubjectName, TopicName};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -100,6 +103,57 @@ async fn reports_on_the_cluster_name_only_the_topics_that_the_caller_may_describ
             format!("{events:?}"),
         ] {
             assert_eq!(text.contains(TOPIC), is_named, "{text}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_require_describe_configs_except_those_that_encode_records() {
+    let (node, admin, subject) =
+        (Node::start(config()).await, administrator(), SubjectName::new("s").unwrap());
+    node.await_level(FeatureLevel::V0_3).await;
+    let config = TopicSettings {
+        schema_subject: Some(subject.clone()),
+        max_batch_bytes: Some(4096),
+        ..TopicSettings::default()
+    };
+    let (broker, format) = (&node.broker, Format::JsonSchema.name().to_owned());
+    let schema =
+        NewSchema { subject, format, definition: "{}".to_owned(), references: Vec::new(), labels: [].into() };
+    broker
+        .register_schema(
+            &admin,
+            RegisterSchema { schema, settings: Vec::new(), import: None, validate_only: false },
+        )
+        .await
+        .unwrap();
+    let labels = [("team".to_owned(), "a".to_owned())].into();
+    let name =
+        broker.create_topic(&admin, CreateTopic { config, labels, ..create(TOPIC) }).await.unwrap().name;
+    for (principal, operations, sees_schema, sees_all) in [
+        ("native", "describe", true, true),
+        ("configs", "kafka:describe,kafka:describe_configs", true, true),
+        ("producer", "kafka:write", true, false),
+        ("consumer", "kafka:read", true, false),
+        ("operator", "kafka:alter", false, false),
+    ] {
+        let acl = format!("{principal} {operations} topic:{TOPIC}").parse().unwrap();
+        broker.change_acls(&admin, AclChanges::adding(vec![acl])).await.unwrap();
+        let caller = &Context { principal: Principal::Named(principal.into()), ..context() };
+        let topics = [
+            broker.get_topic(caller, &name).await.unwrap(),
+            broker.list_topics(caller, ListTopics::default()).await.unwrap().topics.remove(0),
+        ];
+        let routes = [
+            broker.topic_route(caller, &name).unwrap(),
+            broker.topic_routes(caller).unwrap().remove(0),
+            broker.topic_states(caller).await.unwrap().topics[0].route.clone(),
+        ];
+        let views = topics.iter().map(|of| (&of.config, &of.labels));
+        for (config, labels) in views.chain(routes.iter().map(|of| (&of.config, &of.labels))) {
+            let seen =
+                [config.schema_subject.is_some(), config.max_batch_bytes.is_some(), !labels.is_empty()];
+            assert_eq!(seen, [sees_schema, sees_all, sees_all], "{operations}");
         }
     }
 }

@@ -650,8 +650,18 @@ impl Samples {
         self.add("SetTopicDefaults", admin::defaults::SetTopicDefaults { labels }, json!({"version": 41}));
         let credential = json!({"salt": [1], "iterations": 4096, "stored_key": [2], "server_key": [3]});
         for (name, change) in [
+            (
+                "Quota",
+                json!({"entity": {"principal": "billing", "client_id": "*"}, "kept": [false, false, true],
+                "limits": {"produce_bytes": 1, "fetch_bytes": 0, "requests": null}}),
+            ),
             ("AlterQuota", json!({"principal": "billing", "produce_bytes": 1, "fetch_bytes": null})),
             ("SetPassword", json!({"principal": "billing", "mechanism": "Sha512", "credential": credential})),
+            (
+                "Acls",
+                json!({"remove": [], "add": [{"principal": "billing", "resource": "topic:a*",
+                "effect": "Deny", "operations": "read,kafka:write"}]}),
+            ),
             (
                 "KafkaRule",
                 json!({"principal": "billing", "resource": "topic:a*", "granted": 1, "revoked": 4}),

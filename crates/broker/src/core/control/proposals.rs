@@ -2,6 +2,7 @@
 
 use super::{Error, Version};
 use crate::core::Core;
+use crate::core::reserve::Table;
 use crate::forward::RequestError;
 use flotilla_machine::controller::{Command, Controller, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
@@ -19,6 +20,15 @@ impl Core {
             Applied::Controller(outcome) => Ok(outcome),
             _ => Err(Error::unexpected("a controller command")),
         }
+    }
+
+    /// Like [`Core::command`], for a client's command, which may not use the reserve of a shared table.
+    pub(crate) async fn client_command(&self, command: Command) -> Result<Outcome, Error> {
+        let admitted = read_state(&*self.controller()?, |state| {
+            new_entry(state, &command).map_or(Ok(()), |(table, name)| table.admit(name, &self.reserve()))
+        })?;
+        admitted.map_err(Error::remote)?;
+        self.command(command).await
     }
 
     /// Proposes a command, and waits up to `forward_timeout` for its outcome.
@@ -82,6 +92,30 @@ impl Core {
         let controller = self.shard(ShardId::CONTROLLER);
         let version = controller.map(|shard| shard.read(|s| s.controller().map(Controller::version)));
         version.flatten().unwrap_or_default()
+    }
+}
+
+/// The shared table to which a command adds an entry, and that entry's name.
+fn new_entry<'a>(state: &'a Controller, command: &'a Command) -> Option<(Table<'a>, &'a str)> {
+    let schedule =
+        move |name: &'a str| (!state.schedules().contains_key(name)).then(|| (Table::schedules(state), name));
+    match command {
+        Command::CreateSchedule { name, .. } => schedule(name),
+        Command::PutSchedule(put) => schedule(&put.name),
+        Command::RegisterSchema(new) if state.schemas().registered(new).is_none() => {
+            Some((Table::schema_bytes(state), new.subject.as_str()))
+        }
+        Command::ConfigureSubject { subject: Some(subject), .. }
+            if !state.schemas().subjects().contains_key(subject) =>
+        {
+            Some((Table::schema_bytes(state), subject.as_str()))
+        }
+        Command::SetGroupConfigs { group, values }
+            if !state.group_configs().contains_key(group) && values.values().any(Option::is_some) =>
+        {
+            Some((Table::group_configs(state), group.as_str()))
+        }
+        _ => None,
     }
 }
 

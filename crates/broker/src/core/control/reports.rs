@@ -12,6 +12,7 @@ use flotilla_raft::{Fault, Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A node that takes longer to report counts as unresponsive.
@@ -53,6 +54,9 @@ pub(crate) struct NodeReport {
     /// Whether it serves clients without credentials. Absent from older nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_anonymous: bool,
+    /// Whether one of its Kafka listeners applies the ACLs of `ANONYMOUS`. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub applies_anonymous_acls: bool,
     /// Why it may reject valid credentials. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_error: Option<String>,
@@ -219,7 +223,8 @@ impl Core {
             quarantine: self.quarantined().map(str::to_owned),
             in_flight_bytes: self.admission.in_flight(),
             is_exposed: self.is_exposed,
-            allows_anonymous: !self.requires_auth,
+            allows_anonymous: !self.requires_auth || self.notices.has_open_listener.load(Ordering::Relaxed),
+            applies_anonymous_acls: self.notices.applies_anonymous_acls.load(Ordering::Relaxed),
             auth_error: self.notices.auth_error.lock().clone(),
             security: self.notices.security.lock().clone(),
             address_error: self.notices.address_error.lock().clone(),

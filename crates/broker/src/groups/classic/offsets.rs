@@ -12,7 +12,7 @@ use flotilla_machine::groups::classic::{Commit, PendingCommit, Request};
 use flotilla_machine::groups::{self as rules, Answer, Command, Groups, Refusal, TopicPartition};
 use flotilla_raft::Shard;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, OFFSET_METADATA_MAX};
-use flotilla_types::{Failure, GroupId, Offset, Operation, PartitionId, Reason, Resource, Term, TopicName};
+use flotilla_types::{Failure, GroupId, Offset, PartitionId, Permission, Reason, Resource, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The offset that KafkaJS commits to reset a group to the start of a partition.
@@ -169,7 +169,7 @@ impl GroupCoordinator {
             fetched.errors.into_iter().filter(|error| error.failure.reason == Reason::UnstableOffsetCommit);
         found.extend(unstable.map(|error| ((error.topic, error.partition), None)));
 
-        let is_visible = |topic: &str| self.may(context, Operation::Describe, &Resource::topic(topic));
+        let is_visible = |topic: &str| self.may(context, Permission::Describe, &Resource::topic(topic));
         if requested.as_ref().is_none_or(|keys| keys.iter().any(|(topic, _)| !is_visible(topic))) {
             self.permit_list(context)?;
         }
@@ -255,7 +255,7 @@ impl GroupCoordinator {
         topic: &str,
         partition: i32,
     ) -> Result<TopicPartition, Error> {
-        if !self.may(context, Operation::Read, &Resource::topic(topic)) {
+        if !self.may(context, Permission::Read, &Resource::topic(topic)) {
             // A node that has just started may lack the ACL, which must not be a fatal error.
             self.permit_list(context)?;
             return Err(Error::TopicAuthorizationFailed);

@@ -14,7 +14,7 @@ use flotilla_machine::groups::{self as rules, Command, Member, Refusal};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::NAME_MAX_LEN;
-use flotilla_types::{Failure, GroupEpoch, MemberId, Operation, Reason, Resource};
+use flotilla_types::{Failure, GroupEpoch, MemberId, Permission, Reason, Resource};
 use std::time::Duration;
 
 /// Heartbeats cannot be held, because commits wait behind them on the connection. A short interval keeps rebalances fast.
@@ -172,7 +172,7 @@ impl Call<'_> {
     /// As in Kafka, a pattern matches only topics that the client may describe.
     fn profile(&self, pattern: &str) -> Result<Profile, groups::Error> {
         let may_describe =
-            |resource: &Resource<'_>| self.groups.may(self.context, Operation::Describe, resource);
+            |resource: &Resource<'_>| self.groups.may(self.context, Permission::Describe, resource);
         if pattern.is_empty() || may_describe(&Resource::topics(&prefix_of(pattern))) {
             return Ok(Profile::default());
         }

@@ -1,5 +1,7 @@
 //! Limits are reported before they are reached, and what finished clients leave behind does not accumulate.
 
+mod reserve;
+
 use crate::admin::{CreateTopic, NewToken};
 use crate::groups::{CommitOffsets, OffsetCommit};
 use crate::health::Status;

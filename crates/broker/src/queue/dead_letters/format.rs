@@ -1,5 +1,6 @@
 //! The format of a dead letter: the failed record, with headers that describe its origin and its failure.
 
+use super::inherit::Withheld;
 use crate::forward::as_text;
 use crate::queue::batch::LogRecord;
 use bytes::Bytes;
@@ -157,6 +158,15 @@ pub(super) fn write(
         add(header::TRACE_ID, context.trace.to_string());
     }
     letter.into()
+}
+
+/// Encodes a dead letter without any content of the record. That includes the worker's reason, which may quote it.
+pub(super) fn write_withheld(source: &Source<'_>, state: &Record, why: &Withheld) -> Bytes {
+    let mut state = state.clone();
+    if let Some(death) = &mut state.dead {
+        death.reason = format!("withheld with the record, because {why}");
+    }
+    write(source, &state, None, false)
 }
 
 /// Decodes a dead letter. Returns `None` if the record is not one.

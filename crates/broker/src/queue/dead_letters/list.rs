@@ -15,7 +15,7 @@ use crate::queue::partition::read_queue;
 use crate::queue::routing::PartitionLeader;
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
-use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName, limits};
+use flotilla_types::{GroupId, Offset, Permission, Resource, ShardId, TimestampMs, TopicName, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -132,13 +132,20 @@ declare_request! {
 impl QueueManager {
     pub async fn list_dead_letters(
         &self,
-        _context: &Context,
+        context: &Context,
         group: &GroupId,
         topic: &TopicName,
         list: ListLetters,
     ) -> Result<LetterPage, Error> {
         list.filter.parse::<Filter>()?;
         let Some(shard) = self.letters_shard(group, topic).await? else { return Ok(LetterPage::default()) };
+        // The source's ACLs allow the listing, but a deny of the topic that stores it also applies.
+        if let Some((stored_in, ..)) = self.routes().of_shard(shard) {
+            let resource = Resource::topic(stored_in.name.as_str());
+            if self.is_denied(context, Permission::Read, &resource) {
+                self.permit(context, [(Permission::Read, resource)])?;
+            }
+        }
         let list = ListLetters { group: Some(group.clone()), topic: Some(topic.clone()), ..list };
         self.call(GetLetters { shard, list }).await
     }

@@ -17,7 +17,7 @@ use crate::queue::read::ReadRecords;
 use bytes::Bytes;
 pub use flotilla_types::api::ReplayTo;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Monotonic, Offset, Operation, Rate, Reason, Resource, ShardId, TopicName};
+use flotilla_types::{GroupId, Monotonic, Offset, Permission, Rate, Reason, Resource, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,11 +51,11 @@ impl LetterSelection {
     pub(crate) fn permissions(
         &self,
         to: Option<ReplayTo>,
-    ) -> impl Iterator<Item = (Operation, Resource<'_>)> {
-        let topic = |operation| (operation, Resource::topic(self.topic.as_str()));
-        let on_group = if to.is_some() { Operation::Alter } else { Operation::Delete };
-        let write = (to == Some(ReplayTo::Topic)).then(|| topic(Operation::Write));
-        [(on_group, Resource::group(self.group.as_str())), topic(Operation::Read)].into_iter().chain(write)
+    ) -> impl Iterator<Item = (Permission, Resource<'_>)> {
+        let topic = |permission| (permission, Resource::topic(self.topic.as_str()));
+        let on_group = if to.is_some() { Permission::Alter } else { Permission::Delete };
+        let write = (to == Some(ReplayTo::Topic)).then(|| topic(Permission::Write));
+        [(on_group, Resource::group(self.group.as_str())), topic(Permission::Read)].into_iter().chain(write)
     }
 }
 
@@ -74,8 +74,8 @@ pub struct Progress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// A dry run of a replay to this destination, or of a purge.
-    Count(Option<ReplayTo>),
+    /// A dry run.
+    Count,
     Replay(ReplayTo, Option<Rate>),
     Purge,
 }
@@ -85,7 +85,6 @@ enum Action {
 pub struct LetterRun {
     manager: Arc<QueueManager>,
     context: Context,
-    selection: LetterSelection,
     action: Action,
     list: ListLetters,
     /// `None` if there have never been any dead letters.
@@ -109,7 +108,7 @@ impl QueueManager {
         rate: Option<Rate>,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        let action = if validate_only { Action::Count(Some(to)) } else { Action::Replay(to, rate) };
+        let action = if validate_only { Action::Count } else { Action::Replay(to, rate) };
         self.start_letter_run(context, selection, action).await
     }
 
@@ -119,12 +118,8 @@ impl QueueManager {
         selection: LetterSelection,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.start_letter_run(
-            context,
-            selection,
-            if validate_only { Action::Count(None) } else { Action::Purge },
-        )
-        .await
+        self.start_letter_run(context, selection, if validate_only { Action::Count } else { Action::Purge })
+            .await
     }
 
     async fn start_letter_run(
@@ -133,7 +128,7 @@ impl QueueManager {
         selection: LetterSelection,
         action: Action,
     ) -> Result<LetterRun, Error> {
-        let LetterSelection { group, topic, filter, offsets } = selection.clone();
+        let LetterSelection { group, topic, filter, offsets } = selection;
         if offsets.len() > SELECTED_MAX {
             return Err(Error::invalid("stored_offsets", offsets.len(), "at most 10000"));
         }
@@ -144,7 +139,7 @@ impl QueueManager {
                 (rate.records_in(Duration::from_millis(100)) as usize).clamp(1, BATCH_MAX)
             }
             Action::Replay(..) => BATCH_MAX,
-            Action::Count(_) | Action::Purge => PAGE_MAX,
+            Action::Count | Action::Purge => PAGE_MAX,
         };
         let from = offsets.iter().copied().min().unwrap_or(Offset(0));
         let below = offsets.iter().copied().max().map(Offset::next);
@@ -166,7 +161,6 @@ impl QueueManager {
         Ok(LetterRun {
             manager: Arc::clone(self),
             context: context.clone(),
-            selection,
             action,
             list,
             shard,
@@ -220,13 +214,6 @@ impl LetterRun {
             return Ok(());
         };
         self.throttle().await;
-        // An ACL may have been removed since the run started.
-        let to = match self.action {
-            Action::Count(to) => to,
-            Action::Replay(to, _) => Some(to),
-            Action::Purge => None,
-        };
-        self.manager.permit(&self.context, self.selection.permissions(to))?;
         let mut letters = std::mem::take(&mut self.waiting);
         if letters.is_empty() {
             let page = self.manager.call(GetLetters { shard, list: self.list.clone() }).await?;
@@ -237,8 +224,9 @@ impl LetterRun {
             }
             letters = page.letters;
         }
+        self.manager.recheck(&self.context)?;
         let (handled, ended) = match self.action {
-            Action::Count(_) => (Vec::new(), Ok(())),
+            Action::Count => (Vec::new(), Ok(())),
             Action::Purge => (letters.iter().map(|letter| letter.stored_offset).collect(), Ok(())),
             Action::Replay(ReplayTo::Group, _) => self.redeliver(letters).await,
             Action::Replay(ReplayTo::Topic, _) => (self.republish(&letters).await, Ok(())),
@@ -251,7 +239,7 @@ impl LetterRun {
             tokio::time::sleep(FULL_BACKOFF).await;
         }
         ended?;
-        if !matches!(self.action, Action::Count(_)) {
+        if !matches!(self.action, Action::Count) {
             let waiting = self.waiting.len() as u64;
             self.progress.failed = self.progress.matched - self.progress.done - waiting;
         }

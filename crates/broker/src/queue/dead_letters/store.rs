@@ -4,6 +4,7 @@
 //! and the dead-letter topic deduplicates repeated appends.
 
 use super::format::{self, Source};
+use super::inherit::{Facts, Rules, Withheld, inherit};
 use super::settle::Finish;
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
@@ -11,16 +12,15 @@ use crate::forward::Component;
 use crate::queue::append_once::{AppendOnce, UniqueRecord};
 use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
-use crate::queue::names::{GROUP_LABEL, LABEL, letters_group, topic_of};
+use crate::queue::names::{letters_group, topic_of};
 use crate::queue::partition::{QueuePartition, TopicPartition};
-use crate::routes::TopicRoute;
+use crate::routes::{RouteError, TopicRoute};
 use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
-use flotilla_types::{FeatureLevel, Offset, Reason, ShardId, TopicName, dead_letter, limits, record};
-use std::collections::BTreeMap;
+use flotilla_types::{FeatureLevel, Offset, Reason, ShardId, TopicName, limits, record};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ const BATCH_RECORDS: usize = 100;
 const BATCH_BYTES: usize = 2 << 20;
 /// A record is copied only if it fits into a batch together with this much for the dead-letter headers.
 const HEADERS_BYTES: usize = 16 << 10;
+/// A topic may need a creation, an update and a final check.
+const PREPARE_ATTEMPTS: usize = 3;
 /// The bounds of the exponential backoff between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -93,7 +95,7 @@ impl QueueManager {
             return Ok(dead.len());
         }
         let policy = definition.policy;
-        let shard = self.dead_letter_shard(queue, &policy).await?;
+        let (shard, withheld) = self.destination(queue, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
@@ -104,7 +106,10 @@ impl QueueManager {
             let source = queue.source(*offset);
             let fits =
                 original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);
-            let record = format::write(&source, state, original.as_ref(), policy.copy_value && fits);
+            let record = match &withheld {
+                Some(why) => format::write_withheld(&source, state, why),
+                None => format::write(&source, state, original.as_ref(), policy.copy_value && fits),
+            };
             bytes += record.len();
             if bytes > BATCH_BYTES && !letters.is_empty() {
                 break;
@@ -117,52 +122,67 @@ impl QueueManager {
         self.call(AppendOnce { shard, records: letters.clone() }).await?;
         let stored = &dead[..letters.len()];
         queue.settle_all(stored.iter().map(finish).collect()).await?;
+        if let Some(why) = withheld {
+            tracing::warn!(group = %queue.group, topic = %queue.place.topic, %why, "dead letters were stored without a copy");
+        }
         self.record_dead_letters(queue, stored, &letters);
         queue.count("dead_letter", stored.len() as u64);
         Ok(stored.len())
     }
 
-    /// The partition that stores the group's dead letters. Creates the topic if it does not exist.
-    async fn dead_letter_shard(&self, queue: &QueuePartition, policy: &Policy) -> Result<ShardId, Error> {
+    /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
+    /// exist, and gives it the rules of the source.
+    async fn destination(
+        &self,
+        queue: &QueuePartition,
+        policy: &Policy,
+    ) -> Result<(ShardId, Option<Withheld>), Error> {
         let name = topic_of(policy, &queue.place.topic, &queue.group);
-        if !self.routes().topics.contains_key(&name) {
-            self.create_dead_letter_topic(&name, queue, policy).await?;
+        for _ in 0..PREPARE_ATTEMPTS {
+            let routes = self.routes();
+            let source = Facts::of(&routes, &queue.place.topic)
+                .ok_or_else(|| RouteError::UnknownTopic(queue.place.topic.clone()))?;
+            let rules = inherit(
+                &routes,
+                (&source, &queue.group),
+                &name,
+                Facts::of(&routes, &name).as_ref(),
+                routes.level >= FeatureLevel::V0_3,
+            );
+            match (routes.topics.get(&name), rules) {
+                (None, rules) => self.create_dead_letter_topic(&name, &source, rules.ok()).await?,
+                (Some(topic), Ok(rules))
+                    if rules.labels != topic.labels || rules.is_archived != topic.resolved.archive =>
+                {
+                    self.admin
+                        .update_topic_if(&Context::internal(), with_rules(topic, rules), &topic.labels)
+                        .await?;
+                    self.freshen().await?;
+                }
+                (Some(topic), rules) => return Ok((topic.partitions[0].shard, rules.err())),
+            }
         }
-        let Some(topic) = self.routes().topics.get(&name).cloned() else {
-            return Err(Error::Unavailable(format!(
-                "topic {name} was created but is not yet known to this node"
-            )));
-        };
-        // The label restricts the readers. A configured topic was chosen by a principal that may read the source.
-        let source = queue.place.topic.as_str();
-        let is_configured = policy.dead_letter_topic.as_ref() == Some(&name);
-        if !is_configured && !dead_letter::sources(&topic.labels).any(|known| known == source) {
-            self.admin
-                .edit_topic(&Context::internal(), &name, &|topic| Ok(with_source(topic, source)))
-                .await?;
-        }
-        Ok(topic.partitions[0].shard)
+        Err(Error::Unavailable(format!("the changes of topic {name} are not yet known to this node")))
     }
 
     async fn create_dead_letter_topic(
         &self,
         name: &TopicName,
-        queue: &QueuePartition,
-        policy: &Policy,
+        source: &Facts,
+        rules: Option<Rules>,
     ) -> Result<(), Error> {
-        let routes = self.routes();
-        let replicas = routes.topics.get(&queue.place.topic).and_then(|topic| topic.partitions.first());
-        let mut labels = BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]);
-        if policy.dead_letter_topic.is_none() && flotilla_types::name::check(queue.group.as_str()).is_err() {
-            labels.insert(GROUP_LABEL.to_owned(), queue.group.to_string());
-        }
+        let archive = (!source.resolved.archive).then_some(false);
         let create = CreateTopic {
             name: name.clone(),
             partition_count: 1,
-            replication_factor: replicas.map_or(0, |placed| placed.replicas.len() as u32),
+            replication_factor: source.replicas as u32,
             // Dead letters are kept until an operator replays or purges them.
-            config: TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() },
-            labels,
+            config: TopicSettings {
+                retention: Some(Retention::Unlimited),
+                archive,
+                ..TopicSettings::default()
+            },
+            labels: rules.map(|rules| rules.labels).unwrap_or_default(),
             validate_only: false,
         };
         match self.admin.create_topic(&Context::internal(), create, None).await {
@@ -204,20 +224,13 @@ impl QueueManager {
     }
 }
 
-/// The update that labels a topic with a source of its dead letters.
-fn with_source(topic: &TopicRoute, source: &str) -> UpdateTopic {
-    let mut labels = topic.labels.clone();
-    if !dead_letter::sources(&labels).any(|known| known == source) {
-        // `LABEL` itself would also mark the topic as created by the cluster, which trims it.
-        let mut names = (1..=labels.len() + 1).map(|number| format!("{LABEL}.{number}"));
-        let name = names.find(|name| !labels.contains_key(name)).expect("there are more names than labels");
-        labels.insert(name, source.to_owned());
-    }
+fn with_rules(topic: &TopicRoute, Rules { labels, is_archived }: Rules) -> UpdateTopic {
+    let archive = (!is_archived).then_some(false);
     UpdateTopic {
         name: topic.name.clone(),
         id: Some(topic.id),
-        fields: vec!["labels".to_owned()],
-        config: TopicSettings::default(),
+        fields: archive.map(|_| "config.archive").into_iter().chain(["labels"]).map(str::to_owned).collect(),
+        config: TopicSettings { archive, ..TopicSettings::default() },
         labels,
         partition_count: 0,
         replication_factor: 0,

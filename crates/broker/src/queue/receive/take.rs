@@ -52,7 +52,7 @@ impl Receiver {
         let Some(offer) = pending.as_mut() else { return Ok(Vec::new()) };
         let result = offer.complete(&self.manager).await;
         *pending = None;
-        result
+        self.manager.deliver(&self.context, &self.group, result?)
     }
 
     /// How long to wait if the last request was outranked. No local event reports when that ends.
@@ -114,6 +114,7 @@ impl Receiver {
                     self.postpone_isolation();
                     return Ok(None);
                 }
+                self.manager.recheck(&self.context)?;
                 offer.propose(&self.worker);
                 return Ok(Some(offer));
             }

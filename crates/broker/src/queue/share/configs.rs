@@ -163,7 +163,7 @@ declare_request! {
     retry: |_| Retry::InDoubt,
     handle: |request, core: &Core| -> Version {
         let SetGroupConfigs { group, values } = request;
-        core.command(Command::SetGroupConfigs { group, values }).await?;
+        core.client_command(Command::SetGroupConfigs { group, values }).await?;
         Ok(core.done())
     }
 }

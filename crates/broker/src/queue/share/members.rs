@@ -1,5 +1,7 @@
 //! The members of the share groups that a node coordinates. A new coordinator knows none, and they join again.
 
+use crate::access::Denied;
+use crate::core::reserve::{Reserve, Table};
 use crate::queue::error::Error;
 use flotilla_types::limits::SUBSCRIPTION_MAX_TOPICS;
 use flotilla_types::{GroupId, MemberId, Monotonic, TimestampMs, TopicId, TopicName};
@@ -91,9 +93,18 @@ pub enum HeartbeatError {
         "the node coordinates its limit of {MEMBERS_MAX} share group members or {SUBSCRIPTIONS_MAX} subscriptions"
     )]
     Full,
+    /// The rest of a limit is reserved for other applications.
+    #[error("{0}")]
+    Reserved(String),
     /// Any other error.
     #[error(transparent)]
     Queue(#[from] Error),
+}
+
+impl From<Denied> for HeartbeatError {
+    fn from(denied: Denied) -> Self {
+        Self::Queue(denied.into())
+    }
 }
 
 /// The state of a member after its heartbeat.
@@ -122,12 +133,13 @@ impl Members {
         request: &ShareHeartbeat,
         host: &str,
         (now, wall): (Monotonic, TimestampMs),
+        reserve: &Reserve,
     ) -> Result<Option<Renewed>, HeartbeatError> {
         if request.epoch == LEAVE {
             self.remove(request);
             return Ok(None);
         }
-        self.check_limits(request)?;
+        self.check_limits(request, reserve)?;
         if request.epoch == JOIN {
             let new = || Group { epoch: 0, checked_at: now, members: BTreeMap::new() };
             let member = ShareMember {
@@ -210,7 +222,7 @@ impl Members {
         }
     }
 
-    fn check_limits(&self, request: &ShareHeartbeat) -> Result<(), HeartbeatError> {
+    fn check_limits(&self, request: &ShareHeartbeat, reserve: &Reserve) -> Result<(), HeartbeatError> {
         let Some(topics) = &request.topics else {
             let missing = || {
                 Error::invalid(
@@ -233,9 +245,25 @@ impl Members {
         let (members, subscriptions) =
             others.fold((1, topics.len()), |(count, sum), member| (count + 1, sum + member.topics.len()));
         if members > MEMBERS_MAX || subscriptions > SUBSCRIPTIONS_MAX {
-            Err(HeartbeatError::Full)
-        } else {
-            Ok(())
+            return Err(HeartbeatError::Full);
         }
+        let known = self.0.get(&request.group).and_then(|group| group.members.get(&request.member));
+        let admit = |name, used, max, size: fn(&ShareMember) -> usize| {
+            let sizes = self
+                .0
+                .iter()
+                .map(|(id, group)| (id.as_str(), group.members.values().map(size).sum::<usize>()));
+            let admitted = Table::new(name, used, max, sizes).admit(request.group.as_str(), reserve);
+            admitted.map_err(|failure| HeartbeatError::Reserved(failure.message))
+        };
+        if known.is_none() {
+            admit("share_members", members - 1, MEMBERS_MAX, |_| 1)?;
+        }
+        if known.is_none_or(|member| member.topics.len() < topics.len()) {
+            admit("share_subscriptions", subscriptions - topics.len(), SUBSCRIPTIONS_MAX, |member| {
+                member.topics.len()
+            })?;
+        }
+        Ok(())
     }
 }

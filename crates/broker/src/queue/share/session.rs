@@ -20,7 +20,8 @@ use bytes::Bytes;
 use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED, Policy, Refusal};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, GroupId, MemberId, Offset, Operation, PartitionId, Reason, Resource, ShardId, TopicId, TopicName,
+    Failure, GroupId, MemberId, Offset, PartitionId, Permission, Reason, Resource, ShardId, TopicId,
+    TopicName,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -193,11 +194,12 @@ impl ShareSession {
     ) -> (Results<Acquired>, Duration) {
         let manager = Arc::clone(&self.manager);
         let mut wait = max_wait.min(manager.config.fetch_wait_max);
-        let throttle = manager.await_quota_for(&context.principal, Used::Fetched, wait).await;
+        let throttle = manager.await_quota_for(context, Used::Fetched, wait).await;
         if !throttle.is_zero() {
             return (Results::new(), throttle);
         }
         let mut results = self.join_partitions(context).await;
+        self.receiver.set_caller(context);
         self.remove_lost(&self.receiver.take_lost());
         if self.receiver.may_block_itself() {
             wait = wait.min(BLOCKED_WAIT);
@@ -218,10 +220,27 @@ impl ShareSession {
                 next = self.receiver.take(room, |queue| !results.contains_key(&partition_of(queue))).await;
             }
         }
+        if let Err(denied) = manager.recheck(&self.receiver.context) {
+            self.withhold(&mut results).await;
+            (next, bytes) = (Err(denied.into()), 0);
+        }
         if let Err(error) = next {
             self.report(&error, &mut results);
         }
-        (results, manager.charge(&context.principal, Used::Fetched, bytes as u64))
+        (results, manager.charge(context, Used::Fetched, bytes as u64))
+    }
+
+    /// Removes the records from a response, and releases them without using an attempt.
+    async fn withhold(&mut self, results: &mut Results<Acquired>) {
+        let mut settlements = Vec::new();
+        for (partition, state) in &mut self.partitions {
+            let Some(Ok(acquired)) = results.get(partition) else { continue };
+            let offsets = acquired.ranges.iter().flat_map(|(first, last, _)| first.get()..=last.get());
+            settlements
+                .extend(offsets.filter_map(|offset| state.delivered.remove(&Offset(offset))).map(unsent));
+        }
+        results.retain(|_, result| result.is_err());
+        settle(&self.manager, self.receiver.group(), settlements).await;
     }
 
     /// Adds the partitions that this node leads to the receiver. Returns the errors of the others.
@@ -305,10 +324,8 @@ impl ShareSession {
             }
             Err(error) => {
                 let ids = deliveries.iter().filter_map(|delivery| state.delivered.remove(&delivery.offset));
-                let unsent = ids
-                    .map(|id| Settlement { unprocessed: true, ..settlement(id, Outcome::Release) })
-                    .collect();
-                settle(&self.manager, self.receiver.group(), unsent).await;
+                let settlements = ids.map(unsent).collect();
+                settle(&self.manager, self.receiver.group(), settlements).await;
                 Err(error.describe())
             }
         };
@@ -339,7 +356,7 @@ impl ShareSession {
     }
 
     fn permit(&self, context: &Context, partition: &SharePartition) -> Result<(), Error> {
-        Ok(self.manager.permit(context, [(Operation::Read, Resource::topic(partition.topic.as_str()))])?)
+        Ok(self.manager.permit(context, [(Permission::Read, Resource::topic(partition.topic.as_str()))])?)
     }
 }
 
@@ -400,6 +417,10 @@ fn may_be_held(failure: &Failure) -> bool {
 /// Kafka's acknowledgements have no reason.
 const fn settlement(id: Bytes, outcome: Outcome) -> Settlement {
     Settlement { id, outcome, delay: None, reason: String::new(), unprocessed: false }
+}
+
+fn unsent(id: Bytes) -> Settlement {
+    Settlement { unprocessed: true, ..settlement(id, Outcome::Release) }
 }
 
 fn on_close(queue: &QueuePartition, id: Bytes) -> Settlement {

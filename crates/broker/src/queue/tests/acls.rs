@@ -6,7 +6,7 @@ use crate::groups::{DeleteOffsets, ListGroups};
 use crate::testing::{administrator, create, fetch_request};
 use crate::{Context, GroupType, browse};
 use flotilla_types::position::Point;
-use flotilla_types::{Operation, Principal, dead_letter};
+use flotilla_types::{Permission, Principal, dead_letter};
 
 const LETTERS: &str = "orders.workers.dlq";
 
@@ -46,7 +46,7 @@ async fn reads(broker: &Broker, caller: &Context) -> [bool; 5] {
         broker.fetch_kafka(caller, request()).await[0].error.is_none(),
         broker.browse(caller, &browse::Query::new(topic.clone(), vec![selection], 10)).await.is_ok(),
         broker.pull(caller, pull).await.is_ok(),
-        broker.check_access(&administrator(), name, Operation::Read, resource).await.unwrap().is_some(),
+        broker.check_access(&administrator(), name, Permission::Read, resource).await.unwrap().is_allowed(),
     ]
 }
 
@@ -147,4 +147,51 @@ async fn the_owner_of_a_topic_lists_and_detaches_its_groups() {
     assert_eq!(listed(&owner).await, 0);
     let queues = broker.list_queue_groups(&context(), ListGroups::default()).await.unwrap().groups;
     assert_eq!(queues[0].topics, [other].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deny_on_the_source_also_denies_its_dead_letters() {
+    let node = Node::start(config()).await;
+    node.await_level(flotilla_types::FeatureLevel::V0_3).await;
+    let labels = [("dead-letters-of".to_owned(), "orders".to_owned())].into();
+    node.broker.create_topic(&administrator(), CreateTopic { labels, ..create(LETTERS) }).await.unwrap();
+    for (name, acl) in [("a", "admin cluster"), ("b", "read topic:*"), ("c", "read topic:orders.workers.dlq")]
+    {
+        let caller = caller(&node, name, &[acl, "read group:*"]).await;
+        assert_eq!(reads(&node.broker, &caller).await, [true; 5], "{acl}");
+        let deny = format!("{name} deny:kafka:read topic:orders").parse().unwrap();
+        node.broker
+            .change_acls(&administrator(), flotilla_types::access::AclChanges::adding(vec![deny]))
+            .await
+            .unwrap();
+        assert_eq!(reads(&node.broker, &caller).await, [false; 5], "{acl}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_a_warning() {
+    use flotilla_types::{FeatureLevel, LevelRange, NodeId};
+    let cluster =
+        crate::testing::Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::V0_2))], |_| ()).await;
+    let broker = cluster.broker(NodeId(1));
+    until("level 15", async || broker.has_level(FeatureLevel::V0_2)).await;
+    for name in ["orders", "failed"] {
+        broker.create_topic(&context(), create(name)).await.unwrap();
+    }
+    let (resource, operations) = ("topic:failed".parse().unwrap(), "read".parse().unwrap());
+    broker
+        .grant(&administrator(), Rule { principal: "alerts".to_owned(), resource, operations })
+        .await
+        .unwrap();
+    configure(broker, Policy { dead_letter_topic: TopicName::new("failed").ok(), ..Policy::default() }).await;
+    let request = batch(&topic(), &["secret"], None);
+    let permit = broker.admit(request.body.len(), request.timeout).await.unwrap();
+    broker.produce(&context(), request, permit).await.await.unwrap();
+    assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
+    assert!(until_letters(broker, 1).await[0].is_copy);
+    let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
+    assert!(
+        warnings.iter().any(|warning| warning.message.starts_with("from feature level 16")),
+        "{warnings:?}"
+    );
 }

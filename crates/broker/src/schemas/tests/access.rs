@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::Context;
-use flotilla_types::{Operation, Principal};
+use flotilla_types::access::{Acl, AclChanges};
+use flotilla_types::{Permission, Principal};
 
 pub(super) fn caller(principal: &str) -> Context {
     Context { principal: Principal::Named(principal.into()), ..context() }
@@ -43,8 +44,8 @@ async fn clients_of_a_topic_can_read_its_schemas_and_no_others() {
         assert!(versions.iter().all(|info| ids.contains(&info.id.get())), "{granted}");
         let orders = "subject:orders".parse().unwrap();
         let allowing =
-            broker.check_access(&administrator(), "p".into(), Operation::Read, orders).await.unwrap();
-        assert_eq!(allowing.is_some(), ids.contains(&2), "{granted}");
+            broker.check_access(&administrator(), "p".into(), Permission::Read, orders).await.unwrap();
+        assert_eq!(allowing.is_allowed(), ids.contains(&2), "{granted}");
         broker.revoke(&administrator(), Rule::from_id(&granted.id()).unwrap()).await.unwrap();
     }
 }
@@ -73,5 +74,21 @@ async fn references_topics_and_errors_do_not_expose_other_subjects() {
             (true, is_named),
             "{error}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deny_overrides_the_access_through_a_topic() {
+    let node = start().await;
+    let (broker, caller) = (&node.broker, caller("p"));
+    broker.grant(&administrator(), rule("p", "read", "topic:t")).await.unwrap();
+    for (denied, ids) in [("topic:t", &[][..]), ("subject:orders", &[3]), ("subject:shop/*", &[2, 3])] {
+        let deny: Vec<Acl> = vec![format!("p deny:read {denied}").parse().unwrap()];
+        broker.change_acls(&administrator(), AclChanges::adding(deny.clone())).await.unwrap();
+        for id in 1..=4 {
+            let found = broker.get_schema(&caller, &SchemaSelector::Id(SchemaId(id))).await;
+            assert_eq!(found.is_ok(), ids.contains(&id), "{denied}: {id}");
+        }
+        broker.change_acls(&administrator(), AclChanges::removing(deny)).await.unwrap();
     }
 }

@@ -4,7 +4,7 @@ use super::RegistryView;
 use crate::core::control::Error;
 use crate::schemas::read::select;
 use crate::schemas::{DeleteSchema, SchemaInfo, SchemaSelector, SubjectInfo};
-use flotilla_types::{Operation, Resource, SchemaVersion, SubjectName};
+use flotilla_types::{Permission, Resource, SchemaVersion, SubjectName};
 use std::collections::BTreeSet;
 
 impl RegistryView<'_> {
@@ -62,7 +62,7 @@ impl RegistryView<'_> {
     pub fn plan_deletion(&self, delete: &DeleteSchema) -> Result<BTreeSet<SchemaVersion>, Error> {
         self.registry
             .core
-            .permit(self.context, [(Operation::Delete, Resource::subject(delete.subject.as_str()))])?;
+            .permit(self.context, [(Permission::Delete, Resource::subject(delete.subject.as_str()))])?;
         self.registry.deletable(self.context, &self.routes, delete)
     }
 }

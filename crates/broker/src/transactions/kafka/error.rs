@@ -1,5 +1,6 @@
 //! Errors of the Kafka transaction APIs.
 
+use crate::access::Denied;
 use crate::groups::classic;
 use crate::transactions;
 use flotilla_types::error::Describe;
@@ -34,6 +35,12 @@ impl Error {
 impl From<transactions::Error> for Error {
     fn from(error: transactions::Error) -> Self {
         Self::other(error)
+    }
+}
+
+impl From<Denied> for Error {
+    fn from(denied: Denied) -> Self {
+        Self::other(denied)
     }
 }
 

@@ -66,7 +66,7 @@ async fn new_ids_evict_idle_ones_and_a_fenced_producer_stays_fenced() {
 
 #[tokio::test(start_paused = true)]
 async fn an_id_is_kept_while_its_commit_may_be_retried() {
-    let node = node(|_| ()).await;
+    let node = node(|config| config.reserve_percent = 0).await;
     let mut holders = Vec::new();
     for number in 0..LIMIT {
         let holder = init_with(&node, Api::Grpc, &format!("job-{number}"), None).await.unwrap();

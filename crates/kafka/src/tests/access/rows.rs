@@ -65,12 +65,18 @@ fn record_rows() -> Vec<Row> {
         Row::new(4, &ApiVersionsRequest::default(), &[]),
         Row::new(11, &produce_request(0, batch("a")), &[("write", "topic:orders", 29)]),
         Row::new(12, &fetch_request(&[(0, 0)]), &[("read", "topic:orders", 29)]),
+        Row::new(12, &fetch_request(&[(0, 0)]).with_replica_id(2.into()), &[("read", "topic:orders", 29)])
+            .only_in_kafka(("cluster_action", "cluster", 29)),
         Row::new(7, &ListOffsetsRequest::default().with_topics(vec![offsets]), &describe),
         Row::new(4, &OffsetForLeaderEpochRequest::default().with_topics(vec![epochs]), &describe),
         Row::new(12, &metadata_request(&[TOPIC]), &describe),
         Row::new(12, &metadata_request(&["missing"]), &[("describe", "topic:missing", 29)]),
         Row::new(12, &MetadataRequest::default().with_topics(None), &[]).listing(),
-        Row::new(4, &InitProducerIdRequest::default().with_transactional_id(None), &[]),
+        Row::new(4, &InitProducerIdRequest::default().with_transactional_id(None), &[]).only_in_kafka((
+            "idempotent_write",
+            "cluster",
+            31,
+        )),
         Row::new(3, &coordinator(0), &[("describe", "group:billing", 30)]),
         Row::new(3, &coordinator(1), &[("describe", "transactional_id:billing", 53)]),
     ]
@@ -81,15 +87,18 @@ fn topic_rows() -> Vec<Row> {
     let mut alter_broker = admin::alter("1", &[]);
     alter_broker.resources[0].resource_type = 4;
     vec![
-        Row::new(7, &admin::create("new", &[]), &[("create", "topic:new", 29)]),
-        Row::new(5, &admin::delete("new"), &[("delete", "topic:new", 29)]),
-        Row::new(3, &admin::grow(TOPIC, 4), &alter),
-        Row::new(2, &admin::trim(TOPIC, 0, 0), &[("delete", "topic:orders", 29)]),
-        Row::new(4, &admin::describe(2, TOPIC), &[("describe", "topic:orders", 29)]),
-        Row::new(4, &admin::describe(4, "1"), &[("describe", "cluster", 31)]),
-        Row::new(2, &admin::replace(TOPIC, &[]), &alter),
-        Row::new(1, &admin::alter(TOPIC, &[]), &alter),
-        Row::new(1, &alter_broker, &[("alter", "cluster", 31)]),
+        Row::new(7, &admin::create("new", &[]), &[("create", "topic:new", 29)]).audited("create_topic"),
+        Row::new(5, &admin::delete("new"), &[("delete", "topic:new", 29)]).audited("delete_topic"),
+        Row::new(3, &admin::grow(TOPIC, 4), &alter).audited("update_topic"),
+        Row::new(2, &admin::trim(TOPIC, 0, 0), &[("delete", "topic:orders", 29)]).audited("trim"),
+        Row::new(4, &admin::describe(2, TOPIC), &[("describe", "topic:orders", 29)])
+            .in_kafka(0, "describe_configs"),
+        Row::new(4, &admin::describe(4, "1"), &[("describe", "cluster", 31)]).in_kafka(0, "describe_configs"),
+        Row::new(2, &admin::replace(TOPIC, &[]), &alter).in_kafka(0, "alter_configs").audited("update_topic"),
+        Row::new(1, &admin::alter(TOPIC, &[]), &alter).in_kafka(0, "alter_configs").audited("update_topic"),
+        Row::new(1, &alter_broker, &[("alter", "cluster", 31)])
+            .in_kafka(0, "alter_configs")
+            .audited("set_topic_defaults"),
         Row::new(1, &DescribeClusterRequest::default(), &[]),
     ]
 }
@@ -115,8 +124,9 @@ fn group_rows() -> Vec<Row> {
         Row::new(1, &consumers::describe_request("assigned"), &[describe, ("describe", "topic:orders", 29)]),
         Row::new(5, &groups::describe(GROUP), &[describe]),
         Row::new(5, &ListGroupsRequest::default(), &[]).listing(),
-        Row::new(0, &groups::delete_offsets(GROUP), &[delete, ("read", "topic:*", 29)]),
-        Row::new(2, &groups::delete("missing"), &[delete]),
+        Row::new(0, &groups::delete_offsets(GROUP), &[delete, ("read", "topic:*", 29)])
+            .audited("delete_offsets"),
+        Row::new(2, &groups::delete("missing"), &[delete]).audited("delete_group"),
     ]
 }
 
@@ -128,16 +138,20 @@ fn admin_rows() -> Vec<Row> {
         ["admin", "alter", "describe"].map(|operation| [(operation, "cluster", 31)]);
     let binding = (2, "other", 3, "User:other", "*", 3, 3);
     vec![
-        Row::new(3, &acls::create(&[binding]), &admin),
-        Row::new(3, &acls::describe(binding), &admin),
-        Row::new(3, &acls::delete(binding), &admin),
-        Row::new(1, &quotas::alter(("user", Some("other")), &[("producer_byte_rate", Some(1.0))]), &admin),
-        Row::new(1, &quotas::describe(&[]), &admin),
-        Row::new(0, &scram::upsert("other", 1, "password"), &admin),
-        Row::new(0, &DescribeUserScramCredentialsRequest::default(), &admin),
-        Row::new(1, &cluster::reassign(Some(&[1])), &alter),
+        Row::new(3, &acls::create(&[binding]), &admin).in_kafka(0, "alter").audited("grant"),
+        Row::new(3, &acls::describe(binding), &admin).in_kafka(0, "describe"),
+        Row::new(3, &acls::delete(binding), &admin).in_kafka(0, "alter").audited("revoke"),
+        Row::new(1, &quotas::alter(("user", Some("other")), &[("producer_byte_rate", Some(1.0))]), &admin)
+            .in_kafka(0, "alter_configs")
+            .audited("alter_quota"),
+        Row::new(1, &quotas::describe(&[]), &admin).in_kafka(0, "describe_configs"),
+        Row::new(0, &scram::upsert("other", 1, "password"), &admin)
+            .in_kafka(0, "alter")
+            .audited("set_password"),
+        Row::new(0, &DescribeUserScramCredentialsRequest::default(), &admin).in_kafka(0, "describe"),
+        Row::new(1, &cluster::reassign(Some(&[1])), &alter).audited("move_partition"),
         Row::new(0, &ListPartitionReassignmentsRequest::default(), &describe),
-        Row::new(2, &cluster::elect(0, None), &alter),
+        Row::new(2, &cluster::elect(0, None), &alter).audited("transfer_leadership"),
         Row::new(4, &DescribeLogDirsRequest::default().with_topics(None), &describe).listing(),
         Row::new(2, &cluster::quorum(), &describe),
     ]

@@ -50,7 +50,7 @@ async fn a_description_shows_a_rebalance_in_every_version() {
             (group.group_state.as_str(), group.group_epoch, group.assignment_epoch),
             ("Reconciling", 2, 2)
         );
-        assert_eq!(group.authorized_operations, (1 << 3) | (1 << 6) | (1 << 8));
+        assert_eq!(group.authorized_operations, (1 << 3) | (1 << 6) | (1 << 8) | (1 << 10) | (1 << 11));
         let (old, new) = (&group.members[0], &group.members[1]);
         assert_eq!((old.member_epoch, new.member_epoch, new.member_type), (1, 2, member_type));
         assert_eq!((new.client_id.as_str(), new.rack_id.as_deref()), ("billing", Some("west")));

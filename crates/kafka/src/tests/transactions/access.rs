@@ -24,7 +24,7 @@ pub(in crate::tests) fn rows() -> Vec<Row> {
         Row::new(3, &producer.partitions(&[0]), &[write, topic]),
         Row::new(11, &producer.record(0, "a"), &[write, topic]),
         Row::new(3, &producer.group(), &[write, group]),
-        Row::new(3, &producer.offset(0), &[write, group]),
+        Row::new(3, &producer.offset(0), &[write, group, ("read", "topic:orders", 29)]),
         Row::new(3, &producer.end(true), &[write]),
         Row::new(0, &producers(TOPIC, &[0]), &[("read", "topic:orders", 29)]),
         Row::new(0, &Producer::new("billing").describe(), &[describe]).listing(),

@@ -74,6 +74,11 @@ impl Classic {
         self.head.state
     }
 
+    /// The size that counts against the limits.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn generation(&self) -> i32 {
         self.head.generation
     }

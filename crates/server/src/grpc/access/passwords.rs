@@ -9,7 +9,7 @@ use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
 use flotilla_types::error::Describe;
 use flotilla_types::scram::{Credential, Mechanism};
-use flotilla_types::{NodeId, Operation, Reason, Resource};
+use flotilla_types::{NodeId, Permission, Reason, Resource};
 
 /// A parsed `SetPassword` request. It has no `Debug`, so that it cannot be logged.
 pub(in crate::grpc) struct NewPassword {
@@ -56,7 +56,7 @@ pub(in crate::grpc) async fn set(
     context: &Context,
     new: NewPassword,
 ) -> Result<v1::SetPasswordResponse, admin::Error> {
-    let is_authorized = broker.authorize(context, Operation::Admin, Resource::CLUSTER).is_ok();
+    let is_authorized = broker.authorize(context, Permission::AlterAccess, Resource::CLUSTER).is_ok();
     let mut unreached = Vec::new();
     for mechanism in new.mechanisms {
         let credential = match &new.secret {

@@ -1,8 +1,9 @@
-//! Who may make which call: every call of the contract, by every kind of caller.
+//! Authentication and authorization on a whole node. `guards` has the table of all operations.
 
 mod audit;
 mod calls;
 mod echo;
+mod guards;
 mod kafka;
 mod passwords;
 mod reserved;
@@ -168,63 +169,6 @@ async fn strict(mode: AuthMode) -> (Dev, Token) {
     let dev = dev.await;
     caught_up(&dev.node.broker).await;
     (dev, token)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_asks_who_makes_it_and_whether_they_may() {
-    let (dev, from_file) = strict(AuthMode::Required).await;
-    let (channel, broker) = (&dev.channel, &dev.node.broker);
-    topic(broker, "t").await;
-    let (caller, revoked) = (token(broker, "caller", None).await, token(broker, "caller", None).await);
-    let expired = token(broker, "caller", Some(Duration::from_millis(1))).await;
-    broker.revoke_token(&administrator(), revoked.id()).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(5)).await;
-    let wrong = Token::random();
-    let refused = [
-        ("missing", None),
-        ("unknown", Some(&wrong)),
-        ("expired", Some(&expired)),
-        ("revoked", Some(&revoked)),
-    ];
-
-    let table = calls::table();
-    let mut named: Vec<&str> = table.iter().map(|row| row.call).collect();
-    named.dedup();
-    assert_eq!(named, calls::of_the_contract(), "each call of the contract has its row");
-    for calls::Row { call, request, needs, answer } in &table {
-        for (cause, token) in refused {
-            let status = ask(channel, token, call, request).await.expect_err(call);
-            let details = status.get_error_details();
-            let told = details.error_info().and_then(|info| info.metadata.get("token"));
-            assert_eq!(
-                (status.code(), told.map(String::as_str)),
-                (Code::Unauthenticated, Some(cause)),
-                "{call}"
-            );
-        }
-        // All that it needs is needed.
-        for need in *needs {
-            assert_eq!(code(channel, Some(&caller), call, request).await, Code::PermissionDenied, "{call}");
-            broker.grant(&administrator(), rule("caller", *need)).await.unwrap();
-        }
-        assert_eq!(code(channel, Some(&caller), call, request).await, *answer, "{call}");
-        for need in *needs {
-            broker.revoke(&administrator(), rule("caller", *need)).await.unwrap();
-        }
-        if !needs.is_empty() {
-            assert_eq!(code(channel, Some(&caller), call, request).await, Code::PermissionDenied, "{call}");
-        }
-    }
-
-    let known = ask(channel, Some(&from_file), "Admin/ListTokens", &[]).await.unwrap();
-    assert_eq!(
-        v1::ListTokensResponse::decode(&known[..]).unwrap().tokens.len(),
-        4,
-        "and one from CreateToken"
-    );
-    let mut health = HealthClient::new(channel.clone());
-    health.check(HealthCheckRequest::default()).await.expect("load balancers have no token");
-    dev.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

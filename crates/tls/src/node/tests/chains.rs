@@ -66,8 +66,7 @@ async fn own(files: &Files) -> CertifiedKey {
 
 /// The error of a client whose server uses `own` without checking it.
 async fn handshake_error(files: &Files, own: CertifiedKey) -> String {
-    let acceptor =
-        TlsAcceptor::from(settings::server(Arc::new(own), WebPkiClientVerifier::no_client_auth(), "h2"));
+    let acceptor = settings::server(Arc::new(own), WebPkiClientVerifier::no_client_auth(), "h2");
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connector = client(files, None).connector(&listener.local_addr().unwrap().to_string());
     let accept = async { acceptor.accept(listener.accept().await.unwrap().0).await };

@@ -76,6 +76,8 @@ fn admin() -> Vec<Row> {
         resource: "x".to_owned(),
         operation: "read".to_owned(),
     };
+    let entry =
+        v1::QuotaEntry { principal: "other".to_owned(), requests_per_second: Some(1), ..Default::default() };
     let quota = v1::Quota { principal: "other".to_owned(), requests_per_second: 1, ..Default::default() };
     let password = v1::SetPasswordRequest {
         principal: "other".to_owned(),
@@ -85,6 +87,12 @@ fn admin() -> Vec<Row> {
     let trim = v1::trim_topic_request::Trim { topic: t(), ..Default::default() };
     let token_id = "0123456789abcdef".to_owned();
     vec![
+        row(
+            "Admin/ChangeAcls",
+            v1::ChangeAclsRequest { remove: Vec::new(), add: vec![acl.clone()] },
+            ADMIN,
+            Code::Ok,
+        ),
         row("Admin/CheckAccess", check, ADMIN, Code::Ok),
         row(
             "Admin/CompactTopic",
@@ -149,6 +157,7 @@ fn admin() -> Vec<Row> {
         ),
         row("Admin/SetPassword", password, ADMIN, Code::Ok),
         row("Admin/SetQuota", v1::SetQuotaRequest { quota: Some(quota) }, ADMIN, Code::Ok),
+        row("Admin/SetQuotaEntry", v1::SetQuotaEntryRequest { entry: Some(entry) }, ADMIN, Code::Ok),
         row(
             "Admin/TrimTopic",
             v1::TrimTopicRequest { trims: vec![trim] },

@@ -56,8 +56,8 @@ fn reserved() -> Vec<(Call, &'static str)> {
     vec![
         (create_topic(|config| config.set_flush(Flush::Periodic)), "FLUSH_BEFORE_ACK"),
         (update_topic(|config| config.set_flush(Flush::Periodic)), "FLUSH_BEFORE_ACK"),
-        (acl(|acl| acl.deny = true), "grant only"),
-        (quota, "its own principal"),
+        (acl(|acl| acl.deny = true), "use ChangeAcls"),
+        (quota, "use SetQuotaEntry"),
         (heartbeat(|r| r.set_group_type(v1::GroupType::Queue)), "Queue.Receive"),
         (consume(|open| open.group_id.push('g')), "Groups.Heartbeat"),
         (consume(|open| open.member_id.push('m')), "Groups.Heartbeat"),

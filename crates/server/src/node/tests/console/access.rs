@@ -67,7 +67,7 @@ async fn a_pasted_token_is_neither_displayed_nor_logged() {
     for (url, names) in [
         ("grant".to_owned(), "principal resource"),
         ("tokens/create".to_owned(), "principal lifetime"),
-        ("quotas/set".to_owned(), "principal produce fetch requests"),
+        ("quotas/set".to_owned(), "principal client_id produce fetch requests"),
         (format!("tokens/rotate?id={id}"), "overlap lifetime confirm"),
         (format!("tokens/revoke?id={id}"), "confirm"),
     ] {
@@ -153,8 +153,8 @@ async fn each_list_has_only_what_applies() {
         (&admin, "access?q=BOB+read", "--x--", "1–1 of 1"),
         (&admin, "access?resource=topic:*", "xx-xx", "1–4 of 4"),
         (&admin, "topics/access?topic=orders", "xx--x", "full access"),
-        (&admin, "access/principal?principal=bob", "-xxx-", "Actions bob unlimited 2MiB/s"),
-        (&alice, "access/principal?principal=bob", "x--x-", "Everyone (*) unlimited 1MiB/s"),
+        (&admin, "access/principal?principal=bob", "-xxx-", "Actions bob all unlimited 2MiB/s"),
+        (&alice, "access/principal?principal=bob", "x--x-", "Everyone (*) all unlimited 1MiB/s"),
     ] {
         let page = browser.clone().until_shown(&format!("/console/{url}"), &[text]).await;
         let shown = acls.map(
@@ -189,6 +189,21 @@ async fn changes_have_the_errors_and_warnings_of_the_cli() {
             200,
             "may still read topic:Orders",
         ),
+        ("deny", "principal=shop resource=group:g write=on", 400, "does not apply"),
+        ("deny", "principal=shop resource=group:g kafka:read=on", 200, "Dry run shop is denied"),
+        (
+            "deny?principal=shop&resource=group:g&kafka:read=on",
+            "principal=shop resource=group:g kafka:read=on confirm=shop",
+            200,
+            "group:g Deny kafka:read",
+        ),
+        ("grant", "principal=shop resource=group:g read=on", 200, "overrides this grant"),
+        (
+            "revoke?principal=shop&resource=group:g&deny=on&read=on",
+            "read=on confirm=shop",
+            200,
+            "Removed the deny",
+        ),
         ("tokens/create", "principal=Billing", 200, "did you mean 'billing'?"),
         ("tokens/create", "principal=*", 400, "one principal"),
         ("tokens/create", "principal=anonymous", 400, "reserved"),
@@ -197,6 +212,9 @@ async fn changes_have_the_errors_and_warnings_of_the_cli() {
         ("quotas/set", "principal=shop fetch=0", 400, "greater than 0"),
         ("quotas/set", "principal=* produce=1MiB fetch=2MiB requests=30", 200, "1MiB/s 2MiB/s 30/s"),
         ("quotas/set", "principal=shop fetch=1MiB", 200, "no longer limits shop"),
+        ("quotas/set", "fetch=1MiB", 400, "a principal, a client id, or both"),
+        ("quotas/set", "client_id=etl fetch=3MiB requests=unlimited", 200, "etl inherit 3MiB/s unlimited"),
+        ("quotas/remove?client_id=etl", "", 200, "1–2 of 2"),
         ("quotas/remove?principal=shop", "", 200, "1–1 of 1"),
     ] {
         let fields: Vec<_> = fields.split(' ').filter_map(|field| field.split_once('=')).collect();

@@ -323,21 +323,45 @@ class SetQuotaRequest(_message.Message):
     quota: Quota
     def __init__(self, quota: _Optional[_Union[Quota, _Mapping]] = ...) -> None: ...
 
+class QuotaEntry(_message.Message):
+    __slots__ = ("principal", "client_id", "produce_bytes_per_second", "fetch_bytes_per_second", "requests_per_second")
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
+    PRODUCE_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    FETCH_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    principal: str
+    client_id: str
+    produce_bytes_per_second: int
+    fetch_bytes_per_second: int
+    requests_per_second: int
+    def __init__(self, principal: _Optional[str] = ..., client_id: _Optional[str] = ..., produce_bytes_per_second: _Optional[int] = ..., fetch_bytes_per_second: _Optional[int] = ..., requests_per_second: _Optional[int] = ...) -> None: ...
+
+class SetQuotaEntryRequest(_message.Message):
+    __slots__ = ("entry",)
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    entry: QuotaEntry
+    def __init__(self, entry: _Optional[_Union[QuotaEntry, _Mapping]] = ...) -> None: ...
+
 class ListQuotasRequest(_message.Message):
-    __slots__ = ("page_size", "page_token")
+    __slots__ = ("page_size", "page_token", "exact")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    EXACT_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    exact: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., exact: bool = ...) -> None: ...
 
 class ListQuotasResponse(_message.Message):
-    __slots__ = ("quotas", "next_page_token")
+    __slots__ = ("quotas", "next_page_token", "entries")
     QUOTAS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
     quotas: _containers.RepeatedCompositeFieldContainer[Quota]
     next_page_token: str
-    def __init__(self, quotas: _Optional[_Iterable[_Union[Quota, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    entries: _containers.RepeatedCompositeFieldContainer[QuotaEntry]
+    def __init__(self, quotas: _Optional[_Iterable[_Union[Quota, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., entries: _Optional[_Iterable[_Union[QuotaEntry, _Mapping]]] = ...) -> None: ...
 
 class Acl(_message.Message):
     __slots__ = ("acl_id", "principal", "resource_type", "resource", "operations", "deny")
@@ -376,22 +400,40 @@ class CreateAclRequest(_message.Message):
     def __init__(self, acl: _Optional[_Union[Acl, _Mapping]] = ...) -> None: ...
 
 class ListAclsRequest(_message.Message):
-    __slots__ = ("page_size", "page_token", "filter")
+    __slots__ = ("page_size", "page_token", "filter", "exact")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    EXACT_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
     filter: str
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., filter: _Optional[str] = ...) -> None: ...
+    exact: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., filter: _Optional[str] = ..., exact: bool = ...) -> None: ...
 
 class ListAclsResponse(_message.Message):
-    __slots__ = ("acls", "next_page_token")
+    __slots__ = ("acls", "next_page_token", "exact")
     ACLS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    EXACT_FIELD_NUMBER: _ClassVar[int]
     acls: _containers.RepeatedCompositeFieldContainer[Acl]
     next_page_token: str
-    def __init__(self, acls: _Optional[_Iterable[_Union[Acl, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    exact: bool
+    def __init__(self, acls: _Optional[_Iterable[_Union[Acl, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., exact: bool = ...) -> None: ...
+
+class ChangeAclsRequest(_message.Message):
+    __slots__ = ("remove", "add")
+    REMOVE_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    remove: _containers.RepeatedCompositeFieldContainer[Acl]
+    add: _containers.RepeatedCompositeFieldContainer[Acl]
+    def __init__(self, remove: _Optional[_Iterable[_Union[Acl, _Mapping]]] = ..., add: _Optional[_Iterable[_Union[Acl, _Mapping]]] = ...) -> None: ...
+
+class ChangeAclsResponse(_message.Message):
+    __slots__ = ("unreached_node_ids",)
+    UNREACHED_NODE_IDS_FIELD_NUMBER: _ClassVar[int]
+    unreached_node_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, unreached_node_ids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class DeleteAclRequest(_message.Message):
     __slots__ = ("acl_id", "operations")
@@ -420,12 +462,14 @@ class CheckAccessRequest(_message.Message):
     def __init__(self, principal: _Optional[str] = ..., resource_type: _Optional[_Union[Acl.ResourceType, str]] = ..., resource: _Optional[str] = ..., operation: _Optional[str] = ...) -> None: ...
 
 class CheckAccessResponse(_message.Message):
-    __slots__ = ("allowed", "acl")
+    __slots__ = ("allowed", "acl", "deciding_acl")
     ALLOWED_FIELD_NUMBER: _ClassVar[int]
     ACL_FIELD_NUMBER: _ClassVar[int]
+    DECIDING_ACL_FIELD_NUMBER: _ClassVar[int]
     allowed: bool
     acl: Acl
-    def __init__(self, allowed: bool = ..., acl: _Optional[_Union[Acl, _Mapping]] = ...) -> None: ...
+    deciding_acl: Acl
+    def __init__(self, allowed: bool = ..., acl: _Optional[_Union[Acl, _Mapping]] = ..., deciding_acl: _Optional[_Union[Acl, _Mapping]] = ...) -> None: ...
 
 class Token(_message.Message):
     __slots__ = ("token_id", "principal", "create_time", "expire_time", "revoke_time")

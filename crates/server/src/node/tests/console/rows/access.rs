@@ -68,6 +68,20 @@ pub(super) const SECTION: Section = Section {
             },
         },
         Row {
+            path: "/console/access/deny",
+            query: &[("principal", "shop"), ("resource", "topic:old"), ("kafka:read", "on")],
+            kind: Kind::Action {
+                acls: &[ADMIN],
+                fields: &[
+                    ("principal", "shop"),
+                    ("resource", "topic:old"),
+                    ("kafka:read", "on"),
+                    ("confirm", "shop"),
+                ],
+                command: "flotilla access deny shop kafka:read topic:old",
+            },
+        },
+        Row {
             path: "/console/access/revoke",
             query: &[("principal", "billing"), ("resource", "topic:ord*"), ("read", "on")],
             kind: Kind::Action {

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/admin.proto.
  */
 export const file_flotilla_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEi8QIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRInCgh3YXJuaW5ncxgJIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiHAoIV2FybmluZ3MSEAoIbWVzc2FnZXMYASADKAkidwoWQ2hlY2tUb3BpY1VzYWdlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgR0cmltGAIgASgIEjAKDWRlbGl2ZXJfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGZmlsdGVyGAQgASgJIooJCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkSHQoVc2NoZW1hX2V4dHJhX3N1YmplY3RzGBAgASgJEjIKD2xvY2FsX3JldGVudGlvbhgRIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEiABKAMSFAoHYXJjaGl2ZRgTIAEoCEgAiAEBImcKB0NsZWFudXASFwoTQ0xFQU5VUF9VTlNQRUNJRklFRBAAEhIKDkNMRUFOVVBfREVMRVRFEAESEwoPQ0xFQU5VUF9DT01QQUNUEAISGgoWQ0xFQU5VUF9DT01QQUNUX0RFTEVURRADIkgKBUZsdXNoEhUKEUZMVVNIX1VOU1BFQ0lGSUVEEAASFAoQRkxVU0hfQkVGT1JFX0FDSxABEhIKDkZMVVNIX1BFUklPRElDEAIiVwoLU2NoZW1hQ2hlY2sSHAoYU0NIRU1BX0NIRUNLX1VOU1BFQ0lGSUVEEAASEwoPU0NIRU1BX0NIRUNLX0lEEAESFQoRU0NIRU1BX0NIRUNLX0JPRFkQAiJkCg1TY2hlbWFGcmFtaW5nEh4KGlNDSEVNQV9GUkFNSU5HX1VOU1BFQ0lGSUVEEAASGQoVU0NIRU1BX0ZSQU1JTkdfUFJFRklYEAESGAoUU0NIRU1BX0ZSQU1JTkdfQkFUQ0gQAkIKCghfYXJjaGl2ZSLVBAoOUGFydGl0aW9uU3RhdGUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhYKDmxlYWRlcl9ub2RlX2lkGAMgASgFEhQKDGxlYWRlcl9lcG9jaBgEIAEoAxI1CghyZXBsaWNhcxgFIAMoCzIjLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2ESGAoQbG9nX3N0YXJ0X29mZnNldBgGIAEoAxIaChJsYXN0X3N0YWJsZV9vZmZzZXQYByABKAMSFgoOaGlnaF93YXRlcm1hcmsYCCABKAMSFgoObG9nX2VuZF9vZmZzZXQYCSABKAMSEgoKc2l6ZV9ieXRlcxgKIAEoAxIxCgpjb21wYWN0aW9uGAsgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIZChFyZW1vdGVfZW5kX29mZnNldBgMIAEoAxrzAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgFEjYKBHJvbGUYAiABKA4yKC5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZS5SZXBsaWNhLlJvbGUSEwoLbWF0Y2hfaW5kZXgYAyABKAMSJgoDbGFnGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBm9ubGluZRgFIAEoCCJSCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhIQCgxST0xFX0xFQVJORVIQAyJaChBDb21wYWN0aW9uU3RhdHVzEhgKEGNvbXBhY3RlZF9vZmZzZXQYASABKAMSEwoLY2h1bmtfY291bnQYAiABKAUSFwoPY29tcGFjdGVkX2J5dGVzGAMgASgDIk4KEkNyZWF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEhUKDXZhbGlkYXRlX29ubHkYAiABKAgiIAoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIkoKEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9waWNzUmVzcG9uc2USIgoGdG9waWNzGAEgAygLMhIuZmxvdGlsbGEudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElVwZGF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEi8KC3VwZGF0ZV9tYXNrGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIiMKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoYBChBUcmltVG9waWNSZXF1ZXN0EjEKBXRyaW1zGAEgAygLMiIuZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdC5UcmltGj8KBFRyaW0SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhUKDWJlZm9yZV9vZmZzZXQYAyABKAMiaQoRVHJpbVRvcGljUmVzcG9uc2USKwoGZXJyb3JzGAEgAygLMhsuZmxvdGlsbGEudjEuUGFydGl0aW9uRXJyb3ISJwoId2FybmluZ3MYAiABKAsyFS5mbG90aWxsYS52MS5XYXJuaW5ncyI4ChNDb21wYWN0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAki4gEKFENvbXBhY3RUb3BpY1Jlc3BvbnNlEj8KCnBhcnRpdGlvbnMYASADKAsyKy5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXNwb25zZS5QYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJGnAKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSLQoGc3RhdHVzGAIgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yIowBCgVRdW90YRIRCglwcmluY2lwYWwYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEiAKGHByb2R1Y2VfYnl0ZXNfcGVyX3NlY29uZBgDIAEoAxIeChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYBSABKAUiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIuZmxvdGlsbGEudjEuUXVvdGEiOgoRTGlzdFF1b3Rhc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkiUQoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLmZsb3RpbGxhLnYxLlF1b3RhEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSLOAgoDQWNsEg4KBmFjbF9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSNAoNcmVzb3VyY2VfdHlwZRgDIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYBCABKAkSEgoKb3BlcmF0aW9ucxgFIAMoCRIMCgRkZW55GAYgASgIIrkBCgxSZXNvdXJjZVR5cGUSHQoZUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhkKFVJFU09VUkNFX1RZUEVfQ0xVU1RFUhABEhcKE1JFU09VUkNFX1RZUEVfVE9QSUMQAhIXChNSRVNPVVJDRV9UWVBFX0dST1VQEAMSIgoeUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAQSGQoVUkVTT1VSQ0VfVFlQRV9TVUJKRUNUEAUiMQoQQ3JlYXRlQWNsUmVxdWVzdBIdCgNhY2wYASABKAsyEC5mbG90aWxsYS52MS5BY2wiSAoPTGlzdEFjbHNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJLChBMaXN0QWNsc1Jlc3BvbnNlEh4KBGFjbHMYASADKAsyEC5mbG90aWxsYS52MS5BY2wSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjYKEERlbGV0ZUFjbFJlcXVlc3QSDgoGYWNsX2lkGAEgASgJEhIKCm9wZXJhdGlvbnMYAiADKAkiLwoRRGVsZXRlQWNsUmVzcG9uc2USGgoSdW5yZWFjaGVkX25vZGVfaWRzGAEgAygFIoIBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEjQKDXJlc291cmNlX3R5cGUYAiABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAMgASgJEhEKCW9wZXJhdGlvbhgEIAEoCSJFChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSHQoDYWNsGAIgASgLMhAuZmxvdGlsbGEudjEuQWNsIr8BCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC2V4cGlyZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtyZXZva2VfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiVAoSQ3JlYXRlVG9rZW5SZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIrCghsaWZldGltZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJIChNDcmVhdGVUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIkoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9rZW5zUmVzcG9uc2USIgoGdG9rZW5zGAEgAygLMhIuZmxvdGlsbGEudjEuVG9rZW4SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElJvdGF0ZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCRIqCgdvdmVybGFwGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGxpZmV0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSJUChNSZXZva2VUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SGgoSdW5yZWFjaGVkX25vZGVfaWRzGAIgAygFIlsKD1NjcmFtQ3JlZGVudGlhbBIMCgRzYWx0GAEgASgMEhIKCml0ZXJhdGlvbnMYAiABKAUSEgoKc3RvcmVkX2tleRgDIAEoDBISCgpzZXJ2ZXJfa2V5GAQgASgMImEKCFBhc3N3b3JkEhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAMgASgFIpsBChJTZXRQYXNzd29yZFJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEi4KCW1lY2hhbmlzbRgCIAEoDjIbLmZsb3RpbGxhLnYxLlNjcmFtTWVjaGFuaXNtEhAKCHBhc3N3b3JkGAMgASgJEjAKCmNyZWRlbnRpYWwYBCABKAsyHC5mbG90aWxsYS52MS5TY3JhbUNyZWRlbnRpYWwiMQoTU2V0UGFzc3dvcmRSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiWgoVRGVsZXRlUGFzc3dvcmRSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbSI0ChZEZWxldGVQYXNzd29yZFJlc3BvbnNlEhoKEnVucmVhY2hlZF9ub2RlX2lkcxgBIAMoBSJNChRMaXN0UGFzc3dvcmRzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkiWgoVTGlzdFBhc3N3b3Jkc1Jlc3BvbnNlEigKCXBhc3N3b3JkcxgBIAMoCzIVLmZsb3RpbGxhLnYxLlBhc3N3b3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIy2gwKBUFkbWluEkIKC0NyZWF0ZVRvcGljEh8uZmxvdGlsbGEudjEuQ3JlYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSPAoIR2V0VG9waWMSHC5mbG90aWxsYS52MS5HZXRUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJNCgpMaXN0VG9waWNzEh4uZmxvdGlsbGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVzcG9uc2USQgoLVXBkYXRlVG9waWMSHy5mbG90aWxsYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJQCgtEZWxldGVUb3BpYxIfLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBogLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USSgoJVHJpbVRvcGljEh0uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlEk0KD0NoZWNrVG9waWNVc2FnZRIjLmZsb3RpbGxhLnYxLkNoZWNrVG9waWNVc2FnZVJlcXVlc3QaFS5mbG90aWxsYS52MS5XYXJuaW5ncxJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2USUAoLU2V0UGFzc3dvcmQSHy5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlcXVlc3QaIC5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlc3BvbnNlElkKDkRlbGV0ZVBhc3N3b3JkEiIuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXF1ZXN0GiMuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXNwb25zZRJWCg1MaXN0UGFzc3dvcmRzEiEuZmxvdGlsbGEudjEuTGlzdFBhc3N3b3Jkc1JlcXVlc3QaIi5mbG90aWxsYS52MS5MaXN0UGFzc3dvcmRzUmVzcG9uc2VCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEi8QIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRInCgh3YXJuaW5ncxgJIAEoCzIVLmZsb3RpbGxhLnYxLldhcm5pbmdzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiHAoIV2FybmluZ3MSEAoIbWVzc2FnZXMYASADKAkidwoWQ2hlY2tUb3BpY1VzYWdlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgR0cmltGAIgASgIEjAKDWRlbGl2ZXJfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGZmlsdGVyGAQgASgJIooJCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNgoTbWF4X3JldGVudGlvbl9kZWxheRgNIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI+Cg5zY2hlbWFfZnJhbWluZxgOIAEoDjImLmZsb3RpbGxhLnYxLlRvcGljQ29uZmlnLlNjaGVtYUZyYW1pbmcSFgoOc2NoZW1hX21lc3NhZ2UYDyABKAkSHQoVc2NoZW1hX2V4dHJhX3N1YmplY3RzGBAgASgJEjIKD2xvY2FsX3JldGVudGlvbhgRIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIdChVsb2NhbF9yZXRlbnRpb25fYnl0ZXMYEiABKAMSFAoHYXJjaGl2ZRgTIAEoCEgAiAEBImcKB0NsZWFudXASFwoTQ0xFQU5VUF9VTlNQRUNJRklFRBAAEhIKDkNMRUFOVVBfREVMRVRFEAESEwoPQ0xFQU5VUF9DT01QQUNUEAISGgoWQ0xFQU5VUF9DT01QQUNUX0RFTEVURRADIkgKBUZsdXNoEhUKEUZMVVNIX1VOU1BFQ0lGSUVEEAASFAoQRkxVU0hfQkVGT1JFX0FDSxABEhIKDkZMVVNIX1BFUklPRElDEAIiVwoLU2NoZW1hQ2hlY2sSHAoYU0NIRU1BX0NIRUNLX1VOU1BFQ0lGSUVEEAASEwoPU0NIRU1BX0NIRUNLX0lEEAESFQoRU0NIRU1BX0NIRUNLX0JPRFkQAiJkCg1TY2hlbWFGcmFtaW5nEh4KGlNDSEVNQV9GUkFNSU5HX1VOU1BFQ0lGSUVEEAASGQoVU0NIRU1BX0ZSQU1JTkdfUFJFRklYEAESGAoUU0NIRU1BX0ZSQU1JTkdfQkFUQ0gQAkIKCghfYXJjaGl2ZSLVBAoOUGFydGl0aW9uU3RhdGUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhYKDmxlYWRlcl9ub2RlX2lkGAMgASgFEhQKDGxlYWRlcl9lcG9jaBgEIAEoAxI1CghyZXBsaWNhcxgFIAMoCzIjLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2ESGAoQbG9nX3N0YXJ0X29mZnNldBgGIAEoAxIaChJsYXN0X3N0YWJsZV9vZmZzZXQYByABKAMSFgoOaGlnaF93YXRlcm1hcmsYCCABKAMSFgoObG9nX2VuZF9vZmZzZXQYCSABKAMSEgoKc2l6ZV9ieXRlcxgKIAEoAxIxCgpjb21wYWN0aW9uGAsgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIZChFyZW1vdGVfZW5kX29mZnNldBgMIAEoAxrzAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgFEjYKBHJvbGUYAiABKA4yKC5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZS5SZXBsaWNhLlJvbGUSEwoLbWF0Y2hfaW5kZXgYAyABKAMSJgoDbGFnGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBm9ubGluZRgFIAEoCCJSCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhIQCgxST0xFX0xFQVJORVIQAyJaChBDb21wYWN0aW9uU3RhdHVzEhgKEGNvbXBhY3RlZF9vZmZzZXQYASABKAMSEwoLY2h1bmtfY291bnQYAiABKAUSFwoPY29tcGFjdGVkX2J5dGVzGAMgASgDIk4KEkNyZWF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEhUKDXZhbGlkYXRlX29ubHkYAiABKAgiIAoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIkoKEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9waWNzUmVzcG9uc2USIgoGdG9waWNzGAEgAygLMhIuZmxvdGlsbGEudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElVwZGF0ZVRvcGljUmVxdWVzdBIhCgV0b3BpYxgBIAEoCzISLmZsb3RpbGxhLnYxLlRvcGljEi8KC3VwZGF0ZV9tYXNrGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg12YWxpZGF0ZV9vbmx5GAMgASgIIiMKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoYBChBUcmltVG9waWNSZXF1ZXN0EjEKBXRyaW1zGAEgAygLMiIuZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdC5UcmltGj8KBFRyaW0SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhUKDWJlZm9yZV9vZmZzZXQYAyABKAMiaQoRVHJpbVRvcGljUmVzcG9uc2USKwoGZXJyb3JzGAEgAygLMhsuZmxvdGlsbGEudjEuUGFydGl0aW9uRXJyb3ISJwoId2FybmluZ3MYAiABKAsyFS5mbG90aWxsYS52MS5XYXJuaW5ncyI4ChNDb21wYWN0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAki4gEKFENvbXBhY3RUb3BpY1Jlc3BvbnNlEj8KCnBhcnRpdGlvbnMYASADKAsyKy5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXNwb25zZS5QYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJGnAKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSLQoGc3RhdHVzGAIgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yIowBCgVRdW90YRIRCglwcmluY2lwYWwYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEiAKGHByb2R1Y2VfYnl0ZXNfcGVyX3NlY29uZBgDIAEoAxIeChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYBSABKAUiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIuZmxvdGlsbGEudjEuUXVvdGEi8AEKClF1b3RhRW50cnkSEQoJcHJpbmNpcGFsGAEgASgJEhEKCWNsaWVudF9pZBgCIAEoCRIlChhwcm9kdWNlX2J5dGVzX3Blcl9zZWNvbmQYAyABKANIAIgBARIjChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDSAGIAQESIAoTcmVxdWVzdHNfcGVyX3NlY29uZBgFIAEoBUgCiAEBQhsKGV9wcm9kdWNlX2J5dGVzX3Blcl9zZWNvbmRCGQoXX2ZldGNoX2J5dGVzX3Blcl9zZWNvbmRCFgoUX3JlcXVlc3RzX3Blcl9zZWNvbmQiPgoUU2V0UXVvdGFFbnRyeVJlcXVlc3QSJgoFZW50cnkYASABKAsyFy5mbG90aWxsYS52MS5RdW90YUVudHJ5IkkKEUxpc3RRdW90YXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBWV4YWN0GAMgASgIInsKEkxpc3RRdW90YXNSZXNwb25zZRIiCgZxdW90YXMYASADKAsyEi5mbG90aWxsYS52MS5RdW90YRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLmZsb3RpbGxhLnYxLlF1b3RhRW50cnkizgIKA0FjbBIOCgZhY2xfaWQYASABKAkSEQoJcHJpbmNpcGFsGAIgASgJEjQKDXJlc291cmNlX3R5cGUYAyABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAQgASgJEhIKCm9wZXJhdGlvbnMYBSADKAkSDAoEZGVueRgGIAEoCCK5AQoMUmVzb3VyY2VUeXBlEh0KGVJFU09VUkNFX1RZUEVfVU5TUEVDSUZJRUQQABIZChVSRVNPVVJDRV9UWVBFX0NMVVNURVIQARIXChNSRVNPVVJDRV9UWVBFX1RPUElDEAISFwoTUkVTT1VSQ0VfVFlQRV9HUk9VUBADEiIKHlJFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAEEhkKFVJFU09VUkNFX1RZUEVfU1VCSkVDVBAFIjEKEENyZWF0ZUFjbFJlcXVlc3QSHQoDYWNsGAEgASgLMhAuZmxvdGlsbGEudjEuQWNsIlcKD0xpc3RBY2xzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkSDQoFZXhhY3QYBCABKAgiWgoQTGlzdEFjbHNSZXNwb25zZRIeCgRhY2xzGAEgAygLMhAuZmxvdGlsbGEudjEuQWNsEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRINCgVleGFjdBgDIAEoCCJUChFDaGFuZ2VBY2xzUmVxdWVzdBIgCgZyZW1vdmUYASADKAsyEC5mbG90aWxsYS52MS5BY2wSHQoDYWRkGAIgAygLMhAuZmxvdGlsbGEudjEuQWNsIjAKEkNoYW5nZUFjbHNSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiNgoQRGVsZXRlQWNsUmVxdWVzdBIOCgZhY2xfaWQYASABKAkSEgoKb3BlcmF0aW9ucxgCIAMoCSIvChFEZWxldGVBY2xSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiggEKEkNoZWNrQWNjZXNzUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSNAoNcmVzb3VyY2VfdHlwZRgCIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYAyABKAkSEQoJb3BlcmF0aW9uGAQgASgJIm0KE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBIdCgNhY2wYAiABKAsyEC5mbG90aWxsYS52MS5BY2wSJgoMZGVjaWRpbmdfYWNsGAMgASgLMhAuZmxvdGlsbGEudjEuQWNsIr8BCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC2V4cGlyZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtyZXZva2VfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiVAoSQ3JlYXRlVG9rZW5SZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIrCghsaWZldGltZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJIChNDcmVhdGVUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIkoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9rZW5zUmVzcG9uc2USIgoGdG9rZW5zGAEgAygLMhIuZmxvdGlsbGEudjEuVG9rZW4SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElJvdGF0ZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCRIqCgdvdmVybGFwGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGxpZmV0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSJUChNSZXZva2VUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SGgoSdW5yZWFjaGVkX25vZGVfaWRzGAIgAygFIlsKD1NjcmFtQ3JlZGVudGlhbBIMCgRzYWx0GAEgASgMEhIKCml0ZXJhdGlvbnMYAiABKAUSEgoKc3RvcmVkX2tleRgDIAEoDBISCgpzZXJ2ZXJfa2V5GAQgASgMImEKCFBhc3N3b3JkEhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAMgASgFIpsBChJTZXRQYXNzd29yZFJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEi4KCW1lY2hhbmlzbRgCIAEoDjIbLmZsb3RpbGxhLnYxLlNjcmFtTWVjaGFuaXNtEhAKCHBhc3N3b3JkGAMgASgJEjAKCmNyZWRlbnRpYWwYBCABKAsyHC5mbG90aWxsYS52MS5TY3JhbUNyZWRlbnRpYWwiMQoTU2V0UGFzc3dvcmRSZXNwb25zZRIaChJ1bnJlYWNoZWRfbm9kZV9pZHMYASADKAUiWgoVRGVsZXRlUGFzc3dvcmRSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIuCgltZWNoYW5pc20YAiABKA4yGy5mbG90aWxsYS52MS5TY3JhbU1lY2hhbmlzbSI0ChZEZWxldGVQYXNzd29yZFJlc3BvbnNlEhoKEnVucmVhY2hlZF9ub2RlX2lkcxgBIAMoBSJNChRMaXN0UGFzc3dvcmRzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkiWgoVTGlzdFBhc3N3b3Jkc1Jlc3BvbnNlEigKCXBhc3N3b3JkcxgBIAMoCzIVLmZsb3RpbGxhLnYxLlBhc3N3b3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIy9g0KBUFkbWluEkIKC0NyZWF0ZVRvcGljEh8uZmxvdGlsbGEudjEuQ3JlYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSPAoIR2V0VG9waWMSHC5mbG90aWxsYS52MS5HZXRUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJNCgpMaXN0VG9waWNzEh4uZmxvdGlsbGEudjEuTGlzdFRvcGljc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVzcG9uc2USQgoLVXBkYXRlVG9waWMSHy5mbG90aWxsYS52MS5VcGRhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxJQCgtEZWxldGVUb3BpYxIfLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBogLmZsb3RpbGxhLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USSgoJVHJpbVRvcGljEh0uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVxdWVzdBoeLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlEk0KD0NoZWNrVG9waWNVc2FnZRIjLmZsb3RpbGxhLnYxLkNoZWNrVG9waWNVc2FnZVJlcXVlc3QaFS5mbG90aWxsYS52MS5XYXJuaW5ncxJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJLCg1TZXRRdW90YUVudHJ5EiEuZmxvdGlsbGEudjEuU2V0UXVvdGFFbnRyeVJlcXVlc3QaFy5mbG90aWxsYS52MS5RdW90YUVudHJ5Ek0KCkxpc3RRdW90YXMSHi5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVxdWVzdBofLmZsb3RpbGxhLnYxLkxpc3RRdW90YXNSZXNwb25zZRI8CglDcmVhdGVBY2wSHS5mbG90aWxsYS52MS5DcmVhdGVBY2xSZXF1ZXN0GhAuZmxvdGlsbGEudjEuQWNsEkcKCExpc3RBY2xzEhwuZmxvdGlsbGEudjEuTGlzdEFjbHNSZXF1ZXN0Gh0uZmxvdGlsbGEudjEuTGlzdEFjbHNSZXNwb25zZRJKCglEZWxldGVBY2wSHS5mbG90aWxsYS52MS5EZWxldGVBY2xSZXF1ZXN0Gh4uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVzcG9uc2USTQoKQ2hhbmdlQWNscxIeLmZsb3RpbGxhLnYxLkNoYW5nZUFjbHNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuQ2hhbmdlQWNsc1Jlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2USUAoLU2V0UGFzc3dvcmQSHy5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlcXVlc3QaIC5mbG90aWxsYS52MS5TZXRQYXNzd29yZFJlc3BvbnNlElkKDkRlbGV0ZVBhc3N3b3JkEiIuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXF1ZXN0GiMuZmxvdGlsbGEudjEuRGVsZXRlUGFzc3dvcmRSZXNwb25zZRJWCg1MaXN0UGFzc3dvcmRzEiEuZmxvdGlsbGEudjEuTGlzdFBhc3N3b3Jkc1JlcXVlc3QaIi5mbG90aWxsYS52MS5MaXN0UGFzc3dvcmRzUmVzcG9uc2VCKQoLZmxvdGlsbGEudjFaDC4vZmxvdGlsbGFwYqoCC0Zsb3RpbGxhLlYxYgZwcm90bzM", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
 
 /**
  * @generated from message flotilla.v1.Topic
@@ -909,8 +909,7 @@ export type Quota = Message<"flotilla.v1.Quota"> & {
   principal: string;
 
   /**
-   * Reserved: if set, the request fails with INVALID_ARGUMENT. A client chooses its own ID, so it
-   * could evade such a quota. Give the client its own principal instead.
+   * Reserved: if set, the request fails with INVALID_ARGUMENT. Use SetQuotaEntry.
    *
    * @generated from field: string client_id = 2;
    */
@@ -959,6 +958,68 @@ export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
   messageDesc(file_flotilla_v1_admin, 18);
 
 /**
+ * Each limit comes from the most specific entry that has it.
+ *
+ * @generated from message flotilla.v1.QuotaEntry
+ */
+export type QuotaEntry = Message<"flotilla.v1.QuotaEntry"> & {
+  /**
+   * A name, or "*" for each principal. If empty, all clients with the client ID share the quota.
+   *
+   * @generated from field: string principal = 1;
+   */
+  principal: string;
+
+  /**
+   * A Kafka client ID, or "*" for each one. If empty, all clients of the principal share the quota.
+   *
+   * @generated from field: string client_id = 2;
+   */
+  clientId: string;
+
+  /**
+   * This limit and the following ones apply per node. Unset inherits, and 0 means unlimited.
+   *
+   * @generated from field: optional int64 produce_bytes_per_second = 3;
+   */
+  produceBytesPerSecond?: bigint | undefined;
+
+  /**
+   * @generated from field: optional int64 fetch_bytes_per_second = 4;
+   */
+  fetchBytesPerSecond?: bigint | undefined;
+
+  /**
+   * @generated from field: optional int32 requests_per_second = 5;
+   */
+  requestsPerSecond?: number | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.QuotaEntry.
+ * Use `create(QuotaEntrySchema)` to create a new message.
+ */
+export const QuotaEntrySchema: GenMessage<QuotaEntry> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 19);
+
+/**
+ * @generated from message flotilla.v1.SetQuotaEntryRequest
+ */
+export type SetQuotaEntryRequest = Message<"flotilla.v1.SetQuotaEntryRequest"> & {
+  /**
+   * @generated from field: flotilla.v1.QuotaEntry entry = 1;
+   */
+  entry?: QuotaEntry | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.SetQuotaEntryRequest.
+ * Use `create(SetQuotaEntryRequestSchema)` to create a new message.
+ */
+export const SetQuotaEntryRequestSchema: GenMessage<SetQuotaEntryRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 20);
+
+/**
  * @generated from message flotilla.v1.ListQuotasRequest
  */
 export type ListQuotasRequest = Message<"flotilla.v1.ListQuotasRequest"> & {
@@ -971,6 +1032,13 @@ export type ListQuotasRequest = Message<"flotilla.v1.ListQuotasRequest"> & {
    * @generated from field: string page_token = 2;
    */
   pageToken: string;
+
+  /**
+   * Requests `entries` instead of `quotas`. Nodes before version 0.3 ignore it.
+   *
+   * @generated from field: bool exact = 3;
+   */
+  exact: boolean;
 };
 
 /**
@@ -978,13 +1046,15 @@ export type ListQuotasRequest = Message<"flotilla.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 19);
+  messageDesc(file_flotilla_v1_admin, 21);
 
 /**
  * @generated from message flotilla.v1.ListQuotasResponse
  */
 export type ListQuotasResponse = Message<"flotilla.v1.ListQuotasResponse"> & {
   /**
+   * The quotas without a client ID, including the limits that they inherit from "*".
+   *
    * @generated from field: repeated flotilla.v1.Quota quotas = 1;
    */
   quotas: Quota[];
@@ -993,6 +1063,13 @@ export type ListQuotasResponse = Message<"flotilla.v1.ListQuotasResponse"> & {
    * @generated from field: string next_page_token = 2;
    */
   nextPageToken: string;
+
+  /**
+   * All quotas, as they are stored.
+   *
+   * @generated from field: repeated flotilla.v1.QuotaEntry entries = 3;
+   */
+  entries: QuotaEntry[];
 };
 
 /**
@@ -1000,7 +1077,7 @@ export type ListQuotasResponse = Message<"flotilla.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 20);
+  messageDesc(file_flotilla_v1_admin, 22);
 
 /**
  * @generated from message flotilla.v1.Acl
@@ -1031,16 +1108,15 @@ export type Acl = Message<"flotilla.v1.Acl"> & {
   resource: string;
 
   /**
-   * The allowed operations: read, write, create, delete, alter, describe or admin.
+   * The operations: read, write, create, delete, alter, describe or admin. ChangeAcls and the calls
+   * with `exact` also use operations with Kafka's meaning, such as kafka:read.
    *
    * @generated from field: repeated string operations = 5;
    */
   operations: string[];
 
   /**
-   * Reserved: if true, the request fails with INVALID_ARGUMENT. Any operation that no ACL allows is
-   * denied, so no ACL overrides another, and deleting one never grants access. The field stays
-   * declared because a node would otherwise read a deny ACL as an allow ACL.
+   * If true, the operations are denied, regardless of other ACLs. CreateAcl rejects it; use ChangeAcls.
    *
    * @generated from field: bool deny = 6;
    */
@@ -1052,7 +1128,7 @@ export type Acl = Message<"flotilla.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 21);
+  messageDesc(file_flotilla_v1_admin, 23);
 
 /**
  * @generated from enum flotilla.v1.Acl.ResourceType
@@ -1093,7 +1169,7 @@ export enum Acl_ResourceType {
  * Describes the enum flotilla.v1.Acl.ResourceType.
  */
 export const Acl_ResourceTypeSchema: GenEnum<Acl_ResourceType> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 21, 0);
+  enumDesc(file_flotilla_v1_admin, 23, 0);
 
 /**
  * @generated from message flotilla.v1.CreateAclRequest
@@ -1110,7 +1186,7 @@ export type CreateAclRequest = Message<"flotilla.v1.CreateAclRequest"> & {
  * Use `create(CreateAclRequestSchema)` to create a new message.
  */
 export const CreateAclRequestSchema: GenMessage<CreateAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 22);
+  messageDesc(file_flotilla_v1_admin, 24);
 
 /**
  * @generated from message flotilla.v1.ListAclsRequest
@@ -1132,6 +1208,14 @@ export type ListAclsRequest = Message<"flotilla.v1.ListAclsRequest"> & {
    * @generated from field: string filter = 3;
    */
   filter: string;
+
+  /**
+   * If true, ACLs are listed as they are stored. Otherwise deny ACLs are omitted, and Kafka's
+   * operations are replaced with the most similar native ones.
+   *
+   * @generated from field: bool exact = 4;
+   */
+  exact: boolean;
 };
 
 /**
@@ -1139,7 +1223,7 @@ export type ListAclsRequest = Message<"flotilla.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 23);
+  messageDesc(file_flotilla_v1_admin, 25);
 
 /**
  * @generated from message flotilla.v1.ListAclsResponse
@@ -1154,6 +1238,13 @@ export type ListAclsResponse = Message<"flotilla.v1.ListAclsResponse"> & {
    * @generated from field: string next_page_token = 2;
    */
   nextPageToken: string;
+
+  /**
+   * Whether `exact` was applied. Nodes of version 0.2 ignore it.
+   *
+   * @generated from field: bool exact = 3;
+   */
+  exact: boolean;
 };
 
 /**
@@ -1161,7 +1252,52 @@ export type ListAclsResponse = Message<"flotilla.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 24);
+  messageDesc(file_flotilla_v1_admin, 26);
+
+/**
+ * @generated from message flotilla.v1.ChangeAclsRequest
+ */
+export type ChangeAclsRequest = Message<"flotilla.v1.ChangeAclsRequest"> & {
+  /**
+   * The operations to remove first. Those that an ACL does not list are ignored.
+   *
+   * @generated from field: repeated flotilla.v1.Acl remove = 1;
+   */
+  remove: Acl[];
+
+  /**
+   * The operations to add afterwards.
+   *
+   * @generated from field: repeated flotilla.v1.Acl add = 2;
+   */
+  add: Acl[];
+};
+
+/**
+ * Describes the message flotilla.v1.ChangeAclsRequest.
+ * Use `create(ChangeAclsRequestSchema)` to create a new message.
+ */
+export const ChangeAclsRequestSchema: GenMessage<ChangeAclsRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 27);
+
+/**
+ * @generated from message flotilla.v1.ChangeAclsResponse
+ */
+export type ChangeAclsResponse = Message<"flotilla.v1.ChangeAclsResponse"> & {
+  /**
+   * Nodes that could not be notified. They apply the old ACLs until they are reachable again.
+   *
+   * @generated from field: repeated int32 unreached_node_ids = 1;
+   */
+  unreachedNodeIds: number[];
+};
+
+/**
+ * Describes the message flotilla.v1.ChangeAclsResponse.
+ * Use `create(ChangeAclsResponseSchema)` to create a new message.
+ */
+export const ChangeAclsResponseSchema: GenMessage<ChangeAclsResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 28);
 
 /**
  * @generated from message flotilla.v1.DeleteAclRequest
@@ -1173,7 +1309,7 @@ export type DeleteAclRequest = Message<"flotilla.v1.DeleteAclRequest"> & {
   aclId: string;
 
   /**
-   * The operations to revoke. If empty, the entire ACL is deleted.
+   * The operations to revoke; read also revokes kafka:read. If empty, the entire ACL is deleted.
    *
    * @generated from field: repeated string operations = 2;
    */
@@ -1185,7 +1321,7 @@ export type DeleteAclRequest = Message<"flotilla.v1.DeleteAclRequest"> & {
  * Use `create(DeleteAclRequestSchema)` to create a new message.
  */
 export const DeleteAclRequestSchema: GenMessage<DeleteAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 25);
+  messageDesc(file_flotilla_v1_admin, 29);
 
 /**
  * @generated from message flotilla.v1.DeleteAclResponse
@@ -1204,7 +1340,7 @@ export type DeleteAclResponse = Message<"flotilla.v1.DeleteAclResponse"> & {
  * Use `create(DeleteAclResponseSchema)` to create a new message.
  */
 export const DeleteAclResponseSchema: GenMessage<DeleteAclResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 26);
+  messageDesc(file_flotilla_v1_admin, 30);
 
 /**
  * @generated from message flotilla.v1.CheckAccessRequest
@@ -1228,6 +1364,8 @@ export type CheckAccessRequest = Message<"flotilla.v1.CheckAccessRequest"> & {
   resource: string;
 
   /**
+   * A native operation, or another permission such as alter_configs.
+   *
    * @generated from field: string operation = 4;
    */
   operation: string;
@@ -1238,7 +1376,7 @@ export type CheckAccessRequest = Message<"flotilla.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 27);
+  messageDesc(file_flotilla_v1_admin, 31);
 
 /**
  * @generated from message flotilla.v1.CheckAccessResponse
@@ -1250,11 +1388,18 @@ export type CheckAccessResponse = Message<"flotilla.v1.CheckAccessResponse"> & {
   allowed: boolean;
 
   /**
-   * An ACL that allows the operation, if any.
+   * An ACL that allows the operation, if any, with the most similar native operations.
    *
    * @generated from field: flotilla.v1.Acl acl = 2;
    */
   acl?: Acl | undefined;
+
+  /**
+   * The ACL that allows or denies the operation, if any, as it is stored.
+   *
+   * @generated from field: flotilla.v1.Acl deciding_acl = 3;
+   */
+  decidingAcl?: Acl | undefined;
 };
 
 /**
@@ -1262,7 +1407,7 @@ export type CheckAccessResponse = Message<"flotilla.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 28);
+  messageDesc(file_flotilla_v1_admin, 32);
 
 /**
  * @generated from message flotilla.v1.Token
@@ -1303,7 +1448,7 @@ export type Token = Message<"flotilla.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 29);
+  messageDesc(file_flotilla_v1_admin, 33);
 
 /**
  * @generated from message flotilla.v1.CreateTokenRequest
@@ -1327,7 +1472,7 @@ export type CreateTokenRequest = Message<"flotilla.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 30);
+  messageDesc(file_flotilla_v1_admin, 34);
 
 /**
  * @generated from message flotilla.v1.CreateTokenResponse
@@ -1351,7 +1496,7 @@ export type CreateTokenResponse = Message<"flotilla.v1.CreateTokenResponse"> & {
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 31);
+  messageDesc(file_flotilla_v1_admin, 35);
 
 /**
  * @generated from message flotilla.v1.ListTokensRequest
@@ -1380,7 +1525,7 @@ export type ListTokensRequest = Message<"flotilla.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 32);
+  messageDesc(file_flotilla_v1_admin, 36);
 
 /**
  * @generated from message flotilla.v1.ListTokensResponse
@@ -1402,7 +1547,7 @@ export type ListTokensResponse = Message<"flotilla.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 33);
+  messageDesc(file_flotilla_v1_admin, 37);
 
 /**
  * @generated from message flotilla.v1.RotateTokenRequest
@@ -1433,7 +1578,7 @@ export type RotateTokenRequest = Message<"flotilla.v1.RotateTokenRequest"> & {
  * Use `create(RotateTokenRequestSchema)` to create a new message.
  */
 export const RotateTokenRequestSchema: GenMessage<RotateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 34);
+  messageDesc(file_flotilla_v1_admin, 38);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenRequest
@@ -1450,7 +1595,7 @@ export type RevokeTokenRequest = Message<"flotilla.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 35);
+  messageDesc(file_flotilla_v1_admin, 39);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenResponse
@@ -1474,7 +1619,7 @@ export type RevokeTokenResponse = Message<"flotilla.v1.RevokeTokenResponse"> & {
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 36);
+  messageDesc(file_flotilla_v1_admin, 40);
 
 /**
  * What a cluster stores of a password, as defined in RFC 5802.
@@ -1510,7 +1655,7 @@ export type ScramCredential = Message<"flotilla.v1.ScramCredential"> & {
  * Use `create(ScramCredentialSchema)` to create a new message.
  */
 export const ScramCredentialSchema: GenMessage<ScramCredential> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 37);
+  messageDesc(file_flotilla_v1_admin, 41);
 
 /**
  * The metadata of a password.
@@ -1539,7 +1684,7 @@ export type Password = Message<"flotilla.v1.Password"> & {
  * Use `create(PasswordSchema)` to create a new message.
  */
 export const PasswordSchema: GenMessage<Password> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 38);
+  messageDesc(file_flotilla_v1_admin, 42);
 
 /**
  * Set either `password` or `credential`.
@@ -1580,7 +1725,7 @@ export type SetPasswordRequest = Message<"flotilla.v1.SetPasswordRequest"> & {
  * Use `create(SetPasswordRequestSchema)` to create a new message.
  */
 export const SetPasswordRequestSchema: GenMessage<SetPasswordRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 39);
+  messageDesc(file_flotilla_v1_admin, 43);
 
 /**
  * @generated from message flotilla.v1.SetPasswordResponse
@@ -1599,7 +1744,7 @@ export type SetPasswordResponse = Message<"flotilla.v1.SetPasswordResponse"> & {
  * Use `create(SetPasswordResponseSchema)` to create a new message.
  */
 export const SetPasswordResponseSchema: GenMessage<SetPasswordResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 40);
+  messageDesc(file_flotilla_v1_admin, 44);
 
 /**
  * @generated from message flotilla.v1.DeletePasswordRequest
@@ -1623,7 +1768,7 @@ export type DeletePasswordRequest = Message<"flotilla.v1.DeletePasswordRequest">
  * Use `create(DeletePasswordRequestSchema)` to create a new message.
  */
 export const DeletePasswordRequestSchema: GenMessage<DeletePasswordRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 41);
+  messageDesc(file_flotilla_v1_admin, 45);
 
 /**
  * @generated from message flotilla.v1.DeletePasswordResponse
@@ -1642,7 +1787,7 @@ export type DeletePasswordResponse = Message<"flotilla.v1.DeletePasswordResponse
  * Use `create(DeletePasswordResponseSchema)` to create a new message.
  */
 export const DeletePasswordResponseSchema: GenMessage<DeletePasswordResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 42);
+  messageDesc(file_flotilla_v1_admin, 46);
 
 /**
  * @generated from message flotilla.v1.ListPasswordsRequest
@@ -1671,7 +1816,7 @@ export type ListPasswordsRequest = Message<"flotilla.v1.ListPasswordsRequest"> &
  * Use `create(ListPasswordsRequestSchema)` to create a new message.
  */
 export const ListPasswordsRequestSchema: GenMessage<ListPasswordsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 43);
+  messageDesc(file_flotilla_v1_admin, 47);
 
 /**
  * @generated from message flotilla.v1.ListPasswordsResponse
@@ -1693,7 +1838,7 @@ export type ListPasswordsResponse = Message<"flotilla.v1.ListPasswordsResponse">
  * Use `create(ListPasswordsResponseSchema)` to create a new message.
  */
 export const ListPasswordsResponseSchema: GenMessage<ListPasswordsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 44);
+  messageDesc(file_flotilla_v1_admin, 48);
 
 /**
  * The SASL mechanism of a password. A principal has at most one password per mechanism.
@@ -1819,6 +1964,17 @@ export const Admin: GenService<{
     output: typeof QuotaSchema;
   },
   /**
+   * Sets a quota that may inherit limits or apply to a Kafka client ID, which requires feature
+   * level 16. An entry without limits is removed.
+   *
+   * @generated from rpc flotilla.v1.Admin.SetQuotaEntry
+   */
+  setQuotaEntry: {
+    methodKind: "unary";
+    input: typeof SetQuotaEntryRequestSchema;
+    output: typeof QuotaEntrySchema;
+  },
+  /**
    * Lists quotas.
    *
    * @generated from rpc flotilla.v1.Admin.ListQuotas
@@ -1858,6 +2014,17 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof DeleteAclRequestSchema;
     output: typeof DeleteAclResponseSchema;
+  },
+  /**
+   * Applies many changes in one commit, or none of them. Deny ACLs, Kafka's operations and more than
+   * one change require feature level 16.
+   *
+   * @generated from rpc flotilla.v1.Admin.ChangeAcls
+   */
+  changeAcls: {
+    methodKind: "unary";
+    input: typeof ChangeAclsRequestSchema;
+    output: typeof ChangeAclsResponseSchema;
   },
   /**
    * Checks whether a principal may perform an operation on a resource.
@@ -1910,8 +2077,8 @@ export const Admin: GenService<{
     output: typeof RevokeTokenResponseSchema;
   },
   /**
-   * Sets the password with which Kafka clients log in as a principal, and closes the connections
-   * that use the previous one. Requires feature level 15.
+   * Sets the password with which Kafka clients log in as a principal. Requires feature level 15.
+   * From feature level 16, the connections that used the previous password stay open.
    *
    * @generated from rpc flotilla.v1.Admin.SetPassword
    */

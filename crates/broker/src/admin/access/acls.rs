@@ -1,0 +1,218 @@
+//! Changes, lists and checks ACLs.
+
+use super::{Admin, Change, Error, ListAccess};
+use crate::access::{allowed_by, denied_by};
+use crate::context::Context;
+use crate::core::AccessPage;
+use crate::forward::{Component, RequestError};
+use crate::schemas::Readers;
+use flotilla_machine::controller::{EVERYBODY, RULES_MAX};
+use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, KafkaOperations, Verdict};
+use flotilla_types::principal::KAFKA_ANONYMOUS;
+use flotilla_types::{
+    FeatureLevel, LogIndex, NodeId, Operation, Operations, Permission, Principal, Resource, ResourceClass,
+    ResourcePattern, SubjectName,
+};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The maximum number of changes in one commit. Kafka's tools send one for each operation of an ACL.
+pub const ACL_CHANGES_MAX: usize = 4 * RULES_MAX;
+
+/// An ACL as the calls that know only native operations and no deny see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    /// A name, or `*` for all principals.
+    pub principal: String,
+    /// The resources that it applies to.
+    pub resource: ResourcePattern,
+    /// The allowed operations.
+    pub operations: Operations,
+}
+
+impl Rule {
+    /// The rule with the most similar native operations; `None` for a deny, and if there are none.
+    pub fn listing(acl: &Acl) -> Option<Self> {
+        let operations = acl.operations.listed_as();
+        (acl.effect == Effect::Allow && !operations.is_empty()).then(|| Self {
+            principal: acl.principal.clone(),
+            resource: acl.resource.clone(),
+            operations,
+        })
+    }
+
+    /// See [`Acl::id`].
+    pub fn id(&self) -> String {
+        Acl::from(self.clone()).id()
+    }
+
+    /// Parses an id. The result has all operations.
+    pub fn from_id(id: &str) -> Option<Self> {
+        let (resource, principal) = id.split_once('/')?;
+        Some(Self {
+            principal: principal.to_owned(),
+            resource: resource.replace("%2F", "/").replace("%25", "%").parse().ok()?,
+            operations: Operation::ALL.into_iter().collect(),
+        })
+    }
+}
+
+impl From<Rule> for Acl {
+    fn from(Rule { principal, resource, operations }: Rule) -> Self {
+        Self { principal, resource, effect: Effect::Allow, operations: operations.into() }
+    }
+}
+
+/// `billing read,write topic:orders.*`.
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.principal, self.operations, self.resource)
+    }
+}
+
+impl Admin {
+    pub async fn grant(&self, rule: Rule) -> Result<Rule, Error> {
+        self.require_acl_level(rule.resource.level())?;
+        if rule.principal == KAFKA_ANONYMOUS {
+            self.check_anonymous_acls().await?;
+        }
+        let (changed, _) = self.change_access(Change::Grant(rule.clone())).await?;
+        Ok(Rule { operations: changed.operations, ..rule })
+    }
+
+    /// Also revokes the operations that are listed under these names.
+    pub async fn revoke(&self, context: &Context, rule: Rule) -> Result<Vec<NodeId>, Error> {
+        let acl = Acl::from(rule);
+        self.change_acls(context, AclChanges::removing(vec![acl.with(acl.operations.with_similar())])).await
+    }
+
+    pub async fn change_acls(&self, context: &Context, changes: AclChanges) -> Result<Vec<NodeId>, Error> {
+        let version = self.commit_acls(context, changes).await?;
+        Ok(self.spread_access(version).await)
+    }
+
+    /// Returns the controller's version, without waiting until the other nodes have it.
+    pub async fn commit_acls(&self, context: &Context, changes: AclChanges) -> Result<LogIndex, Error> {
+        self.counted(check(context, &changes).map_err(Error::Refused))?;
+        if changes.add.iter().any(|acl| acl.principal == KAFKA_ANONYMOUS) {
+            self.check_anonymous_acls().await?;
+        }
+        if self.has_level(FeatureLevel::V0_2) && !self.has_level(FeatureLevel::V0_3) {
+            // The level may have risen, and a removal depends on the stored operations.
+            self.freshen().await?;
+        }
+        let requests = if self.has_level(FeatureLevel::V0_3) || self.routes().level >= FeatureLevel::V0_3 {
+            vec![Change::Acls(changes)]
+        } else {
+            self.older_requests(&changes)?
+        };
+        let mut version = LogIndex::default();
+        for request in requests {
+            version = self.counted(self.call(request).await)?.version;
+        }
+        Ok(version)
+    }
+
+    pub async fn list_rules(&self, list: ListAccess) -> Result<AccessPage<Rule>, Error> {
+        let acls = self.sorted_acls(&list).await?;
+        Ok(list.page(acls.iter().filter_map(Rule::listing), Rule::id))
+    }
+
+    pub async fn list_acls(&self, list: ListAccess) -> Result<AccessPage<Acl>, Error> {
+        Ok(list.page(self.sorted_acls(&list).await?.into_iter(), Acl::id))
+    }
+
+    pub async fn all_acls(&self) -> Result<Vec<Acl>, Error> {
+        self.freshen().await?;
+        Ok(self.routes().access.acls().all().into_iter().cloned().collect())
+    }
+
+    pub async fn check_access(
+        &self,
+        principal: &str,
+        permission: Permission,
+        resource: &ResourcePattern,
+    ) -> Result<Verdict, Error> {
+        self.freshen().await?;
+        let (routes, target) = (self.routes(), resource.resource());
+        if let Some(acl) = denied_by(&routes, principal, permission, &target) {
+            return Ok(Verdict::Denied(acl.clone()));
+        }
+        let find = |(permission, resource): (Permission, Resource<'_>)| {
+            allowed_by(&routes, principal, permission, &resource)
+        };
+        let is_implied = resource.class() == ResourceClass::Subject
+            && [Permission::Read, Permission::Describe].contains(&permission)
+            && denied_by(&routes, principal, Permission::Read, &target).is_none();
+        let subject = SubjectName::new(resource.name()).ok().filter(|_| is_implied);
+        let found = find((permission, target))
+            .or_else(|| Readers::new(&routes).grants(subject.as_ref()?).into_iter().find_map(find));
+        Ok(found.cloned().map_or(Verdict::NoAcl, Verdict::Allowed))
+    }
+
+    async fn sorted_acls(&self, list: &ListAccess) -> Result<Vec<Acl>, Error> {
+        let mut acls = self.all_acls().await?;
+        acls.retain(|acl| list.wants(&acl.principal));
+        acls.sort_by_cached_key(Acl::id);
+        Ok(acls)
+    }
+
+    /// The requests that change one ACL below feature level 16.
+    fn older_requests(&self, changes: &AclChanges) -> Result<Vec<Change>, Error> {
+        let mut requests = Vec::new();
+        for (position, (acl, is_added)) in changes.each().enumerate() {
+            if position > 0 || acl.effect == Effect::Deny || (is_added && acl.level() == FeatureLevel::V0_3) {
+                self.require_acl_level(FeatureLevel::V0_3)?;
+                return Ok(vec![Change::Acls(changes.clone())]);
+            }
+            self.require_acl_level(if is_added { acl.level() } else { acl.resource.level() })?;
+            let Acl { principal, resource, operations, .. } = acl.clone();
+            let stored = self.routes().access.acls().operations(&principal, &resource, Effect::Allow);
+            let (added, removed) = if is_added {
+                (operations, AclOperations::default())
+            } else {
+                (AclOperations::default(), operations.within(stored))
+            };
+            let (granted, revoked) = (added.legacy(), removed.legacy());
+            if [granted, revoked] != [KafkaOperations::NONE; 2] {
+                requests.push(Change::KafkaRule {
+                    principal: principal.clone(),
+                    resource: resource.clone(),
+                    granted,
+                    revoked,
+                });
+            }
+            let rule = Rule { principal, resource, operations: operations.native() };
+            if !rule.operations.is_empty() {
+                requests.push(if is_added { Change::Grant(rule) } else { Change::Revoke(rule) });
+            }
+        }
+        Ok(requests)
+    }
+
+    fn require_acl_level(&self, level: FeatureLevel) -> Result<(), Error> {
+        if level > FeatureLevel::BASE { self.require_level(level).map_err(Error::remote) } else { Ok(()) }
+    }
+}
+
+fn check(context: &Context, changes: &AclChanges) -> Result<(), String> {
+    let count = changes.remove.len() + changes.add.len();
+    if count > ACL_CHANGES_MAX {
+        return Err(format!(
+            "the request changes {count} ACLs, expected at most {ACL_CHANGES_MAX}; split it"
+        ));
+    }
+    for acl in &changes.add {
+        acl.check()?;
+        let is_own = matches!(&context.principal, Principal::Named(name) if acl.principal == **name || acl.principal == EVERYBODY);
+        if is_own && acl.effect == Effect::Deny && acl.covers_everything() {
+            return Err(format!(
+                "the ACL `{acl}` would lock you out; to create it anyway, use a token in auth.admin_token_file"
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Changes of ACLs across the upgrade to feature level 16, and the changes that are refused.
+
+use super::*;
+use crate::testing::{Cluster, Node, administrator, config, context};
+use flotilla_types::error::Describe;
+use flotilla_types::{LevelRange, Reason};
+use std::time::Duration;
+
+fn adding(acls: &str) -> AclChanges {
+    AclChanges::adding(acls.split("; ").map(|acl| acl.parse().unwrap()).collect())
+}
+
+fn caller() -> Context {
+    Context { principal: Principal::Named("p".into()), ..context() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn level_15_stores_only_what_its_nodes_understand() {
+    let (old, new) = (Some(LevelRange::up_to(FeatureLevel::V0_2)), Some(LevelRange::SUPPORTED));
+    let cluster = Cluster::start_builds(&[new, old, old], |_| ()).await;
+    let (broker, admin) = (cluster.broker(NodeId(1)), administrator());
+    while !broker.has_level(FeatureLevel::V0_2) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for acls in ["p deny:read topic:t", "p kafka:read topic:t", "p read topic:t; p read topic:u"] {
+        let refused = broker.change_acls(&admin, adding(acls)).await.unwrap_err().describe();
+        assert_eq!(refused.reason, Reason::UnsupportedVersion, "{acls}");
+    }
+    for acl in ["p legacy:describe_configs topic:t", "p read,legacy:alter_configs topic:t"] {
+        broker.change_acls(&admin, adding(acl)).await.unwrap();
+        assert_eq!(broker.list_acls(&admin, ListAccess::default()).await.unwrap().items, adding(acl).add);
+        assert!(broker.may(&caller(), Permission::Describe, &Resource::topic("t")), "{acl}");
+        broker.revoke(&admin, Rule::from_id("topic:t/p").unwrap()).await.unwrap();
+        assert!(broker.list_acls(&admin, ListAccess::default()).await.unwrap().items.is_empty(), "{acl}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acl_that_cannot_apply_is_refused_with_its_batch() {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let broker = &node.broker;
+    broker.change_acls(&administrator(), adding("p admin cluster; q write group:g")).await.unwrap();
+    for (acl, reason) in [
+        (
+            "q deny:write group:g",
+            "write does not apply to group:g, expected read, delete, alter, describe, admin",
+        ),
+        ("q deny:create cluster", "expected alter, describe, admin"),
+        ("q kafka:read subject:s", "kafka:read does not apply"),
+        ("q kafka:cluster_action topic:t", "expected kafka:all, kafka:read"),
+        ("* deny:admin cluster", "lock you out"),
+    ] {
+        let refused = broker.change_acls(&caller(), adding(&format!("q read topic:*; {acl}"))).await;
+        let message = refused.unwrap_err().describe().message;
+        assert!(message.contains(reason), "{message}");
+    }
+    assert_eq!(broker.list_acls(&caller(), ListAccess::default()).await.unwrap().items.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kafka_administrator_cannot_change_native_operations() {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let broker = &node.broker;
+    broker.change_acls(&administrator(), adding("p kafka:all cluster; root admin cluster")).await.unwrap();
+    broker.current_routes().await.unwrap();
+    for changes in [
+        adding("p admin cluster"),
+        adding("root deny:admin cluster"),
+        AclChanges::removing(adding("root admin cluster").add),
+    ] {
+        let refused = broker.change_kafka_acls(&caller(), changes).await.unwrap_err().describe();
+        assert_eq!(refused.reason, Reason::PermissionDenied);
+    }
+    let deny = adding("root deny:kafka:all topic:ab");
+    broker.change_kafka_acls(&caller(), deny.clone()).await.unwrap();
+    let pattern = "topic:a*".parse().unwrap();
+    let verdict = broker.check_access(&administrator(), "root".into(), Permission::Read, pattern).await;
+    assert_eq!(verdict.unwrap(), Verdict::Denied(deny.add[0].clone()));
+}

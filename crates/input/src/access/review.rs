@@ -1,0 +1,61 @@
+//! Finds the ACLs that lose a permission at feature level 16, or do not mean what Kafka's tools show.
+
+use flotilla_types::access::{Acl, AclOperations, Effect, Permissions};
+use flotilla_types::{FeatureLevel, ResourceClass, shell};
+
+/// One problem of an ACL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The difference in permissions.
+    pub problem: String,
+    /// The command that removes it.
+    pub remedy: String,
+}
+
+/// What an ACL allows at feature level 15, but not at 16. The remedy works at both levels.
+pub fn loss(acl: &Acl) -> Option<Finding> {
+    let lost = permissions(acl, FeatureLevel::V0_2).without(permissions(acl, FeatureLevel::V0_3));
+    let lost = lost.names().join(",");
+    (!lost.is_empty()).then(|| Finding {
+        problem: format!("loses {lost} at feature level {}", FeatureLevel::V0_3),
+        remedy: shell::command("access grant", &[&acl.principal, &lost, &acl.resource.to_string()], &[]),
+    })
+}
+
+/// How an ACL differs from the one that Kafka's tools show for it. The remedy requires feature level 16.
+pub fn difference_from_kafka(acl: &Acl) -> Option<Finding> {
+    if acl.resource.class() == ResourceClass::Subject {
+        return None;
+    }
+    let shown =
+        acl.operations.each().flat_map(|own| AclOperations::KAFKA.with_kafka_code(own.kafka_code()).each());
+    let shown = acl.with(shown.collect());
+    let (here, in_kafka) = (permissions(acl, FeatureLevel::V0_3), permissions(&shown, FeatureLevel::V0_3));
+    let (command, verb) =
+        if acl.effect == Effect::Deny { ("access deny", "denies") } else { ("access grant", "allows") };
+    let more = if acl.covers_everything() {
+        "everything on all resources (at least one administrator needs this)".to_owned()
+    } else {
+        here.without(in_kafka).names().join(",")
+    };
+    let less = in_kafka.without(here).names().join(",");
+    let differences: Vec<String> = [(verb, more), ("lacks", less)]
+        .into_iter()
+        .filter(|(_, names)| !names.is_empty())
+        .map(|(verb, names)| format!("{verb} {names}"))
+        .collect();
+    let (operations, resource) = (shown.operations.to_string(), acl.resource.to_string());
+    (!differences.is_empty()).then(|| Finding {
+        problem: format!("unlike in Kafka, {}", differences.join(" and ")),
+        remedy: shell::command(command, &[&acl.principal, &operations, &resource], &[("--replace", None)]),
+    })
+}
+
+fn permissions(acl: &Acl, level: FeatureLevel) -> Permissions {
+    let class = acl.resource.class();
+    let all = match acl.effect {
+        Effect::Allow => acl.operations.allowed(class, level),
+        Effect::Deny => acl.operations.denied(class),
+    };
+    all.within(Permissions::required_on(class))
+}

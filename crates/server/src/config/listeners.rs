@@ -1,0 +1,228 @@
+//! The effective TLS and authentication settings of each Kafka listener, whose defaults are those of the node.
+
+use super::error::{InvalidConfig, invalid};
+use super::file::LISTENERS;
+use super::kafka::listeners;
+use super::listener_settings::{Anonymous, ListenerSettings, ListenerTls};
+use super::{Auth, AuthMode, Config};
+use flotilla_tls::{NodeTls, Part, Require};
+use std::fmt;
+use std::sync::Arc;
+
+/// The effective settings of a listener.
+#[derive(Clone, Debug)]
+pub(crate) struct ListenerSecurity {
+    /// As in `listen.kafka`. Empty for the default listener.
+    pub name: String,
+    pub anonymous: Anonymous,
+    /// `None` without TLS.
+    pub require: Option<Require>,
+    /// `None` if all files are those of the node.
+    pub files: Option<flotilla_tls::Config>,
+    /// Whether credentials are verified instead of ignored.
+    pub authenticates: bool,
+}
+
+/// The name of a listener's table. Environment variables have neither lowercase letters nor hyphens.
+pub(super) fn table_name(listener: &str) -> String {
+    if listener.is_empty() { "default".to_owned() } else { listener.to_ascii_lowercase().replace('-', "_") }
+}
+
+impl ListenerSecurity {
+    /// Whether a client without any credential has full access.
+    pub fn is_open(&self) -> bool {
+        self.anonymous == Anonymous::Allow && self.require != Some(Require::Certificate)
+    }
+
+    pub fn open_files(&self) -> Result<Option<Arc<NodeTls>>, InvalidConfig> {
+        let opened = self.files.as_ref().map(NodeTls::open_listener).transpose();
+        opened.map_err(|error| invalid(&self.file_key(error.part), error, ""))
+    }
+
+    /// The dotted key of one of its settings.
+    pub fn key(&self, setting: &str) -> String {
+        format!("{LISTENERS}{}.{setting}", table_name(&self.name))
+    }
+
+    pub fn file_key(&self, part: Part) -> String {
+        self.key(part.setting().trim_start_matches("tls."))
+    }
+}
+
+impl fmt::Display for ListenerSecurity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let access = match self.anonymous {
+            Anonymous::Refuse => "requires authentication",
+            Anonymous::Acls => "applies ACLs to anonymous clients",
+            Anonymous::Allow if self.is_open() => "gives anonymous clients full access",
+            Anonymous::Allow => "gives every certificate full access",
+        };
+        let tls = match self.require {
+            None => "off",
+            Some(Require::None) => "optional",
+            Some(Require::Tls) => "required",
+            Some(Require::Certificate) => "mutual",
+        };
+        write!(f, "Kafka listener {} {access} (TLS is {tls})", table_name(&self.name))
+    }
+}
+
+impl Config {
+    /// In the order of `listen.kafka`.
+    pub(crate) fn kafka_security(&self) -> Vec<ListenerSecurity> {
+        listeners(&self.listen.kafka).map(|(name, _)| self.listener_security(name)).collect()
+    }
+
+    pub(crate) fn listener_security(&self, name: &str) -> ListenerSecurity {
+        let own = self.kafka.listeners.get(&table_name(name)).cloned().unwrap_or_default();
+        let mut files = self.tls.clone();
+        for (file, given) in
+            [(&mut files.certificate, own.certificate), (&mut files.key, own.key), (&mut files.ca, own.ca)]
+        {
+            if !given.as_os_str().is_empty() {
+                *file = given;
+            }
+        }
+        let require = match own.tls {
+            None => files.is_on().then_some(files.require),
+            Some(ListenerTls::Off) => None,
+            Some(ListenerTls::Optional) => Some(Require::None),
+            Some(ListenerTls::Required) => Some(Require::Tls),
+            Some(ListenerTls::Mutual) => Some(Require::Certificate),
+        };
+        let anonymous = own.anonymous.unwrap_or(self.auth.mode.anonymous());
+        ListenerSecurity {
+            name: name.to_owned(),
+            anonymous,
+            require,
+            files: (files != self.tls).then_some(files),
+            authenticates: self.auth.mode != AuthMode::Off || anonymous != Anonymous::Allow,
+        }
+    }
+
+    /// Whether any port verifies credentials.
+    pub(crate) fn authenticates(&self) -> bool {
+        self.auth.mode != AuthMode::Off || self.kafka_security().iter().any(|listener| listener.authenticates)
+    }
+
+    /// Authentication settings that are valid, but may not have the intended effect.
+    pub(crate) fn auth_warnings(&self) -> Vec<String> {
+        let mode = if self.authenticates() { AuthMode::Optional } else { AuthMode::Off };
+        let mut warnings = crate::auth::warnings(&Auth { mode, ..self.auth.clone() });
+        for listener in self.kafka_security() {
+            match self.auth.mode {
+                AuthMode::Off if listener.authenticates => warnings.push(format!(
+                    "{listener}, but the client port ignores tokens; to use `flotilla access`, set auth.mode = \"optional\""
+                )),
+                AuthMode::Required if listener.anonymous == Anonymous::Allow => {
+                    warnings.push(format!("{listener}, although auth.mode is \"required\""));
+                }
+                _ => {}
+            }
+        }
+        warnings
+    }
+
+    pub(super) fn check_listeners(&self) -> Result<(), InvalidConfig> {
+        let all = self.kafka_security();
+        for (table, own) in &self.kafka.listeners {
+            let named: Vec<_> = all.iter().filter(|listener| table_name(&listener.name) == *table).collect();
+            let [listener] = named[..] else {
+                let why = format!(
+                    "listen.kafka ({:?}) has {} listeners with this name, expected one; the first is named default",
+                    self.listen.kafka,
+                    named.len()
+                );
+                return Err(invalid(&format!("{LISTENERS}{table}"), why, ""));
+            };
+            if let Some((setting, why)) = self.contradiction(listener, own) {
+                return Err(invalid(&listener.key(setting), why, ""));
+            }
+            listener.open_files()?;
+        }
+        Ok(())
+    }
+
+    fn contradiction(
+        &self,
+        listener: &ListenerSecurity,
+        own: &ListenerSettings,
+    ) -> Option<(&'static str, &'static str)> {
+        let files = listener.files.as_ref().unwrap_or(&self.tls);
+        let is_mutual = listener.require == Some(Require::Certificate);
+        let [certificate, key, ca] =
+            [&own.certificate, &own.key, &own.ca].map(|file| !file.as_os_str().is_empty());
+        Some(if certificate != key {
+            (if key { "certificate" } else { "key" }, "not set, but certificate and key must be set together")
+        } else if own.tls == Some(ListenerTls::Off) && (certificate || ca) {
+            ("tls", "\"off\" leaves the listener's TLS files unused; remove them, or enable TLS")
+        } else if !files.is_on() && (ca || listener.require.is_some()) {
+            ("certificate", "not set, but TLS requires it or tls.certificate")
+        } else if is_mutual && !files.has_ca() {
+            ("ca", "not set, but mutual TLS requires it or tls.ca")
+        } else if is_mutual && listener.anonymous == Anonymous::Acls {
+            ("anonymous", "mutual TLS admits no anonymous client; use \"refuse\", or set tls = \"required\"")
+        } else {
+            return None;
+        })
+    }
+}
+
+impl AuthMode {
+    pub(crate) fn anonymous(self) -> Anonymous {
+        if self == Self::Required { Anonymous::Refuse } else { Anonymous::Allow }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Overrides, load};
+
+    fn read(tables: &str, variable: Option<&str>) -> Result<Config, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let listen = "listen.kafka = 'a:1,Out-1=a:2,x=a:3,X=a:4'";
+        std::fs::write(&file, format!("{listen}\n[kafka.listeners]\n{tables}")).unwrap();
+        let variable =
+            variable.map(|name| (format!("FLOTILLA_KAFKA__LISTENERS__{name}"), "Refuse ".to_owned()));
+        let config =
+            load(Some(file.path()), variable, &Overrides::default()).map_err(|error| error.to_string())?;
+        config.check_listeners().map_err(|error| error.to_string())?;
+        Ok(config)
+    }
+
+    #[test]
+    fn a_variable_overrides_the_table_of_its_listener() {
+        let config =
+            read("Out-1.anonymous = 'allow'\ndefault.anonymous = 'acls'", Some("OUT_1__ANONYMOUS")).unwrap();
+        let found: Vec<_> = config.kafka_security().iter().map(|listener| listener.anonymous).collect();
+        assert_eq!(found, [Anonymous::Acls, Anonymous::Refuse, Anonymous::Allow, Anonymous::Allow]);
+        assert_eq!(config.differing_keys(&read("", None).unwrap()), ["kafka.listeners"]);
+        assert!(config.to_toml().contains("[kafka.listeners.out_1]"));
+        assert!(read("", Some("OUT_1__ANONYMUS")).unwrap_err().contains("NAME has anonymous, tls"));
+    }
+
+    #[test]
+    fn contradictory_settings_are_refused() {
+        for (tables, expected) in [
+            ("other.tls = 'off'", "has 0 listeners"),
+            ("x.tls = 'off'", "has 2 listeners"),
+            ("anonymous = 'refuse'", "is not a setting"),
+            ("'a[0]'.tls = 'off'", "is not a setting"),
+            ("default.anonymous = false", "`refuse`, `acls`, `allow`"),
+            ("default.tls = 'required'", "default.certificate: not set"),
+            ("default.ca = 'c'", "default.certificate: not set"),
+            ("default.certificate = 'a'", "default.key: not set"),
+            ("default = { certificate = 'a', key = 'b' }", "default.certificate: a: No such file"),
+            ("default = { certificate = 'a', key = 'b', tls = 'off' }", "unused"),
+            ("default = { certificate = 'a', key = 'b', tls = 'mutual' }", "default.ca: not set"),
+            (
+                "default = { certificate = 'a', key = 'b', ca = 'c', tls = 'mutual', anonymous = 'acls' }",
+                "admits no",
+            ),
+        ] {
+            let error = read(tables, None).unwrap_err();
+            assert!(error.contains(expected), "{tables}: {error}");
+        }
+    }
+}
