@@ -34,7 +34,20 @@ async fn programs_do_what_an_administrator_allows_until_their_token_ends() {
     let (token, describe) = (token.trim(), "topic describe orders -o json");
     let refused = run_with(token, &all, describe, "");
     assert_eq!(refused.refused(), ("PERMISSION_DENIED".to_owned(), 4), "{refused:?}");
+    admin("access grant billing kafka:describe topic:orders");
+    let hidden = run_with(token, &all, describe, "").succeeded().errors;
+    assert!(hidden.contains("appear as defaults"), "{hidden}");
     admin("access grant billing read,write topic:ord*");
+    // The first import exceeds the 1 MiB of other administrative requests.
+    for (count, refusal) in [(6_000, None), (20_000, Some("split the request"))] {
+        let acls = (0..count).map(|number| {
+            serde_json::json!({"principal": format!("{number:0>200}"), "operations": ["read"], "resource": "topic:a"})
+        });
+        let line = ["access", "import", "-", "--token-file", &file];
+        let imported = run(&cluster, &line, &serde_json::Value::from_iter(acls).to_string());
+        assert_eq!(imported.code == Some(0), refusal.is_none(), "{}", imported.errors);
+        assert!(imported.errors.contains(refusal.unwrap_or_default()), "{}", imported.errors);
+    }
     run_with(token, &all, "produce orders", "paid\n").succeeded();
     let read = run_with(token, &all, "consume orders -o start --until-end", "").succeeded();
     assert_eq!(read.out, "paid\n");

@@ -21,7 +21,7 @@ SCRAM = "SCRAM-SHA-256"
 class Connection:
     def __init__(self, address: str) -> None:
         host, port = address.split(":")
-        self._socket = socket.create_connection((host, int(port)))
+        self._socket = socket.create_connection((host, int(port)), timeout=120)
 
     def close(self) -> None:
         self._socket.close()

@@ -15,6 +15,33 @@ use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Permission, Reason, Resource, TokenId};
 use std::time::Duration;
 
+/// Why a principal lacks a permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No ACL allows it.
+    NoAcl,
+    /// An ACL denies it.
+    Deny,
+    /// The principal has only the other permissions of the operation that the error names.
+    Partial,
+    /// The ACLs of a topic allow reading it, but those of a source of its dead letters do not.
+    Source,
+}
+
+impl Obstacle {
+    fn clause(self, permission: Permission) -> String {
+        match self {
+            Self::NoAcl => String::new(),
+            Self::Deny => format!(", because an ACL denies {permission}"),
+            Self::Partial => format!(", because this request requires {permission}"),
+            Self::Source => {
+                ", because it may not read a source of its dead letters; see the labels dead-letters-of"
+                    .to_owned()
+            }
+        }
+    }
+}
+
 /// The token that a protocol has extracted.
 #[derive(Clone, Copy)]
 pub enum Bearer<'a> {
@@ -71,7 +98,7 @@ pub enum Denied {
     #[error("the cluster's tokens and ACLs are not available on this node at the moment")]
     NotReady,
     /// No rule allows it.
-    #[error("{principal} may not {} {resource}", .permission.operation())]
+    #[error("{principal} may not {} {resource}{}", .permission.operation(), .obstacle.clause(*.permission))]
     NotAllowed {
         /// Who calls.
         principal: String,
@@ -79,6 +106,8 @@ pub enum Denied {
         permission: Permission,
         /// As rules name it.
         resource: String,
+        /// What prevents it.
+        obstacle: Obstacle,
     },
     /// Whoever could make a token while nobody is asked for one would keep it when everybody is.
     #[error(
@@ -130,11 +159,12 @@ impl Describe for Denied {
             Self::NoKeys | Self::NotReady => with_source(
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200)),
             ),
-            Self::NotAllowed { principal, permission, resource } => {
-                Failure::new(Reason::PermissionDenied, message)
+            Self::NotAllowed { principal, permission, resource, obstacle } => {
+                let failure = Failure::new(Reason::PermissionDenied, message)
                     .with("principal", principal)
                     .with("operation", permission.operation())
-                    .with("resource", resource)
+                    .with("resource", resource);
+                if *obstacle == Obstacle::Deny { failure.with("denied", permission) } else { failure }
             }
             Self::CredentialEnded => Failure::new(Reason::LeaderNotAvailable, message).with("token", "ended"),
             Self::UnsupportedId(failure) => (**failure).clone(),
@@ -224,6 +254,7 @@ mod tests {
             principal: "billing".to_owned(),
             permission: Permission::Write,
             resource: Resource::topic("orders").to_string(),
+            obstacle: Obstacle::NoAcl,
         };
         let failure = denied.describe();
         assert_eq!(failure.message, "billing may not write topic:orders");

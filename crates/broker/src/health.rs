@@ -521,6 +521,7 @@ mod tests {
             applies_anonymous_acls: false,
             auth_error: None,
             security: None,
+            shared_settings: None,
             address_error: None,
             non_members: Vec::new(),
             clock: None,
@@ -632,6 +633,29 @@ mod tests {
             (advertised(&["0.0.0.0:1"]), Healthy, "node 1: 0.0.0.0:1 works only on the same host"),
         ] {
             assert!(check.status == status && check.detail.contains(expected), "{check:?}");
+        }
+    }
+
+    #[test]
+    fn access_settings_may_differ_only_during_a_rolling_change() {
+        let template = report(DiskState::Normal, 0).remove(&NodeId(2)).unwrap();
+        for (other, minutes, status, is_named) in [
+            (Some(("rules", "a")), 600, Status::Healthy, false),
+            (Some(("rules", "b")), 1, Status::Healthy, true),
+            (Some(("rules", "b")), 600, Status::Degraded, true),
+            (Some(("listener", "b")), 600, Status::Healthy, false),
+            (None, 600, Status::Healthy, false),
+        ] {
+            let nodes = [(NodeId(1), Some(("rules", "a")), 600), (NodeId(2), other, minutes)];
+            let reports = nodes.map(|(node, setting, minutes): (_, Option<(&str, &str)>, u64)| {
+                let age = std::time::Duration::from_secs(60 * minutes);
+                let shared_settings =
+                    setting.map(|(name, value)| ([(name.into(), value.into())].into(), age));
+                (node, NodeReport { node, shared_settings, ..template.clone() })
+            });
+            let check = access::check_access(&reports.into());
+            let named = check.detail.contains(r#"rules differs: "a" on node 1, "b" on node 2"#);
+            assert_eq!((check.status, named), (status, is_named), "{check:?}");
         }
     }
 

@@ -202,7 +202,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
             let denied = format!("{principal} is not authorized to {operation} {resource}");
-            match admin.check_permission(&principal, operation, &resource).await? {
+            let verdict = admin.check_permission(&principal, operation, &resource).await?;
+            if verdict == Verdict::NoAcl && operation == Permission::Read {
+                checks::dead_letter_sources(&admin, &resource).await;
+            }
+            match verdict {
                 Verdict::Allowed(acl) => printer.one(row(&acl)),
                 Verdict::Denied(acl) => {
                     Err(Failed::NotAllowed(format!("{denied}, because of the ACL `{acl}`")))
@@ -272,6 +276,7 @@ async fn revoke(session: &Session, acl: Acl) -> Result<(), Failed> {
             checks::principal(&admin, &acl.principal).await;
         }
         if acl.effect == Effect::Allow {
+            checks::dead_letter_access(&admin, &before, &acl).await;
             checks::anonymous_access(&admin).await;
         }
     }

@@ -227,6 +227,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         _ if metadata.contains_key("wrong_port") => Some(
             "correct the address in --endpoints, FLOTILLA_ENDPOINTS or the profile; a proxy that terminates TLS requires https://",
         ),
+        Reason::PermissionDenied if metadata.contains_key("denied") => {
+            Some("an administrator can find the deny with `flotilla access check`, and revoke it with --deny")
+        }
         Reason::PermissionDenied if metadata.contains_key("principal") => {
             Some("an administrator can grant access with `flotilla access grant`")
         }

@@ -245,6 +245,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             if partitions {
                 return printer.list(rows);
             }
+            crate::warnings::warn_all(described.warnings.clone().unwrap_or_default());
             let mut row = topic_row(&described);
             row["partitions"] = rows.into();
             printer.one(row)

@@ -207,6 +207,10 @@ impl Error {
             tonic::Code::Unauthenticated => Self::fatal(Reason::Unauthenticated, message),
             tonic::Code::PermissionDenied => Self::fatal(Reason::PermissionDenied, message),
             tonic::Code::InvalidArgument => Self::fatal(Reason::InvalidArgument, message),
+            // Only the node's refusal of a request has headers. A response that is too large here has the same code.
+            tonic::Code::OutOfRange if status.metadata().contains_key("content-type") => {
+                Self::fatal(Reason::InvalidArgument, format!("{message}; split the request"))
+            }
             _ => Self::outcome_unknown(message),
         }
     }

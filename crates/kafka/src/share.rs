@@ -5,7 +5,7 @@ use crate::connection_error::ConnectionError;
 use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed};
 use crate::guard::{Field, field};
-use crate::{groups, ids};
+use crate::{admin, groups, ids};
 use bytes::{Buf, Bytes};
 use flotilla_broker::queue::Outcome;
 use flotilla_broker::queue::share::{AckBatch, SharePartition, ShareSession};
@@ -123,6 +123,16 @@ pub(crate) fn partition(call: &Call<'_>, (uuid, index): Key) -> Result<SharePart
 
 pub(crate) fn key(cluster: ClusterId, partition: &SharePartition) -> Key {
     (ids::topic_uuid(cluster, partition.topic_id), partition.partition.get() as i32)
+}
+
+/// Like [`admin::status`]. The request has only the ID of a topic, so a denial must not reveal its name.
+pub(crate) fn status(call: &mut Call<'_>, mut result: Result<(), Error>) -> admin::Status {
+    if let Err(error) = &mut result
+        && error.code == Code::TopicAuthorizationFailed
+    {
+        error.failure.message = format!("{} may not read the topic with this ID", call.context.principal);
+    }
+    admin::status(call, result)
 }
 
 pub(crate) fn by_topic<T>(results: BTreeMap<Key, T>) -> BTreeMap<Uuid, Vec<(i32, T)>> {

@@ -115,7 +115,7 @@ pub fn routes(
         .add_service(
             AdminServer::new(api.clone())
                 .accept_compressed(Gzip)
-                .max_decoding_message_size(CONTROL_MESSAGE_BYTES),
+                .max_decoding_message_size(GROUP_MESSAGE_BYTES),
         )
         .add_service(
             ClusterServer::new(api.clone())
@@ -169,7 +169,7 @@ const STOPPING: &str = "node is stopping";
 const TOKEN_ENDED: &str = "the stream's token or certificate is no longer valid";
 /// Control calls are small.
 const CONTROL_MESSAGE_BYTES: usize = 1 << 20;
-/// The most offsets of one commit, or settlements of one call, with what is said about each.
+/// Fits the most offsets, settlements or ACLs of one call.
 const GROUP_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Tells load balancers whether to send calls here. Under the empty name and each service's.

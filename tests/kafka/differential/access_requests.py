@@ -183,7 +183,8 @@ def _cluster() -> Iterator[Request]:
     yield request("DescribeAcls", 3, **acls_of(f"User:{OTHER}"))
     yield request("CreateAcls", 3, Creations=[acl | {"Principal": f"User:{OTHER}"}])
     yield request("DeleteAcls", 3, Filters=[acls_of(f"User:{OTHER}")])
-    yield request("DescribeUserScramCredentials", 0, Users=None)
+    # Kafka never responds to a denied request for all users.
+    yield request("DescribeUserScramCredentials", 0, Users=[{"Name": OTHER}])
     yield request("AlterUserScramCredentials", 0, Deletions=[{"Name": OTHER, "Mechanism": 1}])
     yield request("DescribeClientQuotas", 1)
     yield alter_quota(OTHER, "producer_byte_rate", None)

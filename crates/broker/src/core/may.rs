@@ -1,7 +1,7 @@
 //! Whether a caller has a permission.
 
 use super::Core;
-use crate::access::{allowed_by, denied_by};
+use crate::access::{Obstacle, allowed_by, denied_by};
 use crate::context::{Context, ShownToken};
 use flotilla_types::{Operation, Permission, Principal, Resource, ResourceClass};
 
@@ -20,6 +20,34 @@ impl Core {
             return self.may_without_acls(context, permission);
         };
         self.routes.load().acls_of(name).allows_any(permission, class)
+    }
+
+    /// Explains a permission that the caller lacks.
+    pub(crate) fn obstacle(
+        &self,
+        context: &Context,
+        permission: Permission,
+        resource: Resource<'_>,
+    ) -> Obstacle {
+        let Principal::Named(name) = &context.principal else { return Obstacle::NoAcl };
+        let routes = self.routes.load();
+        let acls = routes.acls_of(name);
+        let has_base = || match permission {
+            Permission::AlterConfigs | Permission::AlterShareOffsets => {
+                self.may(context, Permission::Alter, &resource)
+            }
+            Permission::DescribeConfigs => self.may(context, Permission::Describe, &resource),
+            _ => false,
+        };
+        if acls.denying(permission, resource).is_some() {
+            Obstacle::Deny
+        } else if acls.allowing(permission, resource).next().is_some() {
+            Obstacle::Source
+        } else if has_base() {
+            Obstacle::Partial
+        } else {
+            Obstacle::NoAcl
+        }
     }
 
     /// Whether a deny ACL applies. Check it wherever access to one resource is derived from access to another.

@@ -4,7 +4,7 @@ use super::damage::{ChunkNotices, DamagedEntries};
 use crate::telemetry::events::Events;
 use flotilla_machine::queue::Resolved;
 use flotilla_raft::BrokenCause;
-use flotilla_types::{GroupId, NodeId, ShardId};
+use flotilla_types::{GroupId, Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +37,8 @@ pub(crate) struct Notices {
     pub applies_anonymous_acls: AtomicBool,
     /// The authentication and TLS settings in words. Written by the server.
     pub security: Mutex<Option<String>>,
+    /// The access settings that must be equal on all nodes, and since when this node has them. Written by the server.
+    pub shared_settings: Mutex<Option<(BTreeMap<String, String>, Monotonic)>>,
     /// Why the advertised client address does not lead to this node. Written by the server.
     pub address_error: Mutex<Option<String>>,
     /// Written by each round of retention.
@@ -113,6 +115,7 @@ pub(crate) struct Usage {
 /// A measurement of a coordinator's committed offsets, in bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsUsage {
+    pub measured_at: Monotonic,
     pub used: usize,
     /// The size of each group. Empty while less than half of the limit is used.
     pub groups: Vec<(Box<str>, usize)>,

@@ -65,8 +65,9 @@ impl Core {
                 Err(if self.sees_all(context) { Denied::NoAdministrator } else { Denied::NoToken })
             }
             Some((permission, resource)) => {
+                let obstacle = self.obstacle(context, permission, resource);
                 let (principal, resource) = (context.principal.to_string(), resource.to_string());
-                Err(self.refusal(Denied::NotAllowed { principal, permission, resource }))
+                Err(self.refusal(Denied::NotAllowed { principal, permission, resource, obstacle }))
             }
         }
     }

@@ -17,12 +17,37 @@ pub(crate) const SUBSCRIPTIONS_MAX: usize = 4096;
 /// A first word of this many hexadecimal digits is generated, like the start of a UUID.
 const GENERATED_DIGITS: usize = 8;
 
+/// A character that follows a prefix in more than this fraction of the entries is not random.
+const FIXED_DIVISOR: usize = 5;
+
 /// Identifies the application of a name by the part before its first word with a digit: `job-` for `job-f81d4fae`.
 pub(crate) fn application(name: &str) -> &str {
     let Some(digit) = name.find(|c: char| c.is_ascii_digit()) else { return name };
     let words = name[..digit].trim_end_matches(char::is_alphabetic);
     let is_generated = name.bytes().take_while(u8::is_ascii_hexdigit).count() >= GENERATED_DIGITS;
     if words.is_empty() && !is_generated { &name[..digit] } else { words }
+}
+
+/// Finds the point at which `name` varies like the suffixes of many other entries, which need no digits. Returns the prefix
+/// before it, and the size of those entries.
+fn generated_prefix<'a>(name: &'a str, mut entries: Vec<(&str, usize)>) -> (&'a str, usize) {
+    let mut length = 0;
+    loop {
+        let next = |name: &str| name[length..].chars().next();
+        let mut sizes = BTreeMap::<Option<char>, usize>::new();
+        for (other, size) in &entries {
+            *sizes.entry(next(other)).or_default() += size;
+        }
+        let total: usize = sizes.values().sum();
+        let is_fixed = |size: usize| size > total / FIXED_DIVISOR;
+        match next(name) {
+            Some(own) if sizes.get(&Some(own)).copied().is_some_and(is_fixed) => {
+                entries.retain(|(other, _)| next(other) == Some(own));
+                length += own.len_utf8();
+            }
+            _ => return (&name[..length], sizes.into_values().filter(|size| !is_fixed(*size)).sum()),
+        }
+    }
 }
 
 /// The size of the reserves, and the ACLs that assign names to principals.
@@ -83,6 +108,8 @@ impl<'a> Table<'a> {
                  reuse or delete these entries, or lower broker.reserve_percent",
                 held.min(used)
             );
+            // Most Kafka responses have only an error code.
+            tracing::warn!(entry, "{message}");
             Err(Failure::new(Reason::QuotaExceeded, message).action(Action::Fail))
         };
         let own = application(entry);
@@ -90,16 +117,22 @@ impl<'a> Table<'a> {
         if exceeds(held, 100) {
             return refusal(&format!("the names `{own}*`"), held, "applications");
         }
-        // A principal can use half of the reserve, so that one of its applications does not lock out its others.
-        let Some(class) = class.filter(|_| exceeds(used, 200)) else { return Ok(()) };
-        let owners = reserve.access.acls().owners(Resource::named(class, entry));
-        let sizes = owners
-            .iter()
-            .map(|(_, namespace)| size_of(&|other| namespace.contains(Resource::named(class, other))));
-        // The request may come from any of them. The message names none, because only administrators may see ACLs.
-        match sizes.min() {
-            Some(held) if exceeds(held, 200) => {
-                refusal("the names in this principal's ACLs", held, "principals")
+        // The following sets can contain several applications. They get half of the reserve, so that one of those does not
+        // lock out the others.
+        if !exceeds(used, 200) {
+            return Ok(());
+        }
+        // The request may come from any owner. The message names none, because only administrators may see ACLs.
+        let smallest_owner = class.and_then(|class| {
+            let owners = reserve.access.acls().owners(Resource::named(class, entry)).into_iter();
+            owners.map(|owned| size_of(&|other| owned.contains(Resource::named(class, other)))).min()
+        });
+        if let Some(held) = smallest_owner.filter(|held| exceeds(*held, 200)) {
+            return refusal("the names in this principal's ACLs", held, "principals");
+        }
+        match generated_prefix(entry, entries) {
+            (prefix, held) if !prefix.is_empty() && exceeds(held, 200) => {
+                refusal(&format!("the names `{prefix}*`"), held, "applications")
             }
             _ => Ok(()),
         }
@@ -185,6 +218,7 @@ impl<'a> Table<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use flotilla_types::random::{Random, Seeded};
 
     #[test]
     fn generated_names_belong_to_one_application() {
@@ -198,6 +232,33 @@ mod tests {
             ("größe/ä1", "größe/"),
         ] {
             assert_eq!([application(name), application(expected)], [expected; 2]);
+        }
+    }
+
+    #[test]
+    fn random_suffixes_leave_capacity_for_similar_names() {
+        let reserve = Reserve { percent: 5, access: Arc::default() };
+        for (prefix, alphabet, length, neighbor) in [
+            ("worker-", "bcdfghjklmnpqrstvwxz2456789", 5, "web"),
+            ("prod.test-", "abcdefghijklmnopqrstuvwxyz0123456789", 6, "prod.payments"),
+            ("ws-", "ABCDEFGHabcdefgh0123_-", 21, "wsgi"),
+            ("prod.myapp", "0123456789abcdef", 32, "prod.mail"),
+            ("größe.", "äöüßéèêàçñ", 8, "größer"),
+        ] {
+            let (random, alphabet) = (Seeded::new(1), Vec::from_iter(alphabet.chars()));
+            let mut names: Vec<String> = (0..300).map(|number| format!("prod.orders-{number}")).collect();
+            let admits = |names: &[String], name: &str| {
+                let entries = names.iter().map(|name| (name.as_str(), 1));
+                names.len() < 1000
+                    && Table::new("t", names.len(), 1000, entries).admit(name, &reserve).is_ok()
+            };
+            for _ in 0..1200 {
+                let suffix: String =
+                    (0..length).map(|_| alphabet[random.bits() as usize % alphabet.len()]).collect();
+                let name = format!("{prefix}{suffix}");
+                names.extend(admits(&names, &name).then_some(name));
+            }
+            assert!(names.len() > 950 && admits(&names, neighbor), "{prefix}: {} entries", names.len());
         }
     }
 

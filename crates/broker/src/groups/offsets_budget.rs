@@ -9,16 +9,19 @@ use crate::forward::RequestError;
 use flotilla_machine::groups::classic::{JoinAs, Request};
 use flotilla_machine::groups::{Command, Groups, OffsetCommit, Refusal};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, ShardId};
+use flotilla_types::{GroupId, Monotonic, ShardId};
+use std::time::Duration;
 
 /// Offsets are measured periodically, and whenever they may have grown by this fraction of their limit.
 const MEASUREMENT_DIVISOR: usize = 100;
+/// A refusal rests on a measurement of at most this age, so that deleting groups takes effect soon.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(1);
 /// The size of an offset in a checkpoint, without its group's name and its metadata.
 const OFFSET_BYTES: usize = 48;
 /// Metadata may always grow to this length, because clients store numbers in it.
 const SHORT_METADATA_BYTES: usize = 64;
 
-pub(crate) fn measure_offsets(groups: &Groups, max: usize) -> OffsetsUsage {
+pub(crate) fn measure_offsets(groups: &Groups, max: usize, now: Monotonic) -> OffsetsUsage {
     let sizes = groups.iter().map(|(id, group)| {
         (
             id.as_str(),
@@ -33,7 +36,7 @@ pub(crate) fn measure_offsets(groups: &Groups, max: usize) -> OffsetsUsage {
     let used: usize = sizes.iter().map(|(_, size)| size).sum();
     let groups =
         sizes.into_iter().filter(|_| used >= max / 2).map(|(name, size)| (name.into(), size)).collect();
-    OffsetsUsage { used, groups, admitted: 0 }
+    OffsetsUsage { measured_at: now, used, groups, admitted: 0 }
 }
 
 pub(crate) fn offsets_table(usage: &OffsetsUsage, max: usize) -> Table<'_> {
@@ -79,11 +82,14 @@ impl GroupCoordinator {
         id: &GroupId,
         bytes: usize,
     ) -> Result<(), Error> {
-        let max = self.config.groups.offsets_bytes.get();
+        let (max, now) = (self.config.groups.offsets_bytes.get(), self.clock.monotonic());
         let mut measured = self.notices.offsets.lock();
-        let usage = measured.entry(shard).or_insert_with(|| measure_offsets(groups, max));
-        if usage.admitted > max / MEASUREMENT_DIVISOR {
-            *usage = measure_offsets(groups, max);
+        let usage = measured.entry(shard).or_insert_with(|| measure_offsets(groups, max, now));
+        let may_refuse = usage.used >= max - max / 100 * self.config.reserve_percent as usize;
+        if usage.admitted > max / MEASUREMENT_DIVISOR
+            || (may_refuse && now.since(usage.measured_at) > REFUSAL_AGE_MAX)
+        {
+            *usage = measure_offsets(groups, max, now);
         }
         if usage.used >= max {
             let what =

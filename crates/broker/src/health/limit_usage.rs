@@ -86,8 +86,11 @@ impl Core {
                 let partition = state.partition().map(|partition| self.of_partition(partition, now));
                 let coordinator = || {
                     state.coordinator().map(|coordinator| {
-                        let usage =
-                            measure_offsets(coordinator.groups(), self.config.groups.offsets_bytes.get());
+                        let usage = measure_offsets(
+                            coordinator.groups(),
+                            self.config.groups.offsets_bytes.get(),
+                            self.clock.monotonic(),
+                        );
                         let measured = self.of_coordinator(coordinator, usage.used, now);
                         offsets.insert(shard.id(), usage);
                         measured

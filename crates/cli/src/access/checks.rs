@@ -1,12 +1,12 @@
 //! Queries the cluster for the warnings of `access`, `token` and `quota`, and prints them.
 
 use crate::exit::Failed;
-use crate::warnings::{briefly, warn_all};
+use crate::warnings::{briefly, warn, warn_all};
 use flotilla_client::Admin;
 use flotilla_client::admin::TokenInfo;
 use flotilla_input::access::{KnownToken, principals, remaining, resources};
-use flotilla_types::ResourceClass;
 use flotilla_types::access::Acl;
+use flotilla_types::{ResourceClass, ResourcePattern, dead_letter};
 
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
     principals::reject_token(principal).map_err(Failed::Usage)
@@ -86,6 +86,37 @@ pub(super) async fn resource(admin: &Admin, rule: &Acl) {
             ResourceClass::Cluster | ResourceClass::TransactionalId => Vec::new(),
         };
         warn_all(resources::unmatched(&rule.resource, &existing));
+        Ok(())
+    })
+    .await;
+}
+
+/// Warns if the dead letters of a topic remain readable after a revocation.
+pub(super) async fn dead_letter_access(admin: &Admin, before: &[Acl], revoked: &Acl) {
+    if revoked.resource.class() != ResourceClass::Topic {
+        return;
+    }
+    briefly("access to dead letters", async {
+        let topics = admin.topics().await?;
+        let labels = topics.iter().map(|topic| (topic.topic.as_str(), &topic.labels));
+        warn_all(remaining::dead_letter_access(before, revoked, labels));
+        Ok(())
+    })
+    .await;
+}
+
+/// Names the other topics on whose ACLs reading a topic can depend.
+pub(super) async fn dead_letter_sources(admin: &Admin, resource: &ResourcePattern) {
+    let Some(name) = resource.resource().topic_name() else { return };
+    briefly("the sources of dead letters", async {
+        let labels = admin.describe_topic(name).await?.topic.labels;
+        let sources: Vec<&str> = dead_letter::sources(&labels).collect();
+        if !sources.is_empty() {
+            warn(&format!(
+                "without an ACL for its exact name, reading {name} also requires read on {}",
+                sources.join(", ")
+            ));
+        }
         Ok(())
     })
     .await;

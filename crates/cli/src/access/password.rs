@@ -95,6 +95,15 @@ pub(super) async fn run(session: &Session, command: Command) -> Result<(), Faile
                     "connections that used the previous password can stay open; `flotilla access password delete` closes them",
                 );
             }
+            if let Some(old) =
+                existing.iter().find(|old| mechanism.is_some_and(|changed| changed != old.mechanism))
+            {
+                let plain = if old.mechanism == Mechanism::Sha512 { " and PLAIN" } else { "" };
+                warnings::warn(&format!(
+                    "the password for {}{plain} is unchanged; omit --mechanism to replace it too",
+                    old.mechanism.name()
+                ));
+            }
             checks::token_principal(&admin, &principal).await;
             Ok(())
         }

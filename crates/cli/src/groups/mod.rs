@@ -256,7 +256,10 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             if let Ok(described) = &described {
                 report_filter(session, described);
             }
-            if findings.is_empty() && session.shows_progress() {
+            // Another kind of group has no such warnings.
+            let conflicts = admin.queue_warnings(&group).await.unwrap_or_default();
+            conflicts.iter().for_each(|conflict| crate::warnings::warn(&conflict.message));
+            if findings.is_empty() && conflicts.is_empty() && session.shows_progress() {
                 eprintln!("group {group}: no problems found");
             }
             printer.list(findings.iter().map(finding_row).collect())

@@ -22,7 +22,8 @@ pub struct TopicDescription {
     pub compaction: BTreeMap<PartitionId, CompactionStatus>,
     /// The offset after the last record that is only in the archive, for each partition that has such records.
     pub remote_ends: BTreeMap<PartitionId, Offset>,
-    /// The warnings about a creation or an update, which are also logged. `None` after other calls, and from older nodes.
+    /// The warnings about a creation or an update, which are also logged, or about settings that the caller may not see.
+    /// `None` otherwise, and from older nodes.
     pub warnings: Option<Vec<String>>,
 }
 

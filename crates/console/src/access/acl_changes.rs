@@ -148,7 +148,7 @@ impl Action for Revoke {
                 @if kept.is_empty() { "The ACL is deleted." } @else { "The ACL keeps " (kept.to_string()) "." }
                 " This also affects connected clients."
             }
-            @for warning in warnings::revoked_acl(&state, rule) { p { (ui::text(&warning)) } }
+            @for warning in warnings::revoked_acl(request, &state, rule) { p { (ui::text(&warning)) } }
             (action::warned(&lockout::of_acl(request, &state, rule)))
         })
     }
@@ -160,7 +160,7 @@ impl Action for Revoke {
         let similar = rule.operations.with_similar().within(stored);
         let changes = AclChanges::removing(vec![rule.with(rule.operations.and(similar))]);
         let unreachable = request.broker.change_acls(&request.context, changes).await?;
-        let mut warnings = warnings::revoked_acl(&before, rule);
+        let mut warnings = warnings::revoked_acl(request, &before, rule);
         warnings.extend(unreachable.into_iter().map(remaining::unreachable));
         let verb = if rule.effect == Effect::Deny { "Removed the deny of" } else { "Revoked" };
         let message = format!("{verb} {} from {}", permission(rule), rule.principal);

@@ -52,8 +52,11 @@ pub(super) async fn grant(request: &Request, state: &AccessState, rule: &Acl) ->
     warnings
 }
 
-pub(super) fn revoked_acl(before: &AccessState, revoked: &Acl) -> Vec<String> {
-    remaining::after_revoke(&before.rules, revoked)
+pub(super) fn revoked_acl(request: &Request, before: &AccessState, revoked: &Acl) -> Vec<String> {
+    let routes = request.broker.routes();
+    let topics = routes.topics.iter().map(|(name, topic)| (name.as_str(), &topic.labels));
+    let letters = remaining::dead_letter_access(&before.rules, revoked, topics);
+    [remaining::after_revoke(&before.rules, revoked), letters].concat()
 }
 
 pub(super) async fn revoked_token(

@@ -5,7 +5,10 @@ use super::{Acl, KnownToken};
 use flotilla_types::access::{AclOperation, AclOperations, Effect, Permissions};
 use flotilla_types::quota::{QuotaEntity, QuotaEntry, QuotaLimits};
 use flotilla_types::scram::Mechanism;
-use flotilla_types::{FeatureLevel, NodeId, Operation, TimestampMs};
+use flotilla_types::{
+    FeatureLevel, NodeId, Operation, Permission, Resource, ResourceClass, TimestampMs, dead_letter,
+};
+use std::collections::BTreeMap;
 
 /// Maximum number of ACLs, tokens or principals that are listed.
 const LISTED_MAX: usize = 10;
@@ -64,6 +67,32 @@ pub fn after_revoke(before: &[Acl], revoked: &Acl) -> Vec<String> {
             ""
         };
         warnings.push(format!("{affected} {state} {remaining} {overlap} through the ACL `{kept}`{implied}"));
+    }
+    truncated(warnings)
+}
+
+/// The warnings for the ACLs that name a dead-letter topic of a source whose `read` is revoked. `topics` has the labels of each.
+pub fn dead_letter_access<'a>(
+    before: &[Acl],
+    revoked: &Acl,
+    topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
+) -> Vec<String> {
+    let reads = |acl: &Acl| {
+        acl.effect == Effect::Allow
+            && acl.operations.allowed(ResourceClass::Topic, FeatureLevel::LATEST).has(Permission::Read)
+    };
+    let mut warnings = Vec::new();
+    for (topic, labels) in topics.into_iter().filter(|_| reads(revoked)) {
+        let is_revoked = |source: &&str| revoked.resource.covers(&Resource::topic(source));
+        let Some(source) = dead_letter::sources(labels).find(is_revoked) else { continue };
+        let names_topic = |acl: &&Acl| {
+            acl.resource.resource().topic_name() == Some(topic)
+                && (acl.principal == revoked.principal
+                    || [&acl.principal, &revoked.principal].iter().any(|name| *name == EVERYONE))
+        };
+        warnings.extend(before.iter().filter(names_topic).filter(|acl| reads(acl)).map(|acl| {
+            format!("the dead letters of topic {source} remain readable through the ACL `{acl}`")
+        }));
     }
     truncated(warnings)
 }
@@ -145,8 +174,12 @@ pub fn after_quota_change(before: &[QuotaEntry], entity: &QuotaEntity, new: Quot
     let (default, is_removed) = (QuotaEntity::new(EVERYONE, ""), new == QuotaLimits::default());
     let mut warnings = Vec::new();
     for (index, name) in crate::quota::NAMES.into_iter().enumerate() {
-        let mut sources =
-            find(entity).into_iter().chain(find(&default).filter(|_| !entity.principal.is_empty()));
+        // The default quota inherits an unlimited rate, so it hides no quota of a client ID.
+        let of_clients = before.iter().filter(|(other, _)| other.principal.is_empty() && *entity != default);
+        let inherited = find(&default).into_iter().chain(of_clients);
+        let inherited =
+            inherited.filter(|(_, limits)| !entity.principal.is_empty() && limits.each()[index] > Some(0));
+        let mut sources = find(entity).into_iter().chain(inherited);
         if let Some((owner, old @ 1..)) =
             sources.find_map(|(owner, limits)| Some((owner, limits.each()[index]?)))
             && new.each()[index] == Some(0)

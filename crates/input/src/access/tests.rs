@@ -22,6 +22,27 @@ fn assert_warns(case: &str, warnings: impl IntoIterator<Item = String>, expected
 }
 
 #[test]
+fn a_revocation_reports_the_dead_letters_that_remain_readable() {
+    let labels = [("dead-letters-of.1".to_owned(), "hr".to_owned())].into();
+    for (kept, revoked, expected) in [
+        (
+            "w read topic:common",
+            "w read topic:hr",
+            "topic hr remain readable through the ACL `w read topic:common`",
+        ),
+        ("* kafka:all topic:common", "w all topic:h*", "`* kafka:all topic:common`"),
+        ("w read topic:com*", "w read topic:hr", ""),
+        ("w write topic:common", "w read topic:hr", ""),
+        ("v read topic:common", "w read topic:hr", ""),
+        ("w read topic:common", "w write topic:hr", ""),
+        ("w read topic:common", "w read group:hr", ""),
+    ] {
+        let warnings = remaining::dead_letter_access(&[rule(kept)], &rule(revoked), [("common", &labels)]);
+        assert_warns(kept, warnings, expected);
+    }
+}
+
+#[test]
 fn a_revocation_reports_the_access_that_remains() {
     for (before, revoke, expected) in [
         (
@@ -80,9 +101,14 @@ fn a_revocation_reports_the_access_that_remains() {
         ("w *", "w", Some(new), "--requests 5 from the quota of 'w'"),
         ("w *", "w", Some(old), ""),
         ("w v", "w", None, ""),
+        ("/etl", "w", Some(new), "'client id \"etl\"' no longer limits w"),
+        ("/etl", "*", Some(new), ""),
     ] {
-        let before: Vec<_> =
-            owners.split(' ').map(|name| (QuotaEntity::new(name, ""), QuotaLimits::from(old))).collect();
+        let before: Vec<_> = owners
+            .split(' ')
+            .map(|name| name.split_once('/').unwrap_or((name, "")))
+            .map(|(principal, client_id)| (QuotaEntity::new(principal, client_id), QuotaLimits::from(old)))
+            .collect();
         assert_warns(
             owners,
             remaining::after_quota_change(

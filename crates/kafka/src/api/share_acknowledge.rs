@@ -1,6 +1,5 @@
 //! ShareAcknowledge: settles records of a share session, or closes it.
 
-use crate::admin;
 use crate::api::Decoded;
 use crate::call::{Call, Handler, Reply};
 use crate::connection_error::ConnectionError;
@@ -38,7 +37,7 @@ impl Handler for ShareAcknowledgeRequest {
     async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = ShareAcknowledgeResponse::default().with_throttle_time_ms(call.throttle_ms());
         let (lease_ms, results) = acknowledge(&call, &self).await.unwrap_or_else(|error| {
-            (response.error_code, response.error_message) = admin::status(&mut call, Err(error));
+            (response.error_code, response.error_message) = share::status(&mut call, Err(error));
             Default::default()
         });
         let mut topics = Vec::new();
@@ -46,7 +45,7 @@ impl Handler for ShareAcknowledgeRequest {
             let partitions = results.into_iter().map(|(index, result)| {
                 let mut partition = PartitionData::default().with_partition_index(index);
                 (partition.current_leader.leader_id, partition.current_leader.leader_epoch) = (-1, -1);
-                (partition.error_code, partition.error_message) = admin::status(&mut call, result);
+                (partition.error_code, partition.error_message) = share::status(&mut call, result);
                 partition
             });
             topics.push(

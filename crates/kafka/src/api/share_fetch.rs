@@ -1,6 +1,5 @@
 //! ShareFetch: applies a share consumer's acknowledgements, and then leases records to it.
 
-use crate::admin;
 use crate::api::Decoded;
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error, Scope};
@@ -75,7 +74,7 @@ impl Handler for ShareFetch {
                 }
             }
             Err(error) => {
-                (response.error_code, response.error_message) = admin::status(&mut call, Err(error));
+                (response.error_code, response.error_message) = share::status(&mut call, Err(error));
             }
         }
         response.throttle_time_ms = call.throttle_ms();
@@ -167,7 +166,7 @@ fn encode_partition(call: &mut Call<'_>, index: i32, fetched: Fetched) -> Partit
     let mut partition = PartitionData::default().with_partition_index(index);
     (partition.current_leader.leader_id, partition.current_leader.leader_epoch) = (-1, -1);
     (partition.acknowledge_error_code, partition.acknowledge_error_message) =
-        admin::status(call, fetched.acknowledged.unwrap_or(Ok(())));
+        share::status(call, fetched.acknowledged.unwrap_or(Ok(())));
     let acquired = fetched.acquired.unwrap_or_else(|| Ok(Acquired::default()));
     let encoded = acquired.map(|Acquired { batches, ranges }| {
         let mut records = Vec::with_capacity(batches.iter().map(|batch| batch.weight()).sum());
@@ -183,6 +182,6 @@ fn encode_partition(call: &mut Call<'_>, index: i32, fetched: Fetched) -> Partit
                 .with_delivery_count(count as i16)
         }));
     });
-    (partition.error_code, partition.error_message) = admin::status(call, encoded);
+    (partition.error_code, partition.error_message) = share::status(call, encoded);
     partition
 }

@@ -286,7 +286,8 @@ pub struct Topic {
     /// The partitions of the topic. Set only by GetTopic.
     #[prost(message, repeated, tag = "8")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionState>,
-    /// Set only by CreateTopic and UpdateTopic, also with validate_only. Older nodes do not set it.
+    /// Set by CreateTopic and UpdateTopic, also with validate_only, and by GetTopic if the caller may
+    /// not see the settings. Older nodes do not set it.
     #[prost(message, optional, tag = "9")]
     pub warnings: ::core::option::Option<Warnings>,
 }

@@ -6,6 +6,7 @@ use super::kafka::listeners;
 use super::listener_settings::{Anonymous, ListenerSettings, ListenerTls};
 use super::{Auth, AuthMode, Config};
 use flotilla_tls::{NodeTls, Part, Require};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -98,6 +99,22 @@ impl Config {
             files: (files != self.tls).then_some(files),
             authenticates: self.auth.mode != AuthMode::Off || anonymous != Anonymous::Allow,
         }
+    }
+
+    /// The access settings that must be equal on all nodes, as configured. An empty value is the default.
+    pub(crate) fn shared_settings(&self) -> BTreeMap<String, String> {
+        let rules = self.auth.principal_mapping_rules.trim();
+        let rules = if rules == "DEFAULT" { "" } else { rules };
+        let mut values = BTreeMap::from([("auth.principal_mapping_rules".to_owned(), rules.to_owned())]);
+        for listener in self.kafka_security() {
+            let own = self.kafka.listeners.get(&table_name(&listener.name)).cloned().unwrap_or_default();
+            let (anonymous, tls) =
+                (own.anonymous.map(|to| format!("{to:?}")), own.tls.map(|to| format!("{to:?}")));
+            for (setting, value) in [("anonymous", anonymous), ("tls", tls)] {
+                values.insert(listener.key(setting), value.unwrap_or_default().to_lowercase());
+            }
+        }
+        values
     }
 
     /// Whether any port verifies credentials.

@@ -11,7 +11,7 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::Admin;
 use flotilla_proto::v1::partition_state::replica::Role as WireRole;
 use flotilla_types::quota::QuotaChange;
-use flotilla_types::{Offset, TopicId};
+use flotilla_types::{Offset, Permission, Resource, TopicId};
 use tonic::{Request, Response, Status};
 
 #[flotilla_macros::service]
@@ -35,7 +35,20 @@ impl Admin for Api {
     async fn get_topic(&self, request: Request<v1::GetTopicRequest>) -> Result<Response<v1::Topic>, Status> {
         let (context, name) =
             self.calls.accept("GetTopic", request, |wire| convert::topic_name(&wire.topic))?;
-        let work = async { self.broker.get_topic(&context, &name).await.map(topic_to_wire) };
+        let work = async {
+            let topic = topic_to_wire(self.broker.get_topic(&context, &name).await?);
+            let is_hidden =
+                !self.broker.may(&context, Permission::DescribeConfigs, &Resource::topic(name.as_str()));
+            let messages = || {
+                vec![format!(
+                    "you lack describe_configs on {name}, so its settings and labels appear as defaults"
+                )]
+            };
+            Ok::<_, admin::Error>(v1::Topic {
+                warnings: is_hidden.then(|| v1::Warnings { messages: messages() }),
+                ..topic
+            })
+        };
         self.calls.unary("GetTopic", &context, Changes::Nothing, work).await
     }
 

@@ -1,5 +1,6 @@
 //! Changes, lists and checks ACLs.
 
+use super::anonymous::has_anonymous_user;
 use super::{Admin, Change, Error, ListAccess};
 use crate::access::{allowed_by, denied_by};
 use crate::context::Context;
@@ -8,7 +9,7 @@ use crate::forward::{Component, RequestError};
 use crate::schemas::Readers;
 use flotilla_machine::controller::{EVERYBODY, RULES_MAX};
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, KafkaOperations, Verdict};
-use flotilla_types::principal::KAFKA_ANONYMOUS;
+use flotilla_types::principal::{ANONYMOUS, KAFKA_ANONYMOUS};
 use flotilla_types::{
     FeatureLevel, LogIndex, NodeId, Operation, Operations, Permission, Principal, Resource, ResourceClass,
     ResourcePattern, SubjectName,
@@ -135,6 +136,8 @@ impl Admin {
     ) -> Result<Verdict, Error> {
         self.freshen().await?;
         let (routes, target) = (self.routes(), resource.resource());
+        let means_no_credential = principal == KAFKA_ANONYMOUS && !has_anonymous_user(&routes);
+        let principal = if means_no_credential { ANONYMOUS } else { principal };
         if let Some(acl) = denied_by(&routes, principal, permission, &target) {
             return Ok(Verdict::Denied(acl.clone()));
         }

@@ -1,7 +1,6 @@
 //! Changes of SCRAM credentials.
 
 use super::{Admin, Change, Error, ListAccess};
-use crate::access::allowed_by;
 use crate::context::Context;
 use crate::core::AccessPage;
 use flotilla_types::scram::{Credential, Mechanism};
@@ -46,10 +45,12 @@ impl Admin {
         Ok(self.change_access(Change::SetPassword { principal, mechanism, credential: None }).await?.1)
     }
 
-    /// The password of a principal with `Admin` requires `Admin`, because the caller could log in with it.
+    /// The password of a principal with `Admin` requires `Admin`, because the caller could log in with it. A deny may
+    /// only suspend that principal, so it does not count.
     async fn permit_password(&self, context: &Context, principal: &str) -> Result<(), Error> {
         self.freshen().await?;
-        let is_admin = allowed_by(&self.routes(), principal, Permission::Admin, &Resource::CLUSTER).is_some();
+        let is_admin =
+            self.routes().acls_of(principal).allowing(Permission::Admin, Resource::CLUSTER).next().is_some();
         let permission = if is_admin { Permission::Admin } else { Permission::AlterAccess };
         Ok(self.permit(context, [(permission, Resource::CLUSTER)])?)
     }

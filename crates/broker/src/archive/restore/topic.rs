@@ -16,7 +16,7 @@ use crate::forward::{
 };
 use crate::membership::placement::place;
 use crate::recovery::amend::Amendment;
-use crate::routes::Routes;
+use crate::routes::{Routes, TopicRoute};
 use flotilla_machine::controller::{Command, Outcome, PutSchedule, Schedule, ScheduleDefinition, Topic};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_types::format::rfc3339;
@@ -183,6 +183,12 @@ fn earlier_topic(point: &Point, name: &TopicName) -> Option<String> {
 
 /// Warns that a topic under a new name is less restricted than the original is now.
 fn wider_rules(routes: &Routes, original: &TopicName, name: &TopicName) -> Vec<String> {
+    // The labels of a dead-letter topic restrict its readers. A dry run has no topic, and assumes those of the original.
+    let routes = &mut routes.clone();
+    if let Some(route) = routes.topics.get(original).filter(|_| !routes.topics.contains_key(name)) {
+        let assumed = TopicRoute { name: name.clone(), ..TopicRoute::clone(route) };
+        routes.topics.insert(name.clone(), assumed.into());
+    }
     let (readers, mut warnings) = (additional_readers(routes, name.as_str(), original.as_str()), Vec::new());
     if !readers.is_empty() {
         let (count, first) = (readers.len(), readers[..readers.len().min(NAMED_MAX)].join("; "));
@@ -211,7 +217,6 @@ impl Archiver {
             rewind_to_ends(&mut offsets, &point, topic);
         }
         let name = request.new_name.clone().unwrap_or_else(|| request.topic.clone());
-        warnings.extend(wider_rules(&self.core.routes(), &request.topic, &name));
         let create = CreateRestoredTopic {
             name: name.clone(),
             source: topic.id,
@@ -222,6 +227,7 @@ impl Archiver {
         };
         let (id, replication_factor, version) = self.call(create).await?;
         self.core.spread(version).await;
+        warnings.extend(wider_rules(&self.core.routes(), &request.topic, &name));
         let mut groups = Vec::new();
         for (group, offsets) in offsets {
             match self.restore_offsets(&group, id, &offsets).await {

@@ -4,11 +4,12 @@ use super::site::{SECOND, Site, orders, restore_orders, workers};
 use crate::Context;
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::archive::restore::RestoreTopic;
+use crate::groups::{Heartbeat, Subscription};
 use crate::queue::{
     LetterSelection, ListLetters, Outcome, Policy, Pull, ReplayTo, Settlement, Side, UpdateQueue,
 };
 use crate::schedules::{Recurrence, ScheduleSpec};
-use crate::testing::{administrator, batch_of, body, context, create, fetch_request};
+use crate::testing::{administrator, batch_of, body, context, create, fetch_request, group_heartbeat};
 use flotilla_machine::controller::Command;
 use flotilla_testkit::until;
 use flotilla_types::access::AclChanges;
@@ -241,6 +242,34 @@ async fn every_copy_has_the_rules_of_its_source() {
             "{warnings}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn denials_patterns_and_restores_account_for_the_source_of_dead_letters() {
+    let site = start().await;
+    run(&site, "acl team read topic:orders.*; fail orders DLQ").await.unwrap();
+    for (topic, is_inherited) in [(LETTERS, true), ("orders", false)] {
+        let denied = site.broker().fetch(&caller("team"), fetch_request(&[(&name(topic), 0, 0)])).await;
+        let message = denied.unwrap_err().describe().message;
+        assert_eq!(message.contains("a source of its dead letters"), is_inherited, "{message}");
+    }
+    run(&site, "create orders.eu; acl team read group:*").await.unwrap();
+    for (principal, expected) in [("team", vec!["orders.eu"]), ("owner", vec!["orders.eu", LETTERS])] {
+        let subscription =
+            Some(Subscription { pattern: r"orders\..*".to_owned(), ..Subscription::default() });
+        let join = Heartbeat { subscription, ..group_heartbeat(GroupId::new(principal).unwrap(), "m", 0) };
+        let caller = if principal == "team" { caller(principal) } else { administrator() };
+        let assigned = site.broker().heartbeat(&caller, join).await.unwrap().assignment.unwrap().entries;
+        let topics: BTreeSet<&str> = assigned.iter().map(|entry| entry.topic.as_str()).collect();
+        assert_eq!(Vec::from_iter(topics), expected);
+    }
+    site.flush().await;
+    for dry_run in [true, false] {
+        let request = RestoreTopic { topic: name(LETTERS), dry_run, ..restore_as("orders.old") };
+        let warnings = site.broker().restore_topic(&administrator(), &request).await.unwrap().warnings;
+        assert!(!warnings.concat().contains("including team"), "{warnings:?}");
+    }
+    assert_eq!(fetch(&site, "team", "orders.old", 0).await, None);
 }
 
 fn restore_as(topic: &str) -> RestoreTopic {

@@ -8,9 +8,10 @@ pub(super) mod operate;
 pub use list::{GroupList, GroupType, ListedGroup};
 
 use super::visibility::end_page;
+use crate::access::Obstacle;
 use crate::broker::Broker;
 use crate::broker::audit::Fields;
-use crate::broker::needs::{group, of_commit, of_heartbeat, of_partitions, pattern_prefix};
+use crate::broker::needs::{group, of_commit, of_heartbeat, of_partitions, pattern_prefix, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{
@@ -107,7 +108,17 @@ impl Broker {
     pub async fn heartbeat(&self, context: &Context, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
         self.core.require_id_levels([heartbeat.member.level()])?;
         self.core.require_id_levels(heartbeat.instance.as_ref().map(InstanceId::level))?;
-        self.groups.heartbeat(context, heartbeat).await
+        let mut response = self.groups.heartbeat(context, heartbeat).await?;
+        // A pattern can match the dead letters of a source that the caller may not read. As in a pause, the member owns
+        // those partitions without reading them, so that another group's dead letter does not stop it.
+        if let Some(assignment) = &mut response.assignment {
+            assignment.entries.retain(|entry| {
+                let (read, resource) = topic(Permission::Read, &entry.topic);
+                self.core.may(context, read, &resource)
+                    || self.core.obstacle(context, read, resource) != Obstacle::Source
+            });
+        }
+        Ok(response)
     }
 
     /// Reports that the client connection from `address` was closed.

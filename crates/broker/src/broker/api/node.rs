@@ -89,6 +89,11 @@ impl Broker {
         *self.core.notices.security.lock() = Some(summary);
     }
 
+    /// Sets the values that the `access` health check compares between nodes, by the name of their setting.
+    pub fn set_shared_settings(&self, values: std::collections::BTreeMap<String, String>) {
+        *self.core.notices.shared_settings.lock() = Some((values, self.core.clock.monotonic()));
+    }
+
     /// Records whether a Kafka listener gives anonymous clients full access, and whether one applies ACLs to them.
     pub fn set_anonymous_listeners(&self, is_open: bool, applies_acls: bool) {
         self.core.notices.has_open_listener.store(is_open, Ordering::Relaxed);

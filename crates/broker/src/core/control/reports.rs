@@ -63,6 +63,9 @@ pub(crate) struct NodeReport {
     /// Its authentication and TLS settings in words. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<String>,
+    /// Its access settings that must be equal on all nodes, and for how long it has had them. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_settings: Option<(BTreeMap<String, String>, Duration)>,
     /// Why its advertised client address does not lead to it. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_error: Option<String>,
@@ -227,6 +230,8 @@ impl Core {
             applies_anonymous_acls: self.notices.applies_anonymous_acls.load(Ordering::Relaxed),
             auth_error: self.notices.auth_error.lock().clone(),
             security: self.notices.security.lock().clone(),
+            shared_settings: (self.notices.shared_settings.lock().clone())
+                .map(|(values, since)| (values, self.clock.monotonic().since(since))),
             address_error: self.notices.address_error.lock().clone(),
             non_members,
             clock: self.serving.is_ok().then(|| self.cluster_clock.state()),

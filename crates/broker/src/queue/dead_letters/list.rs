@@ -140,14 +140,26 @@ impl QueueManager {
         list.filter.parse::<Filter>()?;
         let Some(shard) = self.letters_shard(group, topic).await? else { return Ok(LetterPage::default()) };
         // The source's ACLs allow the listing, but a deny of the topic that stores it also applies.
-        if let Some((stored_in, ..)) = self.routes().of_shard(shard) {
+        let mut is_local = false;
+        if let Some((stored_in, _, placed)) = self.routes().of_shard(shard) {
+            is_local = placed.leader.is_some_and(|(node, _)| node == self.info.id);
             let resource = Resource::topic(stored_in.name.as_str());
             if self.is_denied(context, Permission::Read, &resource) {
                 self.permit(context, [(Permission::Read, resource)])?;
             }
         }
         let list = ListLetters { group: Some(group.clone()), topic: Some(topic.clone()), ..list };
-        self.call(GetLetters { shard, list }).await
+        let mut page = self.call(GetLetters { shard, list }).await?;
+        // A page from another node has no reservation here.
+        if !is_local
+            && let Err(bytes) =
+                self.memory.adopt(page.letters.iter_mut().map(|letter| &mut letter.record).collect())
+        {
+            drop(page);
+            self.memory.await_capacity(bytes).await.ok();
+            return Err(Error::Read(self.memory.exhausted().into()));
+        }
+        Ok(page)
     }
 
     /// The partition that stores a group's dead letters from a topic, or `None` if there have never been any.

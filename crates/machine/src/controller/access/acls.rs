@@ -65,10 +65,10 @@ impl Acls {
         ApplicableAcls { indexes, level, is_anonymous: principal == ANONYMOUS }
     }
 
-    /// The principals whose namespace contains a resource.
-    pub fn owners(&self, resource: Resource<'_>) -> Vec<(&str, Namespace<'_>)> {
-        let all = self.principals.iter().map(|(name, index)| (&**name, Namespace(index)));
-        all.filter(|(_, namespace)| namespace.contains(resource)).collect()
+    /// The namespace of each principal that contains a resource.
+    pub fn owners(&self, resource: Resource<'_>) -> Vec<Namespace<'_>> {
+        let all = self.principals.values().map(|index| Namespace(index));
+        all.filter(|namespace| namespace.contains(resource)).collect()
     }
 
     /// Whether any ACL names this principal.

@@ -1,8 +1,10 @@
 //! Changes of ACLs across the upgrade to feature level 16, and the changes that are refused.
 
 use super::*;
+use crate::access::scram;
 use crate::testing::{Cluster, Node, administrator, config, context};
 use flotilla_types::error::Describe;
+use flotilla_types::scram::Mechanism;
 use flotilla_types::{LevelRange, Reason};
 use std::time::Duration;
 
@@ -78,4 +80,51 @@ async fn a_kafka_administrator_cannot_change_native_operations() {
     let pattern = "topic:a*".parse().unwrap();
     let verdict = broker.check_access(&administrator(), "root".into(), Permission::Read, pattern).await;
     assert_eq!(verdict.unwrap(), Verdict::Denied(deny.add[0].clone()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kafka_administrator_cannot_set_the_password_of_an_administrator() {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let acls =
+        "p kafka:all cluster; root admin cluster; suspended admin cluster; suspended deny:admin cluster";
+    node.broker.change_acls(&administrator(), adding(acls)).await.unwrap();
+    for (user, is_allowed) in [("root", false), ("suspended", false), ("other", true)] {
+        let credential = scram::derive(Mechanism::Sha256, "secret");
+        let result =
+            node.broker.set_password(&caller(), user.to_owned(), Mechanism::Sha256, credential).await;
+        assert_eq!(result.is_ok(), is_allowed, "{user}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_names_its_cause() {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::V0_3).await;
+    let acls =
+        adding("p kafka:alter topic:partial; p alter topic:denied; p deny:kafka:alter_configs topic:denied");
+    node.broker.change_acls(&administrator(), acls).await.unwrap();
+    node.broker.current_routes().await.unwrap();
+    for (topic, cause) in [
+        ("other", ""),
+        ("partial", ", because this request requires alter_configs"),
+        ("denied", ", because an ACL denies alter_configs"),
+    ] {
+        let denied = node.broker.authorize(&caller(), Permission::AlterConfigs, Resource::topic(topic));
+        assert_eq!(denied.unwrap_err().to_string(), format!("p may not alter topic:{topic}{cause}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_names_of_an_anonymous_client_have_the_same_verdict() {
+    let node = Node::start(config()).await;
+    node.await_level(FeatureLevel::V0_3).await;
+    node.broker.change_acls(&administrator(), adding("* read topic:a; * kafka:read topic:b")).await.unwrap();
+    for name in [ANONYMOUS, KAFKA_ANONYMOUS] {
+        for (topic, is_allowed) in [("topic:a", false), ("topic:b", true)] {
+            let (admin, topic) = (administrator(), topic.parse().unwrap());
+            let verdict = node.broker.check_access(&admin, name.to_owned(), Permission::Read, topic).await;
+            assert_eq!(verdict.unwrap().is_allowed(), is_allowed, "{name}");
+        }
+    }
 }

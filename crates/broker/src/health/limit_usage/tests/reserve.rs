@@ -239,3 +239,17 @@ async fn a_principal_that_varies_its_names_leaves_capacity_for_the_others() {
         node.broker.shutdown().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleting_groups_ends_the_refusals_before_the_next_periodic_measurement() {
+    let (node, _) = start(|config| config.groups.offsets_bytes = ByteSize(1000)).await;
+    let (mut streams, mut count) = (Vec::new(), 0);
+    while add(&node, "offsets_bytes", &format!("job-{count}"), &mut streams).await.is_ok() {
+        count += 1;
+    }
+    for name in ["job-0", "job-1", "job-2"] {
+        node.broker.delete_kafka_group(&context(), &GroupId::new(name).unwrap()).await.unwrap();
+    }
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(add(&node, "offsets_bytes", "job-99", &mut streams).await, Ok(()));
+}

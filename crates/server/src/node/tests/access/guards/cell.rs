@@ -20,8 +20,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Smaller responses never wait for memory.
-pub(super) const VALUE_BYTES: usize = flotilla_broker::memory::SMALL_BYTES + 1000;
+/// Of the records that rows store.
+pub(super) const VALUE_BYTES: usize = 10_000;
+/// Of the records in batches. A smaller response never waits for memory.
+const BATCH_VALUE_BYTES: usize = flotilla_broker::memory::SMALL_BYTES + 1000;
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// The bytes of the records that were stored or returned, or the error.
@@ -209,7 +211,7 @@ impl Cell {
     }
 
     pub fn batch(&self, compression: Compression) -> Request {
-        let body = testing::body(&[testing::record(&[b'x'; VALUE_BYTES], None)]);
+        let body = testing::body(&[testing::record(&vec![b'x'; BATCH_VALUE_BYTES], None)]);
         testing::batch_of(&self.topic, &body, 1, compression, None)
     }
 

@@ -68,7 +68,8 @@ export type Topic = Message<"flotilla.v1.Topic"> & {
   partitions: PartitionState[];
 
   /**
-   * Set only by CreateTopic and UpdateTopic, also with validate_only. Older nodes do not set it.
+   * Set by CreateTopic and UpdateTopic, also with validate_only, and by GetTopic if the caller may
+   * not see the settings. Older nodes do not set it.
    *
    * @generated from field: flotilla.v1.Warnings warnings = 9;
    */
