@@ -80,19 +80,23 @@ async fn hostile_text_stays_text_on_terminals_and_in_the_audit_log() {
     }
 
     let token = admin.piped("token create 'CN=Orders Service'").succeeded().out;
-    let denied = Shell { endpoint: admin.endpoint.clone(), token }.piped("topic delete orders --yes");
-    assert_eq!(denied.code, Some(4), "{denied:?}");
     admin.piped("topic delete orders --yes").succeeded();
+    admin.piped("topic create bills -p 1 --retention 7d").succeeded();
+    let denied = Shell { endpoint: admin.endpoint.clone(), token }.piped("topic delete bills --yes");
+    assert_eq!(denied.code, Some(4), "{denied:?}");
+    admin.piped("topic update bills --retention 30d").succeeded();
     let read_log = || std::fs::read_to_string(cluster.nodes[0].log()).unwrap();
-    until("both deletions are logged", async || deletions(&read_log()).len() >= 2).await;
+    until("both changes are logged", async || changes(&read_log()).len() >= 2).await;
     let log = read_log();
-    assert_eq!(deletions(&log).len(), 2, "{log}");
-    assert_eq!(deletions(&log), deletions(LOGS_PAGE));
+    assert_eq!(changes(&log).len(), 2, "{log}");
+    assert_eq!(changes(&log), changes(LOGS_PAGE));
+    assert!(log.contains(r#"labels.a=\"=1+1\\u{1b}[31m"#) && !log.contains(['\u{9b}', '\u{202e}']), "{log}");
 }
 
-/// The audit lines of topic deletions, without the time and the client's address.
-fn deletions(log: &str) -> Vec<&str> {
-    let lines = log.lines().filter(|line| line.contains("call=\"delete_topic\""));
+/// The audit lines of changes of the topic `bills`, without the time and the client's address.
+fn changes(log: &str) -> Vec<&str> {
+    let lines =
+        log.lines().filter(|line| line.contains("resource=topic:bills") && !line.contains("create_topic"));
     lines.filter_map(|line| Some(line.split_once('Z')?.1.split_once(" client=")?.0)).collect()
 }
 
