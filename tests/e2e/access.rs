@@ -44,7 +44,7 @@ async fn programs_do_what_an_administrator_allows_until_their_token_ends() {
             serde_json::json!({"principal": format!("{number:0>200}"), "operations": ["read"], "resource": "topic:a"})
         });
         let line = ["access", "import", "-", "--token-file", &file];
-        let imported = run(&cluster, &line, &serde_json::Value::from_iter(acls).to_string());
+        let imported = run(&cluster, &line, &acls.collect::<serde_json::Value>().to_string());
         assert_eq!(imported.code == Some(0), refusal.is_none(), "{}", imported.errors);
         assert!(imported.errors.contains(refusal.unwrap_or_default()), "{}", imported.errors);
     }

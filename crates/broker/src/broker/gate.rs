@@ -9,7 +9,7 @@
 //! | `needs = NEEDS` | The permissions, which are checked together with the credential |
 //! | `each = "text"` | Permissions that the body checks, because they apply per item or depend on a lookup |
 //! | `audit`, `audit = NAME` | Logs the call, also if it is denied or cancelled. The body can use `audit`, an [`Audit`] |
-//! | `about`, `dry_run`, `new`, `lines` | What the request asks for: see [`Audit`] |
+//! | `about`, `dry_run`, `new`, `lines` | The requested change: see [`Audit`] |
 //! | `quota = Produced`, `quota = Fetched` | The byte quota. Without `throttle` and `charge`, the body applies it |
 //! | `throttle = LIMIT` | Waits for the quota, and fails after the limit |
 //! | `old = FIELDS` | The values before the change |

@@ -245,7 +245,7 @@ mod tests {
             ("prod.myapp", "0123456789abcdef", 32, "prod.mail"),
             ("größe.", "äöüßéèêàçñ", 8, "größer"),
         ] {
-            let (random, alphabet) = (Seeded::new(1), Vec::from_iter(alphabet.chars()));
+            let (random, alphabet) = (Seeded::new(1), alphabet.chars().collect::<Vec<_>>());
             let mut names: Vec<String> = (0..300).map(|number| format!("prod.orders-{number}")).collect();
             let admits = |names: &[String], name: &str| {
                 let entries = names.iter().map(|name| (name.as_str(), 1));

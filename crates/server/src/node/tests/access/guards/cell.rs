@@ -199,7 +199,7 @@ impl Cell {
     pub async fn revoke(&self, need: Option<&str>) {
         match need {
             Some(need) => {
-                change_acls(&self.broker, AclChanges { remove: vec![self.acl(need)], add: Vec::new() }).await
+                change_acls(&self.broker, AclChanges::removing(vec![self.acl(need)])).await;
             }
             None => _ = self.broker.revoke_token(&administrator(), self.token).await.unwrap(),
         }
