@@ -153,7 +153,7 @@ def test_an_application_continues_after_the_migration(
 
     operator.run("on_kafka()")
     assert "billing" in operator.run("password import")
-    assert operator.run("DENY") == ""
+    assert operator.run("host=[^*]") == ""
     operator.run("kafka-acls.sh --add")
     operator.run("_byte_rate")
     assert "log.retention.hours=720 " in operator.run("STATIC")
