@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import urllib.request
+from collections.abc import Iterable
 from typing import Any, Self
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -85,11 +86,11 @@ class Nodes:
                 used += sum(map(int, file.read().rsplit(")", 1)[1].split()[11:13]))
         return used / os.sysconf("SC_CLK_TCK")
 
-    def metric(self, name: str) -> float:
-        """The sum of a metric over all nodes and labels."""
+    def metric(self, name: str, nodes: Iterable[int] = (1, 2, 3)) -> float:
+        """The sum of a metric over these nodes and all labels."""
         total = 0.0
-        for node in range(3):
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 200 + node}/metrics") as answer:
+        for node in nodes:
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 199 + node}/metrics") as answer:
                 for line in answer.read().decode().splitlines():
                     if line.split("{")[0].split(" ")[0] == name:
                         total += float(line.rsplit(" ", 1)[1])

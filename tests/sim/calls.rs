@@ -22,7 +22,15 @@ pub struct Caller {
     /// Its number in the history.
     pub process: u32,
     dice: Mutex<Dice>,
+    /// For a reader with a rack, the entry can be a follower.
     leaders: Mutex<BTreeMap<(TopicName, PartitionId), NodeId>>,
+    /// The node in whose rack it reads.
+    pub neighbor: Option<NodeId>,
+}
+
+/// Each node is in a rack of its own.
+pub fn rack_of(node: NodeId) -> String {
+    format!("rack-{node}")
 }
 
 /// Why a call brought nothing.
@@ -69,7 +77,13 @@ impl Caller {
     /// A client with a number of its own.
     pub fn new(cluster: &Arc<Cluster>, process: u32) -> Self {
         let dice = Dice::new(cluster.params.seed ^ (u64::from(process) << 20) ^ 0xca11);
-        Self { cluster: cluster.clone(), process, dice: Mutex::new(dice), leaders: Mutex::default() }
+        Self {
+            cluster: cluster.clone(),
+            process,
+            dice: Mutex::new(dice),
+            leaders: Mutex::default(),
+            neighbor: None,
+        }
     }
 
     fn trace(&self) -> &Trace {
@@ -182,6 +196,17 @@ impl Caller {
         let leader = found.ok().flatten().unwrap_or_else(|| self.any());
         self.leaders.lock().insert((topic.clone(), partition), leader);
         leader
+    }
+
+    /// The rack that its fetches name. Empty if it has none.
+    pub fn rack(&self) -> String {
+        self.neighbor.map(rack_of).unwrap_or_default()
+    }
+
+    /// Sends the next fetches to another replica.
+    pub fn redirect(&self, topic: &TopicName, partition: PartitionId, node: NodeId) {
+        self.trace().sometimes("a follower sent a reader back", u64::from(self.neighbor != Some(node)));
+        self.leaders.lock().insert((topic.clone(), partition), node);
     }
 
     /// What was said about the leader was wrong, or it does not answer.

@@ -358,7 +358,7 @@ impl Cluster {
             random,
             bucket: (WITH_ARCHIVE..WITH_JOBS).contains(&params.seed).then_some(bucket),
         };
-        setup.start().await.map_err(|error| error.to_string())
+        setup.start_in_rack(Some(crate::calls::rack_of(id))).await.map_err(|error| error.to_string())
     }
 
     /// Ends a node's life, if it lives. Whether it did.

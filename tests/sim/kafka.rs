@@ -27,6 +27,7 @@ impl Listener {
         broker.advertise_kafka(Some(format!("node-{}:9092", broker.node())));
         let options = Options {
             auto_create_topics: false,
+            follower_reads: true,
             idle_timeout: Duration::from_secs(600),
             buffer_bytes: flotilla_kafka::BUFFER_BYTES,
             data_dir: String::new(),

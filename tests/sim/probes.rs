@@ -88,6 +88,7 @@ pub async fn fetch_end(
     };
     let request = fetch::Request {
         max_records: None,
+        local_nodes: Vec::new(),
         partitions: vec![partition],
         min_bytes: 1,
         max_bytes: 1,

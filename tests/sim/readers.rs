@@ -3,7 +3,7 @@
 use crate::batches::records_from;
 use crate::calls::{Caller, PATIENCE, Unanswered, context};
 use crate::record::Record;
-use flotilla_broker::fetch::{FetchPartition, FetchedPartition, Isolation, Request};
+use flotilla_broker::fetch::{FetchPartition, FetchedPartition, Isolation, Request, nodes_in_rack};
 use flotilla_filter::Filter;
 use flotilla_tests::history::{Operation, Stage};
 use flotilla_types::error::Describe;
@@ -15,6 +15,9 @@ use tokio::sync::watch;
 
 /// A reader that had to skip what was removed goes on as another: so many numbers further.
 const LIVES: u32 = 100_000;
+
+/// A follower's watermarks can be behind the leader's, so a reader with a rack is another process at each node.
+const PER_NODE: u32 = 10_000;
 
 /// The timeout of a long poll.
 const MAX_WAIT: Duration = Duration::from_millis(300);
@@ -54,6 +57,7 @@ impl Reader {
                 fetched = fetch(&self.caller, &self.topic, self.partition, next, MAX_WAIT, Isolation::ReadCommitted) => fetched,
             };
             match fetched {
+                Ok(fetched) if fetched.preferred_replica.is_some() => {}
                 Ok(fetched) => {
                     // Now and then a reader is slow, and records are removed before it comes to them.
                     if self.caller.below(80) == 0 {
@@ -66,7 +70,9 @@ impl Reader {
                         last_stable: fetched.last_stable.get(),
                         last_committed: records.last().map(|(offset, _)| *offset),
                     };
-                    self.record.add(process, Stage::Ok, ends);
+                    let node = self.caller.leader(&self.topic, self.partition).await;
+                    let observer = process + self.caller.neighbor.map_or(0, |_| PER_NODE * node.get());
+                    self.record.add(observer, Stage::Ok, ends);
                     next =
                         fetched.next_offset.get().max(records.last().map_or(next, |(offset, _)| offset + 1));
                     for (offset, value) in &records {
@@ -83,6 +89,10 @@ impl Reader {
                 Err(Unanswered::Refused(failure)) if failure.reason == Reason::OffsetOutOfRange => {
                     // Removed, or not there yet where a new leader is not as far.
                     let start = start_of(&failure).filter(|start| *start > next);
+                    if start.is_none() && self.caller.neighbor.is_some() {
+                        found
+                            .push(format!("a reader of {} with a rack got the error: {failure}", self.topic));
+                    }
                     if let Some(start) = start {
                         self.caller.cluster.trace.sometimes("records were removed while they were read", 1);
                         (next, process) = (start, process + LIVES);
@@ -101,7 +111,7 @@ fn start_of(failure: &flotilla_types::Failure) -> Option<u64> {
     start.and_then(|(_, start)| start.parse().ok())
 }
 
-/// Reads from an offset, at the leader.
+/// Reads from an offset, at the leader or at the replica to which the caller was redirected.
 pub async fn fetch(
     caller: &Caller,
     topic: &TopicName,
@@ -124,7 +134,7 @@ pub async fn fetch_matching(
     filter: Option<Filter>,
 ) -> Result<FetchedPartition, Unanswered> {
     let leader = caller.leader(topic, partition).await;
-    let of = topic.clone();
+    let (of, rack, trace) = (topic.clone(), caller.rack(), caller.cluster.trace.clone());
     let fetched = caller
         .ask(leader, PATIENCE, move |broker| async move {
             let wanted = FetchPartition {
@@ -138,6 +148,7 @@ pub async fn fetch_matching(
             };
             let request = Request {
                 max_records: None,
+                local_nodes: nodes_in_rack(&broker.routes(), &rack),
                 partitions: vec![wanted],
                 min_bytes: 1,
                 max_bytes: 0,
@@ -146,16 +157,23 @@ pub async fn fetch_matching(
                 sparse: true,
                 filter,
             };
+            let served_before = broker.metrics().fetch_follower_bytes.get();
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;
             let fetched = fetched.partitions.remove(0);
+            let has_served = broker.metrics().fetch_follower_bytes.get() > served_before;
+            trace.sometimes("a follower served records", u64::from(has_served));
             match fetched.error.clone() {
                 Some(failure) => Err(failure),
                 None => Ok(fetched),
             }
         })
         .await;
-    if let Err(why) = &fetched {
-        caller.forget(topic, partition, why);
+    match &fetched {
+        Ok(FetchedPartition { preferred_replica: Some(to), .. }) => {
+            caller.redirect(topic, partition, to.node)
+        }
+        Ok(_) => {}
+        Err(why) => caller.forget(topic, partition, why),
     }
     fetched
 }

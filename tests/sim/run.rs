@@ -237,10 +237,13 @@ impl Clients {
             (0..count).map(|number| (topic.clone(), number, from + number)).collect::<Vec<_>>()
         };
         let all = [of(log, params.partitions, 0), of(transacted, TRANSACTED, TRANSACTED_FROM)].concat();
-        for number in 0..params.readers {
+        // The last reader of each partition has a rack.
+        for number in 0..=params.readers {
             for (topic, partition, place) in all.clone() {
+                let mut caller = Caller::new(cluster, 1_000_000 + number * 1000 + place);
+                caller.neighbor = (number == params.readers).then(|| caller.any());
                 let reader = Reader {
-                    caller: Caller::new(cluster, 1_000_000 + number * 1000 + place),
+                    caller,
                     record: record.clone(),
                     is_told: place < TRANSACTED_FROM,
                     topic,

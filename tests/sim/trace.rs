@@ -116,6 +116,8 @@ const SOMETIMES: &[&str] = &[
     "a disk was full",
     "a disk was wiped during a rebuild",
     "a drain was cancelled",
+    "a follower sent a reader back",
+    "a follower served records",
     "a Kafka commit had an unknown outcome",
     "a Kafka commit succeeded after a retry",
     "a Kafka consumer waited for pending offsets",

@@ -4,6 +4,7 @@
 //! waited for, so `min_bytes` costs nothing twice.
 
 mod ahead;
+mod begin;
 mod cache;
 pub(crate) mod chunks;
 mod committed;
@@ -14,6 +15,7 @@ mod dense;
 pub(crate) mod divergence;
 mod error;
 mod filter;
+mod follower;
 pub(crate) mod kafka;
 pub mod kafka_offsets;
 mod lookup;
@@ -33,7 +35,8 @@ mod timestamps;
 mod turns;
 mod watches;
 
-pub use error::Error;
+pub use error::{Error, FOLLOWER_HIGH_WATERMARK};
+pub use follower::nodes_in_rack;
 pub use request::{FetchPartition, FetchedPartition, Isolation, Request};
 pub use tail::FetchedBatch;
 
@@ -44,16 +47,14 @@ pub(crate) use raft_log::index_row_from;
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::core::Core;
+use crate::core::control::read_leases::Lease;
 use crate::memory::IfFull;
-use crate::routes::Routes;
 use crate::telemetry::exemplar::Exemplar;
 use crate::telemetry::metrics;
 use filter::Scan;
 use flotilla_raft::{Leadership, Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{BatchFormat, Monotonic, Offset, Term, limits};
-use futures::FutureExt;
-use futures::future::join_all;
 use pages::Limits;
 use parking_lot::Mutex;
 use source::BatchSource;
@@ -89,6 +90,8 @@ struct Reading {
     shard: Arc<Shard>,
     progress: watch::Receiver<Progress>,
     leadership: watch::Receiver<Leadership>,
+    /// Set if this node is a follower.
+    lease: Option<watch::Receiver<Lease>>,
     /// Whether [`Watches`] will report the next change.
     is_watched: bool,
     /// Where what may be seen ended at the last look.
@@ -124,7 +127,7 @@ fn is_full(answers: &[FetchedPartition], readings: &[Option<Reading>]) -> bool {
     all.any(|(answer, reading)| reading.as_ref().is_some_and(|reading| answer.next_offset < reading.bound))
 }
 
-/// Reads the partitions that this node leads.
+/// Reads the partitions that this node leads, or [follows](follower) in the reader's rack.
 pub(crate) struct Reader {
     pub core: Arc<Core>,
     pub tail: Arc<Tail>,
@@ -204,23 +207,21 @@ impl Reader {
                     continue;
                 }
                 slice.tick().await;
-                if let Err(error) = self.still_leads(asked, answer, reading) {
-                    answer.error = Some(error.describe());
-                    *slot = None;
-                    continue;
-                }
                 let room = max_bytes.saturating_sub(bytes);
-                match self.read_on(reading, answer, &request, &mut limits, room, bytes == 0).await {
+                let read = match self.still_serves(asked, answer, reading) {
+                    Ok(()) => self.read_on(reading, answer, &request, &mut limits, room, bytes == 0).await,
+                    Err(error) => Err(error),
+                };
+                match read {
                     Ok(read) => bytes += read,
                     Err(error) => {
-                        answer.error = Some(error.describe());
+                        self.fail(&request, asked, answer, &self.follower_error(asked, reading, error));
                         *slot = None;
                     }
                 }
             }
             // Without a partition there is nothing to wait for.
-            let failed = answers.is_empty()
-                || answers.iter().any(|answer| answer.error.is_some() || answer.diverging_offset.is_some());
+            let failed = readings.is_empty() || readings.iter().any(Option::is_none);
             let is_downloading = readings.iter().flatten().any(|reading| reading.is_downloading);
             let wait =
                 if is_downloading { wait.max(context.remaining(begun, remote::DOWNLOAD_WAIT)) } else { wait };
@@ -246,10 +247,13 @@ impl Reader {
         }
         for ((asked, answer), reading) in request.partitions.iter().zip(&mut answers).zip(&readings) {
             let Some(reading) = reading else { continue };
+            if reading.lease.is_some() {
+                self.metrics.fetch_follower_bytes.inc_by(reading.bytes as u64);
+            }
             if answer.next_offset > asked.offset
                 && let Err(error) = self.limit_skip(reading, asked, answer).await
             {
-                answer.error = Some(error.describe());
+                self.fail(&request, asked, answer, &self.follower_error(asked, reading, error));
             } else if reading.is_downloading && bytes == 0 && answer.next_offset == asked.offset {
                 answer.error = Some(Error::Downloading { at: asked.offset }.describe());
             }
@@ -297,30 +301,6 @@ impl Reader {
         if asked > limit { Err(Error::TooManyPartitions { asked, limit }) } else { Ok(()) }
     }
 
-    async fn begin_all(
-        &self,
-        request: &Request,
-        format: BatchFormat,
-    ) -> (Vec<FetchedPartition>, Vec<Option<Reading>>) {
-        let mut responses: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
-        let (routes, mut slice) = (self.routes(), TimeSlice::new(&*self.clock));
-        let (mut readings, mut pending) = (Vec::with_capacity(responses.len()), Vec::new());
-        for (index, (partition, response)) in request.partitions.iter().zip(&mut responses).enumerate() {
-            let mut beginning = Box::pin(self.begin_reading(&routes, partition, response, format));
-            let ready = beginning.as_mut().now_or_never();
-            if ready.is_none() {
-                pending.push(async move { (index, beginning.await) });
-            }
-            readings.push(ready.flatten());
-            slice.tick().await;
-        }
-        // These wait for an election or a read barrier.
-        for (index, reading) in join_all(pending).await {
-            readings[index] = reading;
-        }
-        (responses, readings)
-    }
-
     /// For the spans of what is answered, if there are to be any.
     fn tell_fetch(
         &self,
@@ -354,78 +334,18 @@ impl Reader {
         }
     }
 
-    /// Finds a partition and checks where the reader wants to begin.
-    async fn begin_reading(
-        &self,
-        routes: &Routes,
-        asked: &FetchPartition,
-        answer: &mut FetchedPartition,
-        format: BatchFormat,
-    ) -> Option<Reading> {
-        match self.try_begin(routes, asked, answer, format).await {
-            Ok(reading) => reading,
-            Err(error) => {
-                answer.error = Some(error.describe());
-                None
-            }
-        }
-    }
-
-    /// Returns `None` if the client's position has diverged from the log.
-    async fn try_begin(
-        &self,
-        routes: &Routes,
-        asked: &FetchPartition,
-        answer: &mut FetchedPartition,
-        format: BatchFormat,
-    ) -> Result<Option<Reading>, Error> {
-        let located = self.locate_soon(routes, &asked.topic, asked.partition, asked.topic_id).await?;
-        self.fence(routes, (&asked.topic, asked.partition), &located.leadership, asked.leader_epoch)?;
-        answer.leader_epoch = located.leadership.term;
-        located.shard.confirm_leadership().await.map_err(|_| Error::Unconfirmed)?;
-        let mut progress = located.shard.watch_progress();
-        let mut now = *progress.borrow_and_update();
-        if asked.offset > now.high_watermark {
-            // This error makes consumers reset their position, so it does not rely on the lease.
-            located.shard.read_barrier().await.map_err(|_| Error::Unconfirmed)?;
-            now = *progress.borrow_and_update();
-        }
-        answer.see(&now);
-        if let Some(epoch) = asked.last_fetched_epoch
-            && epoch != answer.leader_epoch
-            && let Some(offset) = Box::pin(self.diverging_offset(&located.shard, answer, epoch)).await?
-        {
-            (answer.diverging_offset, answer.next_offset) = (Some(offset), offset);
-            return Ok(None);
-        }
-        if asked.offset < now.log_start || asked.offset > now.high_watermark {
-            return Err(out_of_range(asked.offset, &now));
-        }
-        let default = self.config.fetch_partition_bytes.get();
-        let max_bytes = if asked.max_bytes == 0 { default } else { asked.max_bytes };
-        Ok(Some(Reading {
-            leadership: located.shard.watch_leadership(),
-            is_watched: false,
-            shard: located.shard,
-            progress,
-            bound: asked.offset,
-            max_bytes,
-            bytes: 0,
-            sources: (false, false),
-            is_skipping: false,
-            is_downloading: false,
-            format,
-            stored_offsets: BTreeMap::new(),
-        }))
-    }
-
     /// A reader that waits must hear when the leader moves on, not only when its time is over.
-    fn still_leads(
+    fn still_serves(
         &self,
         asked: &FetchPartition,
         answer: &FetchedPartition,
         reading: &mut Reading,
     ) -> Result<(), Error> {
+        if let Some(lease) = &reading.lease {
+            let term = reading.leadership.borrow_and_update().term;
+            let is_leased = term == answer.leader_epoch && self.is_leased(&reading.shard, lease, term);
+            return if is_leased { Ok(()) } else { Err(Error::Unconfirmed) };
+        }
         let is_current = |now: &Leadership| now.can_serve() && now.term == answer.leader_epoch;
         if is_current(&reading.leadership.borrow_and_update()) {
             return Ok(());
@@ -444,7 +364,7 @@ impl Reader {
         let (mut draining, mut slice) = (self.draining.subscribe(), TimeSlice::new(&*self.clock));
         let drained = draining.wait_for(|draining| *draining);
         tokio::select! {
-            () = watches.wait(readings, &mut slice) => {}
+            () = watches.wait(readings, self.clock.monotonic(), &mut slice) => {}
             _ = drained => {}
             () = tokio::time::sleep(left) => {}
         }
@@ -493,6 +413,7 @@ pub(crate) fn empty(asked: &FetchPartition) -> FetchedPartition {
         sparse: false,
         compacted: false,
         scanned_bytes: 0,
+        preferred_replica: None,
         error: None,
     }
 }

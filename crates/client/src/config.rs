@@ -165,6 +165,9 @@ pub struct ConsumerOptions {
     pub isolation: Isolation,
     /// What to do when a position is out of range. Default: fail.
     pub out_of_range: OutOfRange,
+    /// The rack or zone of this process. If a partition's leader is elsewhere, a follower in this rack serves the
+    /// records, which may then arrive later. Default: none, which reads from leaders.
+    pub rack: Option<String>,
 }
 
 impl Default for ConsumerOptions {
@@ -176,6 +179,7 @@ impl Default for ConsumerOptions {
             max_wait: Duration::from_millis(500),
             isolation: Isolation::default(),
             out_of_range: OutOfRange::default(),
+            rack: None,
         }
     }
 }

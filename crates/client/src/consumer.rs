@@ -191,6 +191,7 @@ impl Consumer {
             in_group: self.in_group,
             read_from: Mutex::default(),
             throttle: Throttle::default(),
+            replica: Mutex::default(),
             filter: Arc::clone(&self.filter),
         };
         let fetcher = Owned::spawn(fetcher.run(orders_seen));
@@ -221,6 +222,7 @@ impl Consumer {
     /// partitions are assigned while the application polls.
     pub fn follow_topic(&mut self, topic: &str, partition_count: u32) -> Result<()> {
         let topic = TopicName::new(topic).map_err(|error| Error::invalid(error.to_string()))?;
+        self.client.metadata.track(topic.as_str());
         self.followed.insert(topic, partition_count);
         // The topic may have grown since the caller counted its partitions.
         self.routes.mark_changed();

@@ -1,5 +1,5 @@
-//! Reads one partition ahead of the application, always from its current leader. While the records of one fetch are
-//! unpacked and handed over, the next is on its way.
+//! Reads one partition ahead of the application, from its leader or a follower in its rack. While the records of one fetch
+//! are unpacked and handed over, the next is on its way.
 
 use crate::batch_reader::{self, Density};
 use crate::call;
@@ -11,11 +11,13 @@ use crate::error::{Class, Error, Result};
 use crate::fetch_call;
 use crate::fetch_slots::FetchSlot;
 use crate::offsets::{self, OffsetQuery};
+use crate::read_replica::ReadReplica;
 use crate::record::ConsumedRecord;
 use crate::retry::Backoff;
 use crate::throttle::Throttle;
 use crate::traces::{Around, Trail};
 use flotilla_filter::Filter;
+use flotilla_proto::convert::errors::leader_from_wire;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::log::isolation_to_wire;
 use flotilla_proto::v1;
@@ -189,6 +191,7 @@ pub(crate) struct Fetcher {
     /// The topic that records were read from, and the order that set the position there.
     pub(crate) read_from: Mutex<Option<(u64, String)>>,
     pub(crate) throttle: Throttle,
+    pub(crate) replica: Mutex<ReadReplica>,
     /// Shared with the consumer, which issues a new order after each change.
     pub(crate) filter: Arc<Mutex<Option<Filter>>>,
 }
@@ -196,6 +199,7 @@ pub(crate) struct Fetcher {
 impl Fetcher {
     /// Follows orders until the consumer is gone.
     pub(crate) async fn run(self, mut orders: watch::Receiver<Order>) {
+        self.client.metadata.load(self.topic.as_str()).await;
         loop {
             let order = *orders.borrow_and_update();
             if order.paused {
@@ -417,8 +421,17 @@ impl Fetcher {
     async fn ask(&self, order: Order, position: Offset, epoch: Option<Term>) -> Answered {
         self.throttle.pass().await;
         let mut around = self.trail.as_ref().and_then(|trail| trail.receive());
-        let mut asked = None;
-        let outcome = self.request(order, position, epoch, &mut asked, around.as_deref()).await;
+        let (mut asked, mut is_follower) = (None, false);
+        let outcome = loop {
+            let target = (&mut asked, &mut is_follower);
+            match self.request(order, position, epoch, target, around.as_deref()).await {
+                Err(error) if std::mem::take(&mut is_follower) => {
+                    tracing::debug!(topic = %self.topic, partition = %self.partition, %error, "returning to the leader");
+                    self.replica.lock().leave(&error, self.client.options.clock.monotonic());
+                }
+                outcome => break outcome,
+            }
+        };
         if let (Some(trail), Some(around)) = (&self.trail, &mut around) {
             trail.answered(around);
         }
@@ -440,7 +453,7 @@ impl Fetcher {
         order: Order,
         position: Offset,
         epoch: Option<Term>,
-        asked: &mut Option<Term>,
+        (asked, is_follower): (&mut Option<Term>, &mut bool),
         around: Option<&Around>,
     ) -> Result<v1::FetchedPartition> {
         let mut routes = self.client.metadata.watch();
@@ -465,7 +478,11 @@ impl Fetcher {
         let filter = self.filter.lock().clone();
         // A long poll would delay the report that no record up to the end matches.
         let is_scanning = filter.is_some() && self.progress.lock().caught_up_at != Some(position);
-        let slot = self.client.pool.fetches.take(&leader.endpoint);
+        let follower = self.replica.lock().follower(order.number, &leader);
+        *is_follower = follower.is_some();
+        let endpoint = &follower.as_ref().unwrap_or(&leader).endpoint;
+        let sends_rack = self.replica.lock().sends_rack(self.client.options.clock.monotonic());
+        let slot = self.client.pool.fetches.take(endpoint);
         let max_wait = self.max_wait(&slot);
         let request = v1::FetchRequest {
             partitions: vec![v1::FetchPartition {
@@ -483,17 +500,14 @@ impl Fetcher {
             isolation_level: isolation_to_wire(self.options.isolation),
             filter: filter.map(filter_to_wire),
             sparse: true,
+            rack_id: self.options.rack.clone().filter(|_| sends_rack).unwrap_or_default(),
         };
         let timeout = max_wait.saturating_add(ANSWER_SLACK);
         let stamp = around.map(|around| &around.stamp);
-        let answer = call::at(
-            &self.client,
-            &leader.endpoint,
-            Lane::Fetch(slot.connection),
-            timeout,
-            stamp,
-            |channel| fetch_call::fetch(channel, request.clone()),
-        );
+        let answer =
+            call::at(&self.client, endpoint, Lane::Fetch(slot.connection), timeout, stamp, |channel| {
+                fetch_call::fetch(channel, request.clone())
+            });
         let moved = self.moved(&mut routes, &leader);
         let answer = tokio::select! {
             answer = answer => answer?,
@@ -505,12 +519,17 @@ impl Fetcher {
         if let Some(error) = fetched.error.take() {
             return Err(Error::from_wire(error));
         }
+        let preferred = fetched.preferred_read_replica.as_ref().and_then(leader_from_wire);
+        let is_redirect = preferred.is_some();
+        if let Some(follower) = preferred {
+            self.replica.lock().redirect(order.number, follower);
+        }
         *self.read_from.lock() = topic_id.map(|id| (order.chosen, id));
         let is_caught_up = fetched.next_offset >= self.visible_end(&fetched);
         let next = Offset(fetched.next_offset.max(0) as u64);
         self.note(order, |progress| {
             progress.caught_up_at = is_caught_up.then_some(next);
-            progress.is_idle = next == position;
+            progress.is_idle = next == position && !is_redirect;
         });
         Ok(fetched)
     }

@@ -68,6 +68,7 @@ mod pipeline;
 mod produce_stream;
 pub mod producer;
 pub mod queue;
+mod read_replica;
 pub mod record;
 mod resolver;
 mod retry;

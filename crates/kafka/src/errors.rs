@@ -2,6 +2,7 @@
 //!
 //! Clients treat a code that they do not expect from an API as fatal, so the code depends on the [`Scope`].
 
+use flotilla_broker::fetch::FOLLOWER_HIGH_WATERMARK;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Reason};
 pub(crate) use kafka_protocol::error::ResponseError as Code;
@@ -77,6 +78,9 @@ impl Scope {
             (Self::Metadata, R::InvalidArgument) => Code::InvalidTopicException,
             (Self::Metadata, _) => Code::LeaderNotAvailable,
 
+            (_, R::NotLeader) if failure.metadata.iter().any(|(key, _)| *key == FOLLOWER_HIGH_WATERMARK) => {
+                Code::OffsetNotAvailable
+            }
             (_, R::NotLeader | R::LeaderNotAvailable) => Code::NotLeaderOrFollower,
             (_, R::FencedLeaderEpoch) => Code::FencedLeaderEpoch,
             (_, R::UnknownLeaderEpoch) => Code::UnknownLeaderEpoch,

@@ -22,6 +22,8 @@ const FETCH_SESSIONS_SHARE: usize = 16;
 pub struct Options {
     /// Whether a Metadata request may create the topics that it names.
     pub auto_create_topics: bool,
+    /// Whether consumers with `client.rack` are redirected to a follower in their rack.
+    pub follower_reads: bool,
     /// A connection that sends no request for this long is closed.
     pub idle_timeout: Duration,
     /// The memory for the requests of all connections.

@@ -12,6 +12,7 @@ mod connection;
 mod consumers;
 mod effects;
 mod fetch_sessions;
+mod followers;
 mod groups;
 mod metadata;
 mod quotas;
@@ -57,6 +58,7 @@ async fn service(broker: &Arc<Broker>) -> Service {
     broker.await_access().await;
     let options = Options {
         auto_create_topics: false,
+        follower_reads: true,
         idle_timeout: Duration::from_secs(120),
         buffer_bytes: crate::BUFFER_BYTES / 2,
         data_dir: "/data".to_owned(),

@@ -61,6 +61,7 @@ pub(crate) struct Acknowledgements {
     pub renewals: InProgress,
     /// Operations whose heartbeats must reach the followers.
     pub round_trips: InProgress,
+    pub readers: crate::readers::Readers,
 }
 
 #[derive(Debug, Default)]

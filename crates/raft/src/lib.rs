@@ -70,6 +70,7 @@ pub mod observer;
 mod pacer;
 mod proposal;
 mod quiesce;
+mod readers;
 mod recent;
 mod recovery;
 mod replica;

@@ -151,6 +151,9 @@ pub struct Kafka {
     pub advertise: String,
     /// Whether a Metadata request may create topics. Default false, because a misspelled name would create one.
     pub auto_create_topics: bool,
+    /// Whether consumers with `client.rack` are redirected to a follower in their rack. Default false, because existing
+    /// consumers may set it for other reasons, and a follower can be behind.
+    pub follower_reads: bool,
     /// The security settings of single listeners, by name. Default empty: all have the node's settings.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub listeners: BTreeMap<String, ListenerSettings>,

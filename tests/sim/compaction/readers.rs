@@ -64,6 +64,9 @@ impl Reader {
         let mut read = Read { started: cluster.trace.at(), ..Read::default() };
         let listed = chunks::listed(&cluster, self.shard).unwrap_or_default();
         let mut target = 0;
+        // Half of the reads continue in a rack, once the leader has reported the end.
+        let neighbor = (self.client.caller.below(2) == 0).then(|| self.client.caller.any());
+        self.client.caller.neighbor = None;
         loop {
             let position = read.end;
             let last_stable = match self.protocol {
@@ -71,6 +74,9 @@ impl Reader {
                 Protocol::Kafka => self.fetch_kafka(&mut read).await,
             };
             target = target.max(last_stable.unwrap_or(0));
+            if last_stable.is_some() {
+                self.client.caller.neighbor = neighbor;
+            }
             if last_stable.is_some() && read.end >= target {
                 break;
             }

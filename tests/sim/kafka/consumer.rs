@@ -3,7 +3,7 @@
 use super::api::{Code, text};
 use super::client::{Client, Target};
 use bytes::Buf;
-use flotilla_types::TopicName;
+use flotilla_types::{NodeId, PartitionId, TopicName};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{FetchRequest, OffsetFetchRequest};
@@ -42,10 +42,14 @@ pub async fn fetch(
     let wanted = FetchTopic::default().with_topic(text(topic.as_str())).with_partitions(vec![wanted]);
     let request = FetchRequest::default()
         .with_min_bytes(1)
+        .with_rack_id(text(&client.caller.rack()))
         .with_isolation_level(READ_COMMITTED)
         .with_topics(vec![wanted]);
     let mut response = client.call(Target::Partition(topic, partition), request).await?;
     let fetched = &mut response.responses[0].partitions[0];
+    if let Ok(node) = u32::try_from(fetched.preferred_read_replica.0) {
+        client.caller.redirect(topic, PartitionId(partition), NodeId(node));
+    }
     let mut bytes = fetched.records.take().unwrap_or_default();
     let end = end_offset(&bytes);
     let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("valid batches");
@@ -58,7 +62,7 @@ pub async fn fetch(
         *position = (*position).max(offset + 1);
     }
     *position = (*position).max(end);
-    Ok((records, fetched.last_stable_offset as u64))
+    Ok((records, fetched.last_stable_offset.max(0) as u64))
 }
 
 /// The offset after the last batch, which may have no records. The decoder does not return it.

@@ -3,6 +3,7 @@
 use super::client::{BACKOFF, Client};
 use super::consumer::poll;
 use crate::audit::scan;
+use crate::calls::Caller;
 use crate::cluster::Cluster;
 use flotilla_broker::fetch::Isolation;
 use flotilla_types::{PartitionId, TopicName};
@@ -18,13 +19,15 @@ pub async fn run(
     stopped: watch::Receiver<bool>,
 ) -> Vec<String> {
     let mut client = Client::new(&cluster, 710 + partition);
+    client.caller.neighbor = (partition % 2 == 1).then(|| client.caller.any());
+    let auditor = Caller::new(&cluster, 790 + partition);
     let (mut position, mut read) = (0, BTreeSet::<(u64, u64)>::new());
     let committed: BTreeSet<(u64, u64)> = loop {
         read.extend(poll(&mut client, &topic, partition, &mut position).await.unwrap_or_default());
         client.caller.pause(3 * BACKOFF).await;
         let is_stopped = *stopped.borrow();
         if is_stopped {
-            match scan(&client.caller, &topic, PartitionId(partition), Isolation::ReadCommitted).await {
+            match scan(&auditor, &topic, PartitionId(partition), Isolation::ReadCommitted).await {
                 Ok((_, end, records)) if position >= end => break records.into_iter().collect(),
                 Ok(_) => {}
                 Err(why) => return vec![why],

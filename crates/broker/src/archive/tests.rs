@@ -2,6 +2,7 @@
 
 mod ageing;
 mod copies;
+mod followers;
 mod identity;
 mod losses;
 mod points;

@@ -4,8 +4,11 @@ use crate::access::Denied;
 use crate::routes::RouteError;
 use flotilla_store::ReadError;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicName};
+use flotilla_types::{Failure, LeaderHint, Offset, PartitionId, Reason, ShardId, TopicName};
 use std::time::Duration;
+
+/// The metadata key that identifies the failure of [`Error::NotAvailable`].
+pub const FOLLOWER_HIGH_WATERMARK: &str = "follower_high_watermark";
 
 /// Why a partition (or a whole fetch) was not read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +28,16 @@ pub enum Error {
         log_start: Offset,
         /// First offset that is not committed.
         high_watermark: Offset,
+    },
+    /// A follower is behind its leader, and has not reached the offset.
+    #[error("offset {asked} is not available on this follower, whose high watermark is {high_watermark}")]
+    NotAvailable {
+        /// The requested offset.
+        asked: Offset,
+        /// The follower's.
+        high_watermark: Offset,
+        /// Where the reader can continue.
+        leader: Option<LeaderHint>,
     },
     /// A read-uncommitted fetch without `sparse` has reached a gap.
     #[error(
@@ -122,6 +135,9 @@ impl Describe for Error {
                     .with("log_start_offset", log_start)
                     .with("high_watermark", high_watermark)
             }
+            Self::NotAvailable { high_watermark, leader, .. } => Failure::new(Reason::NotLeader, message)
+                .with(FOLLOWER_HIGH_WATERMARK, high_watermark)
+                .leader(leader.clone()),
             Self::GapUnsupported { topic, partition, at, next } => {
                 Failure::new(Reason::UnsupportedVersion, message)
                     .with("topic", topic)

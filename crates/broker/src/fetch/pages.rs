@@ -64,6 +64,7 @@ impl Reader {
             let range = ReadRequest {
                 one_fits,
                 if_full,
+                is_follower: reading.lease.is_some(),
                 ..ReadRequest::new(reading.shard.id(), answer.next_offset..bound, room)
             };
             let (page, unfiltered_end) =

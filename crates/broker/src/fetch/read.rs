@@ -101,7 +101,9 @@ impl Reader {
             // The log start is read after the batches, so it covers every purge that the read can have seen.
             if let Some(at) = stored.undeclared_gap(next.max(shard.progress().log_start)) {
                 let lost = Error::Corrupt { shard: id, at, why: "the index has a gap".to_owned() };
-                self.corrupt_read(id, Some(&lost));
+                if !request.is_follower {
+                    self.corrupt_read(id, Some(&lost));
+                }
                 return Err(lost);
             }
             left = left.saturating_sub(weight(&stored.batches));

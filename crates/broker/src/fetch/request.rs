@@ -3,7 +3,7 @@
 use super::tail::FetchedBatch;
 use flotilla_filter::Filter;
 pub use flotilla_types::api::Isolation;
-use flotilla_types::{Failure, Offset, PartitionId, Term, TopicId, TopicName};
+use flotilla_types::{Failure, LeaderHint, NodeId, Offset, PartitionId, Term, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub struct Request {
     pub filter: Option<Filter>,
     /// If set, the leader returns about this many committed records, cut from their batches, without compression or checksums.
     pub max_records: Option<usize>,
+    /// The nodes in the reader's rack to which it can connect. If there are none, it reads from leaders.
+    pub local_nodes: Vec<NodeId>,
 }
 
 /// One partition of a fetch.
@@ -76,6 +78,9 @@ pub struct FetchedPartition {
     pub compacted: bool,
     /// The stored size of the batches that a filter has examined.
     pub scanned_bytes: usize,
+    /// The replica from which a reader with [`Request::local_nodes`] should continue. With an `error`, it is the leader.
+    #[serde(skip)]
+    pub preferred_replica: Option<LeaderHint>,
     /// Why there is nothing.
     #[serde(with = "crate::forward::failure::optional")]
     pub error: Option<Failure>,

@@ -28,6 +28,8 @@ pub(crate) struct ReadRequest {
     pub if_full: IfFull,
     /// The reserved memory. It also limits the first batch.
     pub reserved: usize,
+    /// Whether a snapshot can replace the replica during the read. Its index then has gaps until the next entries are applied.
+    pub is_follower: bool,
 }
 
 /// The result of one read from a [`BatchSource`] or a chunk.
@@ -53,6 +55,7 @@ impl ReadRequest {
             one_fits: true,
             if_full: IfFull::Wait,
             reserved: usize::MAX,
+            is_follower: false,
         }
     }
 

@@ -178,7 +178,7 @@ async fn what_was_read_before_a_trim_is_handed_out() {
     let (reader, asked) = (&node.broker.reader, request.partitions[0].clone());
     let mut answer = empty(&asked);
     let mut reading = reader
-        .begin_reading(&reader.routes(), &asked, &mut answer, flotilla_types::BatchFormat::Native)
+        .begin_reading(&reader.routes(), &request, &asked, &mut answer, flotilla_types::BatchFormat::Native)
         .await
         .expect("it is led here");
     let mut limits = Limits { scan: None, records: None, if_full: crate::memory::IfFull::Wait };

@@ -2,25 +2,32 @@
 
 use super::Reading;
 use super::time_slice::TimeSlice;
-use futures::future::BoxFuture;
+use flotilla_types::Monotonic;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::task::coop::unconstrained;
 
-/// Each future returns the index of its partition when the progress or the leadership changes.
+/// Each future returns the index of its partition when the progress or the leadership changes, or when a follower's
+/// lease may have ended.
 #[derive(Default)]
 pub(super) struct Watches(FuturesUnordered<BoxFuture<'static, usize>>);
 
 impl Watches {
     /// Returns when a partition has changed since it was last read.
-    pub async fn wait(&mut self, readings: &mut [Option<Reading>], slice: &mut TimeSlice<'_>) {
+    pub async fn wait(
+        &mut self,
+        readings: &mut [Option<Reading>],
+        now: Monotonic,
+        slice: &mut TimeSlice<'_>,
+    ) {
         let mut has_changed = false;
         for index in 0..readings.len() {
             let Some(reading) = readings[index].as_mut().filter(|reading| !reading.is_watched) else {
                 continue;
             };
             reading.is_watched = true;
-            self.0.push(watch(index, reading));
+            self.0.push(watch(index, reading, now));
             // The first poll registers the watch, which is most of the work.
             has_changed |= self.mark_changed(readings);
             slice.tick().await;
@@ -40,13 +47,18 @@ impl Watches {
     }
 }
 
-fn watch(index: usize, reading: &Reading) -> BoxFuture<'static, usize> {
+fn watch(index: usize, reading: &Reading, now: Monotonic) -> BoxFuture<'static, usize> {
     let (mut progress, mut leadership) = (reading.progress.clone(), reading.leadership.clone());
+    let lease = reading.lease.clone().map(|mut lease| {
+        let left = lease.borrow().expires.since(now);
+        Box::pin(async move { tokio::time::timeout(left, lease.changed()).await })
+    });
     Box::pin(async move {
         tokio::select! {
             biased;
             _ = progress.changed() => index,
             _ = leadership.changed() => index,
+            Some(_) = OptionFuture::from(lease) => index,
         }
     })
 }

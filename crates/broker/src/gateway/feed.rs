@@ -201,6 +201,7 @@ impl Feed {
             sparse: true,
             filter,
             max_records: Some(max_records),
+            local_nodes: Vec::new(),
         }
     }
 

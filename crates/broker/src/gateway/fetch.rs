@@ -341,6 +341,7 @@ impl Gateway {
             sparse,
             filter,
             max_records,
+            local_nodes: Vec::new(),
         };
         let context = Context { trace: current(), ..Context::administrator() };
         if validate_only {

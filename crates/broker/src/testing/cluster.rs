@@ -34,6 +34,7 @@ struct Net {
     delays: Mutex<BTreeMap<NodeId, Duration>>,
     /// Nodes that receive no entries or snapshots.
     unreplicated: Mutex<BTreeSet<NodeId>>,
+    racks: Mutex<BTreeMap<NodeId, String>>,
 }
 
 /// Intercepts the requests of one name from one node.
@@ -208,7 +209,18 @@ impl Cluster {
     #[crate::boxed]
     pub async fn start_archiving(config: Config, stores: Vec<MemoryStore>, bucket: Arc<dyn Bucket>) -> Self {
         let builds = vec![Some(LevelRange::SUPPORTED); stores.len()];
-        Self::start_on(&builds, (config, raft_config(LIVENESS_TIMEOUT_MS)), stores, Some(bucket)).await
+        Self::start_on(&builds, (config, raft_config(LIVENESS_TIMEOUT_MS)), stores, Some(bucket), &[]).await
+    }
+
+    /// The first nodes are in these racks, and the others have none.
+    pub async fn start_in_racks(count: usize, racks: &[&str], config: Config) -> Self {
+        let (builds, raft) = (vec![Some(LevelRange::SUPPORTED); count], raft_config(LIVENESS_TIMEOUT_MS));
+        let cluster = Self::start_on(&builds, (config, raft), Self::new_stores(count), None, racks).await;
+        let knows = |broker: &Arc<Broker>| {
+            broker.routes().nodes.values().zip(racks).all(|(node, rack)| node.rack == *rack)
+        };
+        cluster.until("the racks", |cluster| cluster.brokers().all(knows)).await;
+        cluster
     }
 
     /// The empty stores of a new cluster.
@@ -224,7 +236,7 @@ impl Cluster {
     ) -> Self {
         let mut config = config();
         change(&mut config);
-        Self::start_on(builds, (config, raft), Self::new_stores(builds.len()), None).await
+        Self::start_on(builds, (config, raft), Self::new_stores(builds.len()), None, &[]).await
     }
 
     async fn start_on(
@@ -232,6 +244,7 @@ impl Cluster {
         (config, raft): (Config, flotilla_raft::Config),
         stores: Vec<MemoryStore>,
         bucket: Option<Arc<dyn Bucket>>,
+        racks: &[&str],
     ) -> Self {
         let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
         let stores = ids.iter().copied().zip(stores).collect();
@@ -247,6 +260,7 @@ impl Cluster {
             clocks,
             bucket,
         };
+        cluster.net.racks.lock().extend(ids.iter().copied().zip(racks.iter().map(|rack| (*rack).to_owned())));
         for (id, build) in ids.iter().zip(builds) {
             if let Some(build) = build {
                 cluster.restart(*id, *build).await;
@@ -491,7 +505,7 @@ async fn start_node(
     bucket: Option<Arc<dyn Bucket>>,
 ) -> Running {
     let id = memory.identity().node;
-    let process = Process::default();
+    let (process, rack) = (Process::default(), net.racks.lock().get(&id).cloned());
     let ending = process.clone();
     let fatal = Box::new(move |why: &str| assert!(ending.has_ended(), "fatal: {why}"));
     let setup = Setup {
@@ -512,6 +526,6 @@ async fn start_node(
         random: Arc::new(Seeded::new(u64::from(id.get()) | registration.epoch.get() << 32)),
         bucket,
     };
-    let (host, broker) = setup.start().await.unwrap();
+    let (host, broker) = setup.start_in_rack(rack).await.unwrap();
     Running { broker, host, process, store: memory }
 }

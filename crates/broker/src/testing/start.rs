@@ -31,6 +31,15 @@ impl Setup {
     /// Starts a node that does not require authentication and runs blocking work on the calling thread.
     #[crate::boxed]
     pub async fn start(self) -> Result<(Arc<Host>, Arc<Broker>), flotilla_raft::Error> {
+        self.start_in_rack(None).await
+    }
+
+    /// The same for a node that registers this rack.
+    #[crate::boxed]
+    pub async fn start_in_rack(
+        self,
+        rack: Option<String>,
+    ) -> Result<(Arc<Host>, Arc<Broker>), flotilla_raft::Error> {
         let Self {
             config,
             raft,
@@ -60,7 +69,7 @@ impl Setup {
                 id,
                 cluster,
                 initial: nodes.into_iter().map(spec).collect(),
-                own: spec(id),
+                own: NodeSpec { rack, ..spec(id) },
                 registration,
             },
             serving: Ok(Serving { host: host.clone(), store }),

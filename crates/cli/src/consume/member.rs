@@ -29,10 +29,6 @@ pub struct Membership {
     /// Instance id for static membership. A member that restarts within its session timeout keeps its partitions
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
-    /// Rack of this member. Partitions with a replica in this rack are preferred, as long as the assignment stays
-    /// balanced
-    #[arg(long, value_name = "NAME", requires = "group")]
-    rack: Option<String>,
     /// Partition assignment strategy: uniform or range
     #[arg(long, value_name = "NAME", requires = "group")]
     assignor: Option<String>,
@@ -100,9 +96,6 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     };
     if let Some(filter) = filter {
         builder = builder.filter(filter);
-    }
-    if let Some(rack) = &membership.rack {
-        builder = builder.rack_id(rack);
     }
     if let Some(assignor) = &membership.assignor {
         builder = builder.assignor(assignor);

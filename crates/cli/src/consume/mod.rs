@@ -104,6 +104,10 @@ pub struct Reading {
     /// If the next records have been deleted, skip to the earliest available offset instead of failing
     #[arg(long)]
     skip_removed: bool,
+    /// Rack or zone of this consumer. Records are read from a replica in this rack, and a group prefers to assign
+    /// partitions that have one
+    #[arg(long, value_name = "NAME")]
+    rack: Option<String>,
 }
 
 impl Reading {
@@ -115,6 +119,7 @@ impl Reading {
                 Isolation::ReadCommitted
             },
             out_of_range: if self.skip_removed { OutOfRange::Earliest } else { OutOfRange::Fail },
+            rack: self.rack.clone(),
             ..ConsumerOptions::default()
         }
     }

@@ -130,7 +130,10 @@ impl GroupBuilder {
     /// records.
     ///
     /// Must be called inside a tokio runtime.
-    pub fn start(self) -> Result<GroupConsumer> {
+    pub fn start(mut self) -> Result<GroupConsumer> {
+        if self.options.rack_id.is_empty() {
+            self.options.rack_id = self.options.consumer.rack.clone().unwrap_or_default();
+        }
         let invalid = |what: &str, error: &dyn fmt::Display| Error::invalid(format!("{what}: {error}"));
         name::check_id(&self.group).map_err(|error| invalid("group id", &error))?;
         check(&self.subscription)?;

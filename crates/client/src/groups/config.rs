@@ -36,7 +36,7 @@ pub struct GroupOptions {
     /// fails with `UNRELEASED_INSTANCE_ID`. Default: none.
     pub instance_id: Option<String>,
     /// The rack of this process. The assignor prefers partitions with a replica in the same rack. Default:
-    /// none.
+    /// [`ConsumerOptions::rack`], which also enables reads from that replica.
     pub rack_id: String,
     /// The client ID shown in group descriptions. Default: empty.
     pub client_id: String,

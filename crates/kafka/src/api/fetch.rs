@@ -6,9 +6,9 @@ use crate::call::{Call, Handler, Reply};
 use crate::errors::{Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
 use crate::guard::{Field, field};
-use crate::ids;
+use crate::ids::{self, Endpoint};
 use flotilla_broker::fetch::{self, FetchedPartition};
-use flotilla_types::{Offset, Permission, TopicId, TopicName};
+use flotilla_types::{NodeId, Offset, Permission, TopicId, TopicName};
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::time::Duration;
@@ -108,9 +108,26 @@ async fn read(call: &Call<'_>, request: &FetchRequest, may_wait: bool) -> Result
         sparse: true,
         filter: None,
         max_records: None,
+        local_nodes: local_nodes(call, request),
     };
     let fetched = service.broker.fetch_kafka(&call.context, request).await;
-    Scope::Read.merge(checks, fetched, |partition| partition.error.take())
+    // A redirect to the leader replaces its error.
+    Scope::Read.merge(checks, fetched, |partition| {
+        if partition.preferred_replica.is_some() { None } else { partition.error.take() }
+    })
+}
+
+/// The nodes in the consumer's rack that have its listener (KIP-392).
+fn local_nodes(call: &Call<'_>, request: &FetchRequest) -> Vec<NodeId> {
+    let (broker, options) = (&call.service.broker, &call.service.options);
+    let routes = broker.routes();
+    let mut nodes = fetch::nodes_in_rack(&routes, &request.rack_id);
+    // Without the setting, this node still serves the consumers that other leaders redirect to it.
+    nodes.retain(|node| {
+        *node == broker.node()
+            || (options.follower_reads && Endpoint::find(&routes, *node, call.listener).is_some())
+    });
+    nodes
 }
 
 /// A fetch with a replica id is served like a consumer's, but Kafka reserves it for brokers.

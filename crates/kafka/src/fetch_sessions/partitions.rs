@@ -23,7 +23,7 @@ struct Partition {
     offset: i64,
     leader_epoch: i32,
     max_bytes: i32,
-    /// The log start, last stable offset and high watermark in the last response, unless that had an error.
+    /// The log start, last stable offset and high watermark in the last response, unless that had an error or a redirect.
     reported: Option<[Offset; 3]>,
 }
 
@@ -106,6 +106,7 @@ impl Partitions {
 impl Partition {
     /// Records a result, which is `None` for an error. Returns whether the response must include it.
     fn report(&mut self, fetched: Option<&FetchedPartition>) -> bool {
+        let fetched = fetched.filter(|fetched| fetched.preferred_replica.is_none());
         let offsets = fetched.map(|fetched| [fetched.log_start, fetched.last_stable, fetched.high_watermark]);
         let has_moved = std::mem::replace(&mut self.reported, offsets) != offsets;
         has_moved || fetched.is_none_or(|fetched| !fetched.batches.is_empty())

@@ -3683,6 +3683,19 @@ pub struct GetMetadataRequest {
     /// The topics to return. If empty, all topics that the caller is authorized to see are returned.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If set, only these topics are returned, which may be none. Unlike with `topics`, a topic that
+    /// the caller may not describe is omitted instead of failing the request. Nodes before version 0.3
+    /// ignore this field.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<get_metadata_request::Selection>,
+}
+/// Nested message and enum types in `GetMetadataRequest`.
+pub mod get_metadata_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Selection {
+        #[prost(string, repeated, tag = "1")]
+        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Metadata {
@@ -7438,6 +7451,11 @@ pub struct FetchRequest {
     /// uncommitted fetch without a filter fails with UNSUPPORTED_VERSION at a gap.
     #[prost(bool, tag = "7")]
     pub sparse: bool,
+    /// The rack of the client. If set, a leader in another rack can respond with
+    /// preferred_read_replica, and that follower serves the next fetches. Ignored with forwarding, and
+    /// by nodes before version 0.3.
+    #[prost(string, tag = "8")]
+    pub rack_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchPartition {
@@ -7526,6 +7544,10 @@ pub struct FetchedPartition {
     /// key must continue at least to that offset.
     #[prost(bool, tag = "12")]
     pub compacted: bool,
+    /// A follower in the request's rack. The response has no batches. Fetch from that node, with the
+    /// same rack_id, until it returns an error or the leader epoch changes. Then return to the leader.
+    #[prost(message, optional, tag = "13")]
+    pub preferred_read_replica: ::core::option::Option<Leader>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {

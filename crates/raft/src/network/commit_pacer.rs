@@ -1,7 +1,7 @@
 //! Advances the commit index that accompanies a partition's entries in steps.
 //!
 //! A follower applies whenever its commit index advances, and most of that cost is the same for one entry as for hundreds.
-//! Clients use only the leader's state, and Raft allows a follower's commit index to lag.
+//! Raft allows a follower's commit index to lag. Followers that serve [readers](crate::readers) are exempt.
 
 use flotilla_types::Monotonic;
 use std::time::Duration;

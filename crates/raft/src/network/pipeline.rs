@@ -9,7 +9,7 @@ use crate::throttle::Pace;
 use crate::transport::{Frame, Lane};
 use crate::types::{LogId, Types};
 use crate::wire::{self, Answer, Refusal};
-use flotilla_types::{Mutant, ReplicaId, ShardId, planted};
+use flotilla_types::{LogIndex, Mutant, ReplicaId, ShardId, planted};
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::RPCError;
@@ -95,13 +95,18 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             }
         }
         // Every node acts on its own applied replica of the controller. Other shards are read from their
-        // leader.
+        // leader, unless the follower has readers.
         let may_wait = self.lane == Lane::Data && self.peer.shard != ShardId::CONTROLLER;
-        if may_wait && request.entries.is_empty() {
+        if may_wait && request.entries.is_empty() && !self.is_expedited(&request) {
             self.waiting_commit = Some(request);
             return Ok(());
         }
         self.send(request).await
+    }
+
+    fn is_expedited(&self, request: &AppendEntriesRequest<Types>) -> bool {
+        let commit = request.leader_commit.map(|id| LogIndex(id.index));
+        self.peer.acknowledgements.readers.expedites(self.to.node, commit, self.peer.links.now())
     }
 
     /// Sends the waiting commit index, if there is one.
@@ -118,7 +123,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             return Err(unreachable("it has lost entries that it had acknowledged"));
         }
         let (bytes, now) = (weight(&request), self.peer.links.now());
-        if self.peer.shard.is_partition() && !request.entries.is_empty() {
+        if self.peer.shard.is_partition() && !request.entries.is_empty() && !self.is_expedited(&request) {
             request.leader_commit = self.commit_pacer.pace(request.leader_commit, bytes, now);
         }
         let frame = wire::append(self.peer.shard, self.lane, self.name, &request);

@@ -2,6 +2,7 @@
 
 use crate::grpc::count;
 use flotilla_broker::fetch::{self, FetchedPartition};
+use flotilla_broker::routes::Routes;
 use flotilla_filter::Filter;
 use flotilla_proto::convert::{self, Invalid, errors, records};
 use flotilla_proto::v1;
@@ -27,6 +28,7 @@ pub(super) fn partition_from_wire(wire: v1::FetchPartition) -> Result<fetch::Fet
 pub(super) fn fetch_from_wire(
     wire: v1::FetchRequest,
     filter: Option<Filter>,
+    routes: &Routes,
 ) -> Result<fetch::Request, Invalid> {
     Ok(fetch::Request {
         partitions: wire.partitions.into_iter().map(partition_from_wire).collect::<Result<_, Invalid>>()?,
@@ -37,6 +39,7 @@ pub(super) fn fetch_from_wire(
         sparse: wire.sparse,
         filter,
         max_records: None,
+        local_nodes: fetch::nodes_in_rack(routes, &wire.rack_id),
     })
 }
 
@@ -45,6 +48,7 @@ pub(super) fn fetched_to_wire(fetched: FetchedPartition) -> v1::FetchedPartition
         let header = records::stamped(&batch.header, batch.append_time, &batch.body);
         records::fetched_to_wire(batch.base_offset, batch.term, &header, batch.body)
     });
+    let follower = fetched.preferred_replica.filter(|_| fetched.error.is_none());
     v1::FetchedPartition {
         topic: fetched.topic.as_str().to_owned(),
         partition: fetched.partition.get() as i32,
@@ -57,6 +61,7 @@ pub(super) fn fetched_to_wire(fetched: FetchedPartition) -> v1::FetchedPartition
         diverging_offset: fetched.diverging_offset.map(|offset| offset.get() as i64),
         sparse: fetched.sparse,
         compacted: fetched.compacted,
+        preferred_read_replica: follower.map(|follower| errors::leader_to_wire(&follower)),
         leader_epoch: fetched.error.is_none().then_some(fetched.leader_epoch.get() as i64),
     }
 }

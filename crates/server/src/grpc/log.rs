@@ -30,7 +30,8 @@ impl Log for Api {
         let context = self.calls.context_with(&request, wait);
         let mut wire = request.into_inner();
         let filter = self.calls.checked("Fetch", &context, filter::from_wire(wire.filter.take()))?;
-        let asked = self.calls.checked("Fetch", &context, fetch_from_wire(wire, filter))?;
+        let asked = fetch_from_wire(wire, filter, &self.broker.routes());
+        let asked = self.calls.checked("Fetch", &context, asked)?;
         let work = async {
             let Fetched { partitions, throttle_time } = self.broker.fetch(&context, asked).await?;
             let partitions = partitions.into_iter().map(fetched_to_wire).collect();

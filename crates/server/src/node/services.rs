@@ -188,6 +188,7 @@ pub(super) fn serve_kafka(
     }
     let options = flotilla_kafka::Options {
         auto_create_topics: config.kafka.auto_create_topics,
+        follower_reads: config.kafka.follower_reads,
         idle_timeout: config.limits.idle_timeout,
         buffer_bytes: config.limits.kafka_buffer_bytes.get(),
         data_dir: std::path::absolute(&config.data_dir).unwrap_or_default().display().to_string(),

@@ -37,6 +37,19 @@ def test_sparse_batches_keep_their_offsets(node: FakeNode, client: fc.Client) ->
     assert node.requests["Fetch"][0].sparse
 
 
+@pytest.mark.parametrize(("fault", "rack"), [({"partitions": [{"error": error("NOT_LEADER")}]}, "b"), (LOST, "")])
+def test_a_reader_with_a_rack_moves_to_a_follower_and_back(node: FakeNode, client: fc.Client, fault: Any, rack: str) -> None:
+    with FakeNode() as follower:
+        replica = {"node_id": 2, "endpoint": follower.endpoint, "leader_epoch": node.leader_epoch}
+        node.script["Fetch"].append({"partitions": [{"preferred_read_replica": replica}]})
+        follower.script["Fetch"] += [{"partitions": [{"batches": [batch(0, 1)], "next_offset": 1}]}, fault]
+        node.log[0] = [batch(1, 1)]
+        reader = client.reader("t", rack="b")
+        assert [next(reader).offset for _ in range(2)] == [0, 1]
+    for served, expected in [(follower, [(0, "b"), (1, "b")]), (node, [(0, "b"), (1, rack)])]:
+        assert [(one.partitions[0].fetch_offset, one.rack_id) for one in served.requests["Fetch"][:2]] == expected
+
+
 def test_an_unannounced_gap_is_an_error(node: FakeNode, client: fc.Client) -> None:
     node.log[0] = [batch(5, 1)]
     with pytest.raises(fc.CorruptBatchError, match="missing"):

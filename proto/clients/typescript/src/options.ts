@@ -108,6 +108,8 @@ export interface FetchOptions {
    * `OffsetOutOfRangeError` until you seek.
    */
   outOfRange?: ("fail" | "earliest" | "latest") | undefined;
+  /** The rack or zone of this process. If a partition's leader is elsewhere, a follower in this rack serves it. */
+  rack?: string | undefined;
 }
 
 export interface ReaderOptions extends FetchOptions {

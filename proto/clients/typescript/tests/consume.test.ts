@@ -12,7 +12,7 @@ import {
   UnsupportedError,
 } from "../src/index.js";
 import { Condition, sleep } from "../src/waiting.js";
-import { batchAt, failure, type FakeNode, setUp } from "./fake.js";
+import { batchAt, failure, FakeNode, setUp } from "./fake.js";
 
 const { fetch, produce } = Log.method;
 const { heartbeat, commitOffsets } = Groups.method;
@@ -55,6 +55,24 @@ test("the checksum covers the bytes as received, and damage is an error until a 
   await reader.seek(0, 5n);
   (await fetchAt(node, 5n)).reply({ partitions: [{ batches: [batchAt(7n)], nextOffset: 8n }] });
   await assert.rejects(reader.poll(), /offsets 5 to 6 of t\/0 are missing/);
+});
+
+test("a reader with a rack moves to a follower and back", async (t) => {
+  for (const isRedirect of [true, false]) {
+    const { node, client } = await setUp(t);
+    const follower = await FakeNode.start(t);
+    const reader = await client.reader("t", { rack: "b" });
+    const preferredReadReplica = { nodeId: 2, endpoint: follower.endpoint, leaderEpoch: 1n };
+    (await fetchAt(node, 0n)).reply({ partitions: [{ preferredReadReplica }] });
+    const first = await fetchAt(follower, 0n);
+    assert.equal(first.request.rackId, "b");
+    first.reply({ partitions: [{ batches: [batchAt(0n)], nextOffset: 1n }] });
+    assert.deepEqual(offsetsOf(await reader.poll()), [0n]);
+    const second = await fetchAt(follower, 1n);
+    if (isRedirect) second.reply({ partitions: [{ error: failure("NOT_LEADER", "REFRESH_METADATA") }] });
+    else follower.stop();
+    assert.equal((await fetchAt(node, 1n)).request.rackId, isRedirect ? "b" : "");
+  }
 });
 
 test("lost records are an error, or a warning with outOfRange", async (t) => {

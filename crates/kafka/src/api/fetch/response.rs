@@ -7,6 +7,7 @@ use crate::ids::{self, Endpoint};
 use crate::output::{Output, put_varint};
 use bytes::{Buf, BufMut, Bytes};
 use flotilla_broker::fetch::FetchedPartition;
+use flotilla_types::Offset;
 use flotilla_types::record::kafka;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::fetch_request::FetchTopic;
@@ -71,15 +72,18 @@ impl Encoder {
         let fields = &mut self.output.tail;
         fields.put_u32(fetched.partition.get());
         fields.put_i16(0); // error_code
-        fields.put_u64(fetched.high_watermark.get());
-        fields.put_u64(fetched.last_stable.min(fetched.high_watermark).get());
+        // A follower that redirects to the leader reports no offsets.
+        let known = |offset: Offset| if fetched.error.is_some() { -1 } else { offset.get() as i64 };
+        fields.put_i64(known(fetched.high_watermark));
+        fields.put_i64(known(fetched.last_stable.min(fetched.high_watermark)));
         if self.version >= 5 {
-            fields.put_u64(fetched.log_start.get());
+            fields.put_i64(known(fetched.log_start));
         }
         // No aborted_transactions, because the broker has already applied the isolation level.
         self.length(0);
         if self.version >= 11 {
-            self.output.tail.put_i32(-1); // preferred_read_replica
+            let preferred = fetched.preferred_replica.map(|replica| ids::broker_id(replica.node));
+            self.output.tail.put_i32(preferred.map_or(-1, |node| node.0));
         }
         self.length(fetched.batches.iter().map(|batch| PREFIX_BYTES + batch.body.len()).sum());
         for batch in fetched.batches {

@@ -125,6 +125,7 @@ impl Subscription {
             sparse: self.sparse,
             filter: self.filter.clone(),
             max_records: None,
+            local_nodes: Vec::new(),
         }
     }
 

@@ -73,6 +73,7 @@ class FetchOptions(TypedDict, total=False):
     filter: str | None
     isolation: Literal["read_committed", "read_uncommitted"]
     out_of_range: Literal["fail", "earliest", "latest"]
+    rack: str | None
 
 
 class ReaderOptions(FetchOptions, total=False):
@@ -88,6 +89,7 @@ class ReaderOptions(FetchOptions, total=False):
         isolation: Default "read_committed", which hides open and aborted transactions.
         out_of_range: Where to continue, with a warning, if the position is not in the log. With "fail", the default,
             `poll` raises `OffsetOutOfRangeError` until you seek.
+        rack: The rack or zone of this process. If a partition's leader is elsewhere, a follower in this rack serves it.
     """
 
     partitions: Iterable[int] | None
@@ -96,7 +98,7 @@ class ReaderOptions(FetchOptions, total=False):
 
 
 class ConsumerOptions(FetchOptions, total=False):
-    """Keyword arguments of `Client.consumer`. `isolation` and `out_of_range` are as in `ReaderOptions`.
+    """Keyword arguments of `Client.consumer`. `isolation`, `out_of_range` and `rack` are as in `ReaderOptions`.
 
     Callbacks run inside `poll`, iteration and `close`. With asyncio, they can be coroutine functions.
 

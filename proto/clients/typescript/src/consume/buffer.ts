@@ -18,11 +18,13 @@ export const FETCH_RULES: check.Rules<FetchOptions> = {
   filter: check.text,
   isolation: check.oneOf("read_committed", "read_uncommitted"),
   outOfRange: check.oneOf("fail", "earliest", "latest"),
+  rack: check.text,
 };
 
 export class FetchBuffer implements FetchContext {
   readonly isolation;
   readonly outOfRange;
+  readonly rack;
   filter;
   /** By partition name. */
   readonly cursors = new Map<string, Cursor>();
@@ -42,6 +44,7 @@ export class FetchBuffer implements FetchContext {
     this.isolation =
       options.isolation === "read_uncommitted" ? IsolationLevel.READ_UNCOMMITTED : IsolationLevel.READ_COMMITTED;
     this.outOfRange = options.outOfRange ?? "fail";
+    this.rack = options.rack;
     this.filter = options.filter;
   }
 

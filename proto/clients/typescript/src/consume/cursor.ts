@@ -10,16 +10,20 @@ import {
   OffsetOutOfRangeError,
   unavailable,
 } from "../errors.js";
+import type { Leader as Replica } from "../generated/flotilla/v1/errors_pb.js";
 import type { FetchedPartition } from "../generated/flotilla/v1/log_pb.js";
 import { Compression, IsolationLevel } from "../generated/flotilla/v1/records_pb.js";
 import { ATTEMPT_TIMEOUT_MS } from "../net/retry.js";
 import type { Leader, Routes } from "../net/routes.js";
 import { fromWire } from "../net/status.js";
 import { ConsumedRecord, nameOf, type TopicPartition } from "../records.js";
-import { Condition, sleep } from "../waiting.js";
+import { Condition, now, sleep } from "../waiting.js";
 import { resolveOffset } from "./offsets.js";
 
 const MAX_WAIT_MS = 5000;
+/** After a follower has failed, the rack is not sent for this long. The leader may reach one that this client cannot. */
+const FOLLOWER_BACKOFF_MS = 30_000;
+const REDIRECTS: readonly string[] = ["NOT_LEADER", "FENCED_LEADER_EPOCH", "LEADER_NOT_AVAILABLE"];
 
 /** The next offset to read, with what identifies the log that it refers to. */
 export interface Checkpoint {
@@ -37,6 +41,7 @@ export interface FetchContext {
   readonly isolation: IsolationLevel;
   readonly outOfRange: "fail" | "earliest" | "latest";
   readonly filter: string | undefined;
+  readonly rack: string | undefined;
   readonly partitionBytes: number;
   /** The offsets at which partitions stop, by name, if there are any. Compaction can raise them. */
   readonly ends: Map<string, bigint>;
@@ -54,6 +59,8 @@ export class Cursor {
   #records: Generator<ConsumedRecord, undefined> | undefined;
   #fetchFrom: Checkpoint;
   #throttleMs = 0;
+  #follower: Replica | undefined;
+  #omitRackUntil = 0;
 
   /** `position` follows the records that `take` returns. */
   constructor(
@@ -159,16 +166,14 @@ export class Cursor {
       filter: filter ? { expression: filter } : undefined,
       sparse: true,
     };
-    const response = await routes.transport.call(
-      endpoint,
-      Log.method.fetch,
-      request,
-      MAX_WAIT_MS + ATTEMPT_TIMEOUT_MS,
-      signal,
-    );
-    this.#throttleMs = Number(response.throttleTimeMs);
-    const [fetched] = response.partitions;
-    if (!fetched) throw unavailable(`${endpoint} returned no partition`);
+    const fetched = await this.#followRedirects(endpoint, epoch, signal, async (at, rackId) => {
+      const timeoutMs = MAX_WAIT_MS + ATTEMPT_TIMEOUT_MS;
+      const response = await routes.transport.call(at, Log.method.fetch, { ...request, rackId }, timeoutMs, signal);
+      this.#throttleMs = Number(response.throttleTimeMs);
+      const [partition] = response.partitions;
+      if (!partition) throw unavailable(`${at} returned no partition`);
+      return partition;
+    });
     if (fetched.divergingOffset !== undefined) {
       const message = `a forced recovery has lost the records from offset ${fetched.divergingOffset}`;
       throw createError("OFFSET_OUT_OF_RANGE", message, {
@@ -177,6 +182,28 @@ export class Cursor {
     }
     if (fetched.error) throw fromWire(fetched.error);
     return fetched;
+  }
+
+  /** Fetches from the follower that the leader has named. Errors come only from the leader. */
+  async #followRedirects(
+    leader: string,
+    epoch: bigint,
+    signal: AbortSignal,
+    call: (endpoint: string, rack: string) => Promise<FetchedPartition>,
+  ): Promise<FetchedPartition> {
+    for (;;) {
+      const rack = now() >= this.#omitRackUntil ? (this.context.rack ?? "") : "";
+      if (this.#follower?.leaderEpoch !== epoch) {
+        const fetched = await call(leader, rack);
+        if (!fetched.preferredReadReplica) return fetched;
+        this.#follower = fetched.preferredReadReplica;
+      }
+      const fetched = await call(this.#follower.endpoint, rack).catch(() => signal.throwIfAborted());
+      if (fetched && !fetched.error) return fetched;
+      this.#follower = undefined;
+      const isRedirect = fetched?.error && REDIRECTS.includes(fromWire(fetched.error).reason);
+      if (!isRedirect) this.#omitRackUntil = now() + FOLLOWER_BACKOFF_MS;
+    }
   }
 
   /** Decodes one batch at a time, which bounds the memory for decompressed records. */

@@ -130,7 +130,7 @@ export class Member {
 
   async #renew(membership: Membership, signal: AbortSignal): Promise<void> {
     const { transport, topics } = this;
-    const { rebalanceTimeoutMs } = this.options;
+    const { rebalanceTimeoutMs, rack: rackId } = this.options;
     const rebalanceTimeout = rebalanceTimeoutMs ? durationFromMs(Math.ceil(rebalanceTimeoutMs)) : undefined;
     const isJoining = membership.epoch === 0n;
     // After a failure, a long poll would use up the rest of the session.
@@ -139,7 +139,9 @@ export class Member {
     const request = {
       ...this.#request(membership.epoch),
       maxWaitMs,
-      subscription: this.#sendsSubscription ? { topics, rebalanceTimeout, clientId: "flotilla-typescript" } : undefined,
+      subscription: this.#sendsSubscription
+        ? { topics, rebalanceTimeout, rackId, clientId: "flotilla-typescript" }
+        : undefined,
       owned: this.#sendsOwned ? { partitions } : undefined,
       filter: isJoining && this.#filter ? { expression: this.#filter } : undefined,
       restoreFilter: isJoining && this.#wasAssigned,

@@ -3,13 +3,13 @@
 import asyncio
 from typing import NamedTuple
 
-from .. import _check
+from .. import _check, _clock
 from .._errors import FlotillaError, NotFoundError, OffsetOutOfRangeError
 from .._net import status
 from .._net.retry import ATTEMPT_TIMEOUT, Backoff
 from .._net.routes import Leader
 from .._options import FetchOptions
-from .._proto import groups_pb2, records_pb2
+from .._proto import errors_pb2, groups_pb2, records_pb2
 from .._proto import log_pb2 as pb
 from .._runtime import log
 from .._session import Session
@@ -17,6 +17,9 @@ from .._types import Position, TopicPartition
 from . import offsets
 
 _MAX_WAIT = 5
+# After a follower has failed, the rack is not sent for this long. The leader may reach a follower that this client cannot.
+_FOLLOWER_BACKOFF = 30
+_REDIRECTS = ("NOT_LEADER", "FENCED_LEADER_EPOCH", "LEADER_NOT_AVAILABLE")
 
 
 class Checkpoint(NamedTuple):
@@ -33,6 +36,7 @@ class FetchSettings:
     def __init__(self, options: FetchOptions, group: str | None) -> None:
         self.group = group
         self.filter = _check.optional_text("filter", options.get("filter"))
+        self.rack = _check.optional_text("rack", options.get("rack"))
         self.out_of_range = options.get("out_of_range", "fail")
         _check.choice("out_of_range", self.out_of_range, "fail", "earliest", "latest")
         levels = {
@@ -49,6 +53,8 @@ class Fetcher:
         self._settings = settings
         self._source = source
         self._throttle = 0.0
+        self._follower: errors_pb2.Leader | None = None
+        self._omit_rack_until = 0.0
 
     async def fetch(self, max_bytes: int) -> tuple[int, pb.FetchedPartition]:
         """Returns the fetch offset and the response, and advances `next`. Retries transient errors indefinitely."""
@@ -103,10 +109,7 @@ class Fetcher:
             filter=pb.Filter(expression=settings.filter) if settings.filter else None,
             sparse=True,
         )
-        call = self._session.transport.call
-        response = await call(leader.endpoint, "Log/Fetch", request, pb.FetchResponse, _MAX_WAIT + ATTEMPT_TIMEOUT)
-        self._throttle = response.throttle_time_ms / 1000
-        [fetched] = response.partitions
+        fetched = await self._follow_redirects(leader, request)
         if fetched.HasField("diverging_offset"):
             message = f"a forced recovery has lost the records of {source} from offset {fetched.diverging_offset}"
             raise OffsetOutOfRangeError(message, metadata={"diverging_offset": str(fetched.diverging_offset)})
@@ -114,6 +117,34 @@ class Fetcher:
             raise status.from_message(fetched.error)
         epoch = fetched.leader_epoch if fetched.HasField("leader_epoch") else None
         self.next = Checkpoint(fetched.next_offset, epoch, leader.topic_id)
+        return fetched
+
+    async def _follow_redirects(self, leader: Leader, request: pb.FetchRequest) -> pb.FetchedPartition:
+        """Fetches from the follower that the leader has named. Errors come only from the leader."""
+        while True:
+            request.rack_id = (self._settings.rack or "") if _clock.monotonic() >= self._omit_rack_until else ""
+            if self._follower is None or self._follower.leader_epoch != leader.epoch:
+                fetched = await self._call(leader.endpoint, request)
+                if not fetched.HasField("preferred_read_replica"):
+                    return fetched
+                self._follower = fetched.preferred_read_replica
+            try:
+                fetched = await self._call(self._follower.endpoint, request)
+                if not fetched.HasField("error"):
+                    return fetched
+                is_redirect = status.from_message(fetched.error).reason in _REDIRECTS
+            except FlotillaError as error:
+                log.debug("%s; %s continues at the leader", error.message, self._source)
+                is_redirect = False
+            self._follower = None
+            if not is_redirect:
+                self._omit_rack_until = _clock.monotonic() + _FOLLOWER_BACKOFF
+
+    async def _call(self, endpoint: str, request: pb.FetchRequest) -> pb.FetchedPartition:
+        call = self._session.transport.call
+        response = await call(endpoint, "Log/Fetch", request, pb.FetchResponse, _MAX_WAIT + ATTEMPT_TIMEOUT)
+        self._throttle = response.throttle_time_ms / 1000
+        [fetched] = response.partitions
         return fetched
 
     def _reset(self, error: OffsetOutOfRangeError) -> None:

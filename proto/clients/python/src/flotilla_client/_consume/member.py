@@ -59,7 +59,8 @@ class Member:
         self._filter = options.get("filter")
         self._instance_id = _check.optional_text("instance_id", options.get("instance_id"))
         self._max_poll_interval = _check.seconds("max_poll_interval", options.get("max_poll_interval", 300))
-        self._subscription = pb.HeartbeatRequest.Subscription(topics=topics, client_id="flotilla-python")
+        rack = _check.optional_text("rack", options.get("rack"))
+        self._subscription = pb.HeartbeatRequest.Subscription(topics=topics, client_id="flotilla-python", rack_id=rack)
         if "rebalance_timeout" in options:
             timeout = _check.seconds("rebalance_timeout", options["rebalance_timeout"], 1, _check.DAY)
             self._subscription.rebalance_timeout.FromMilliseconds(round(1000 * timeout))

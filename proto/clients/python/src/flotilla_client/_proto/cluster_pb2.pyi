@@ -30,10 +30,17 @@ class Node(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack_id: _Optional[str] = ..., version: _Optional[str] = ..., online: bool = ..., draining: bool = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
-    __slots__ = ("topics",)
+    __slots__ = ("topics", "selection")
+    class Selection(_message.Message):
+        __slots__ = ("topics",)
+        TOPICS_FIELD_NUMBER: _ClassVar[int]
+        topics: _containers.RepeatedScalarFieldContainer[str]
+        def __init__(self, topics: _Optional[_Iterable[str]] = ...) -> None: ...
     TOPICS_FIELD_NUMBER: _ClassVar[int]
+    SELECTION_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, topics: _Optional[_Iterable[str]] = ...) -> None: ...
+    selection: GetMetadataRequest.Selection
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., selection: _Optional[_Union[GetMetadataRequest.Selection, _Mapping]] = ...) -> None: ...
 
 class Metadata(_message.Message):
     __slots__ = ("cluster_id", "controller_node_id", "nodes", "topics", "metadata_epoch")
