@@ -202,6 +202,29 @@ tests:
               summary: "The certificate of a node expires within a week."
               runbook: docs/operating/alerts.md#flotillacertificateexpires
 
+  - name: invalid files and a dependency on a rack, each once briefly and once lasting
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_restart_blocked{node="1"}', values: '1x30' }
+      - { series: 'flotilla_restart_blocked{node="2"}', values: '0x16 1x3 0x9' }
+      - { series: 'flotilla_rack_dependent_shards{node="1", rack="a"}', values: '21x30' }
+      - { series: 'flotilla_rack_dependent_shards{node="1", rack="b"}', values: '0x6 4x13 0x9' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FlotillaRestartBlocked
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '1' }
+            exp_annotations:
+              summary: "A node could not restart with its current files."
+              runbook: docs/operating/alerts.md#flotillarestartblocked
+      - eval_time: 20m
+        alertname: FlotillaRackDependency
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '1', rack: a }
+            exp_annotations:
+              summary: "Shards would lose their majority if one rack failed."
+              runbook: docs/operating/alerts.md#flotillarackdependency
+
   - name: damage that was found before a restart
     interval: 15s
     input_series:

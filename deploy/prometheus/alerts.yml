@@ -34,6 +34,14 @@ groups:
         annotations:
           summary: "Partitions are under-replicated: some replicas are missing or out of sync."
           runbook: docs/operating/alerts.md#flotillaunderreplicated
+      - alert: FlotillaRackDependency
+        expr: 'flotilla_rack_dependent_shards > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Shards would lose their majority if one rack failed."
+          runbook: docs/operating/alerts.md#flotillarackdependency
       - alert: FlotillaShardBroken
         expr: 'sum(flotilla_broken_shards) > 0 or sum(flotilla_raft_shards_broken) > 0'
         for: 0s
@@ -259,6 +267,14 @@ groups:
         annotations:
           summary: "The certificate of a node expires within a week."
           runbook: docs/operating/alerts.md#flotillacertificateexpires
+      - alert: FlotillaRestartBlocked
+        expr: 'flotilla_restart_blocked > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node could not restart with its current files."
+          runbook: docs/operating/alerts.md#flotillarestartblocked
       - alert: FlotillaOpenidKeysMissing
         expr: 'flotilla_server_openid_refresh_failed == 1 and flotilla_server_openid_keys == 0'
         for: 1m

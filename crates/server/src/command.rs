@@ -2,7 +2,7 @@
 
 use crate::config::{Config, LoadError, Overrides, ignored_variables, load};
 use crate::exit;
-use crate::node::{Node, StartError, Startup, restore};
+use crate::node::{Node, ReadConfig, StartError, Startup, restore};
 use crate::output;
 use crate::reload;
 use crate::shutdown::Signals;
@@ -12,6 +12,7 @@ use flotilla_broker::store::Identity;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, IS_OPTIMIZED, LevelRange};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// A node of a Flotilla cluster.
 #[derive(Clone, Debug, Parser)]
@@ -264,7 +265,8 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
         let ballast = config.store.ballast_max_bytes.to_string();
         again.settings.push(("store.ballast_max_bytes".to_owned(), ballast));
     }
-    if let Err(error) = reload::on_hangup(config.clone(), levels, move || Ok(settings(&again)?.0)) {
+    let read: ReadConfig = Arc::new(move || Ok(settings(&again)?.0));
+    if let Err(error) = reload::on_hangup(config.clone(), levels, Arc::clone(&read)) {
         return refused(&format!("cannot install signal handlers: {error}"), exit::FAILED);
     }
     let mut startup = match arguments.init {
@@ -276,7 +278,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     let scheme = if config.tls.is_on() { "https" } else { "http" };
     let mut is_restart = false;
     let (node, name) = loop {
-        let node = tokio::select! {
+        let mut node = tokio::select! {
             started = Node::start(config.clone(), startup) => match started {
                 Ok(node) => node,
                 Err(error) => {
@@ -290,6 +292,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 return refused(&format!("received {name} during startup"), code);
             }
         };
+        node.check_restarts(config.clone(), Arc::clone(&read));
         if arguments.dev {
             announce(&node, scheme, &config);
         }

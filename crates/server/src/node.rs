@@ -11,6 +11,7 @@ mod peers;
 mod ports;
 mod quarantine;
 mod records;
+mod restart_check;
 pub mod restore;
 mod scrub;
 mod services;
@@ -24,6 +25,7 @@ mod watch;
 pub use error::StartError;
 pub use ports::Addresses;
 pub use quarantine::Quarantine;
+pub use restart_check::ReadConfig;
 pub use startup::Startup;
 
 use crate::config::Config;
@@ -34,6 +36,8 @@ use crate::shutdown::{Phase, Phases};
 use blocking::blocking;
 use flotilla_broker::Broker;
 use flotilla_broker::store::Store;
+use flotilla_tls::NodeTls;
+use restart_check::RestartCheck;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +58,8 @@ pub struct Node {
     pages: Pages,
     store: Option<Arc<dyn Store>>,
     transport: Arc<PeerTransport>,
+    /// The TLS files of the node and of its listeners.
+    tls: Vec<Arc<NodeTls>>,
     /// Notified when healing requires a restart.
     restart: Arc<Notify>,
     /// The client listener and what watches the broker.
@@ -78,6 +84,12 @@ impl Node {
     /// With an empty or copied directory it first waits for the other nodes.
     pub async fn start(config: Config, startup: impl Into<Startup>) -> Result<Self, StartError> {
         Box::pin(start::start(config, startup.into())).await
+    }
+
+    /// From now on, reports whether the node could start with the settings that `read` returns.
+    pub fn check_restarts(&mut self, running: Config, read: ReadConfig) {
+        let check = RestartCheck { running, read, tls: self.tls.clone() };
+        self.tasks.spawn(check.run(Arc::clone(&self.broker), self.phases.clone()));
     }
 
     /// Waits until the node must start again.

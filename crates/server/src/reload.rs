@@ -1,6 +1,7 @@
 //! SIGHUP: what of a changed configuration takes effect at once, and what waits for the next start.
 
-use crate::config::{Config, LoadError};
+use crate::config::Config;
+use crate::node::ReadConfig;
 use crate::telemetry::Levels;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::Level;
@@ -12,11 +13,7 @@ const AT_ONCE: &str = "log.level";
 /// `running`, which the node was started with, is named and waits. A configuration that cannot be read changes
 /// nothing.
 #[expect(clippy::disallowed_methods, reason = "it lives as long as the process")]
-pub fn on_hangup(
-    running: Config,
-    levels: Levels,
-    read: impl Fn() -> Result<Config, LoadError> + Send + 'static,
-) -> std::io::Result<()> {
+pub fn on_hangup(running: Config, levels: Levels, read: ReadConfig) -> std::io::Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {

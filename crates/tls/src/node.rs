@@ -27,8 +27,15 @@ pub struct NodeTls {
     config: Config,
     load: Load,
     current: ArcSwap<Loaded>,
-    /// What the files had when they could not be used last, and whether that was told.
-    broken: Mutex<Option<(u64, bool)>>,
+    /// Set while the files cannot be used.
+    broken: Mutex<Option<Broken>>,
+}
+
+struct Broken {
+    /// The fingerprint of the files.
+    seen: u64,
+    /// Set when it is reported, at the second read of these files.
+    error: Option<Unusable>,
 }
 
 type Load = fn(&Config, &[Pem<'_>; 3]) -> Result<Loaded, Unusable>;
@@ -103,14 +110,16 @@ impl NodeTls {
                 Ok(true)
             }
             Err(error) => {
-                let told = match *broken {
-                    Some((before, told)) if before == seen => Some(told),
-                    _ => None,
-                };
-                *broken = Some((seen, told.is_some()));
-                if told == Some(false) { Err(error) } else { Ok(false) }
+                let previous = broken.take().filter(|broken| broken.seen == seen);
+                *broken = Some(Broken { seen, error: previous.is_some().then(|| error.clone()) });
+                if previous.is_some_and(|broken| broken.error.is_none()) { Err(error) } else { Ok(false) }
             }
         }
+    }
+
+    /// The error of [`Self::renew`], until the files change again.
+    pub fn reload_error(&self) -> Option<Unusable> {
+        self.broken.lock().as_ref()?.error.clone()
     }
 
     /// Rejects files with a defect that the current files do not have, even if it would not prevent a start.

@@ -8,6 +8,8 @@ replicas: 3
 initialize: true
 # Allow a cluster without TLS or without required authentication. Without the latter, every client has full access.
 insecure: false
+# Apply a change without comparing it to the running cluster. Set it for one upgrade only.
+skipUpgradeChecks: false
 
 image:
   # Build it from deploy/docker/Dockerfile.

@@ -1,11 +1,15 @@
 //! The Helm chart, with other values than those of the plain manifest.
 
+mod upgrade;
+
 use super::objects::{Objects, environment};
 use crate::repository;
 use flotilla_tests::provided;
 use serde_json::{Value, json};
+use std::path::Path;
 use std::process::Command;
 
+const CHART: &str = "deploy/helm/flotilla";
 const CLUSTER_ID: &str = "--set=clusterId=0b0e6f0e-8c53-4d0c-b1f4-3f5f6c1a9d27";
 const SECURE: &str = "--set=tls.secretName=certs,auth.mode=required";
 const EVERYTHING: &str = r#"
@@ -38,12 +42,18 @@ extraVolumes: [{ name: ca, configMap: { name: ca } }]
 extraVolumeMounts: [{ name: ca, mountPath: /run/ca }]
 "#;
 
-/// Renders the release `queue` in the namespace `team`, or returns Helm's error.
 fn render(values: &str, options: &[&str]) -> Result<Objects, String> {
+    render_chart(Path::new(CHART), values, options)
+}
+
+/// Renders the release `queue` in the namespace `team`, or returns Helm's error.
+fn render_chart(chart: &Path, values: &str, options: &[&str]) -> Result<Objects, String> {
     let file = tempfile::NamedTempFile::new().expect("temporary file");
     std::fs::write(&file, values).expect("writable");
     let output = Command::new(provided::helm())
-        .args(["template", "queue", "deploy/helm/flotilla", "--namespace=team", "--values"])
+        .args(["template", "queue"])
+        .arg(chart)
+        .args(["--namespace=team", "--values"])
         .arg(file.path())
         .args(options)
         .current_dir(repository::root())

@@ -137,6 +137,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
         pages: context.pages,
         store: storage.ok().map(|open| open.store as Arc<dyn Store>),
         transport,
+        tls: context.tls.into_iter().chain(context.listener_tls.into_values()).collect(),
         restart,
         tasks,
         probes,

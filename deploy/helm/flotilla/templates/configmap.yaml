@@ -1,4 +1,5 @@
 {{- include "flotilla.checks" . -}}
+{{- include "flotilla.upgradeChecks" . -}}
 {{- $name := .Release.Name -}}
 apiVersion: v1
 kind: ConfigMap

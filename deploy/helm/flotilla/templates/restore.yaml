@@ -1,6 +1,6 @@
 {{- if .Values.restore.from -}}
 {{- $name := .Release.Name -}}
-{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if include "flotilla.lookup" (list . "apps/v1" "StatefulSet" $name) | fromJson -}}
   {{- fail (printf "restore.from would delete the StatefulSet %s; restore into a new release or namespace" $name) -}}
 {{- end -}}
 # The first pod of the StatefulSet takes over this volume.

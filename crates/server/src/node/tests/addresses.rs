@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::Certificates;
 use flotilla_tls::{Port, Require, probe};
 
-async fn health_detail(node: &Node, name: &str) -> String {
+pub(super) async fn health_detail(node: &Node, name: &str) -> String {
     let health = node.broker.health(&flotilla_broker::Context::internal()).await.unwrap();
     health.checks.into_iter().find(|check| check.name == name).unwrap().detail
 }
