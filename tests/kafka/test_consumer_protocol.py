@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from clients import CLIENTS, CONSUMER_PROTOCOL_CLIENTS, grpc_member
+from clients import CLIENTS, CONSUMER_PROTOCOL_CLIENTS, JAVA_VERSIONS, grpc_member
 from faults import disrupt_nodes
 from group import Group
 from nodes import Nodes
@@ -67,17 +67,32 @@ def test_a_pattern_includes_new_topics(nodes: Nodes, group: Group) -> None:
     assert {row["topic"] for row in group.query("lag")} == {group.topic, matching}
 
 
-def test_only_an_empty_group_changes_its_protocol(nodes: Nodes, group: Group) -> None:
-    classic = CLIENTS["confluent-kafka"]
-    for name, client in enumerate((classic, group.client, classic), 1):
-        group.join(name, client=client)
-        group.process()
-        other, error = (
-            (group.client, "classic|group.id.(not.found|does not exist)")
-            if client is classic
-            else (classic, "inconsistent.group.protocol")
-        )
-        other.expect_error(error, nodes.bootstrap, group.topic, "member", 9, group.name, "eager")
-        group.leave(name)
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("mode", ["eager", "cooperative", "static"])
+def test_a_rolling_change_of_the_protocol_and_back(group: Group, mode: str) -> None:
+    library = next(name for name, client in CONSUMER_PROTOCOL_CLIENTS.items() if client is group.client)
+    classic = CLIENTS[library.removesuffix("-kip848")]
+    for name in (1, 2):
+        group.join(name, mode, classic)
+    for client, assignors in ((group.client, ["uniform", "uniform"]), (classic, ["uniform", "kafka"])):
+        for name, assignor in enumerate(assignors, 1):
+            group.process()
+            group.leave(name)
+            group.join(name, mode, client)
+            assert group.query("describe")[0]["assignor"].split(":")[0] == assignor
+    group.process()
+    # Checked first, because Java also reports a loss when it closes during the final rebalance.
+    assert not [event for event in group.history.events("released") if event["lost"] and event["partitions"]]
     group.check()
     assert len(group.history.events("processed")) == len(group.sent)
+
+
+@pytest.mark.timeout(900)
+def test_a_group_with_both_protocols_under_faults(group: Group) -> None:
+    with group.producing():
+        group.join(1, "cooperative", CLIENTS[f"java-{JAVA_VERSIONS[0]}"])
+        group.join(2)
+        disrupt_nodes(group, group.coordinator)
+        group.leave(2)
+        group.progress()
+    group.check()

@@ -8,7 +8,7 @@
 //! Nothing here measures time: the leader does ([`Command::Expire`]). Nothing here looks up topics: the
 //! leader sends their metadata with the commands ([`TopicMetadata`]).
 //!
-//! Alternatively, all members of a group use Kafka's [`classic`] protocol.
+//! Alternatively, all members of a group use Kafka's [`classic`] protocol. A [`mixed`] group has both kinds.
 
 mod assign;
 pub mod classic;
@@ -19,6 +19,7 @@ pub mod kafka;
 mod limits;
 mod member;
 mod membership;
+pub mod mixed;
 mod offsets;
 mod outcome;
 mod pending;
@@ -30,7 +31,7 @@ mod unsubscribed;
 pub use command::{Assignor, Command, Join, OffsetCommit, Overdue, Subscription, TopicInfo, TopicMetadata};
 pub use group::{Committed, Group, TopicPartition};
 pub use limits::{GROUPS_MAX, MEMBERS_MAX, TEXT_MAX};
-pub use member::{Member, Owned, Partitions, each};
+pub use member::{ClassicSession, Member, Owned, Partitions, each};
 pub use outcome::{
     Answer, AssignedPartition, Assignment, Cause, Change, GroupState, MemberState, Move, Moved, Outcome,
     RefusedOffset,
@@ -174,6 +175,8 @@ impl Groups {
                 let sender = (&request.group, &request.member, request.epoch);
                 self.resubscribe(step, sender, &request.subscription, &request.metadata, Some(profile))
             }
+            Command::Upgrade(upgrade) => self.upgrade(step, upgrade),
+            Command::ClassicJoin(request) => self.join_mixed(step, request),
             Command::Classic { group, request, now: _ } => self.apply_classic(step, group, request),
             Command::Resubscribe { group, member, epoch, subscription, metadata, now: _ } => {
                 self.resubscribe(step, (group, member, *epoch), subscription, metadata, None)
@@ -239,10 +242,10 @@ impl Groups {
         id: &GroupId,
         paused_until: Option<TimestampMs>,
     ) -> Result<Answer, Refusal> {
-        if paused_until.is_some() {
-            self.check_no_classic_members(id, "pause")?;
-        }
         let group = self.all.get_mut(id).ok_or_else(|| Refusal::GroupUnknown { group: id.clone() })?;
+        if paused_until.is_some() && (group.has_classic_members() || group.is_mixed()) {
+            return Err(Refusal::ClassicMembers { group: id.clone(), operation: "pause" });
+        }
         if group.head.paused_until != paused_until {
             group.head.paused_until = paused_until;
             row::put(step.changes, RowKind::Group, id.as_str().as_bytes(), &group.head);
@@ -305,7 +308,7 @@ impl Groups {
             | RowKind::ClassicProgress
             | RowKind::ClassicAssignment
             | RowKind::ReservedMember => self.load_classic(&row)?,
-            RowKind::KafkaGroup | RowKind::KafkaMember => self.load_kafka(&row)?,
+            RowKind::KafkaGroup | RowKind::KafkaMember | RowKind::ClassicSession => self.load_kafka(&row)?,
             RowKind::GroupTransaction => self.pending.load_head(&row)?,
             RowKind::PendingOffset => self.pending.load_offset(&row)?,
             RowKind::UnsubscribedTopic => self.load_unsubscribed(&row)?,

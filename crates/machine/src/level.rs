@@ -40,7 +40,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 82..=83, ..] => FeatureLevel::KAFKA_ASSIGNMENT,
         [1, 12..=13, ..] => FeatureLevel::COMPACTION,
         [1, 14..=16 | 123..=124 | 128..=135, ..] => FeatureLevel::V0_2,
-        [1, 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
+        [1, 84..=85 | 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -82,7 +82,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(80..=81)) => FeatureLevel::KAFKA_ASSIGNMENT,
         ([1, ..], Some(115..=116)) => FeatureLevel::COMPACTION,
         ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
-        ([1, ..], Some(56..=60 | 119..=121)) => FeatureLevel::V0_3,
+        ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -69,6 +69,7 @@
 //! | 79 reserved member | group, 0, member | session timeout | by a join without a member id, until the next join |
 //! | 80 Kafka group | name | | by its first KIP-848 member, until the group is deleted |
 //! | 81 Kafka member | group, 0, member | the matches of its pattern that it may describe | with row 66 of a KIP-848 member |
+//! | 82 classic session | group, 0, member | row 76, generation, revision | by the joins of a classic member of a mixed group |
 //! | 96 transaction | transactional id | producer, epochs, state, times | by its changes |
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
@@ -159,6 +160,7 @@ pub enum RowKind {
     ReservedMember = 79,
     KafkaGroup = 80,
     KafkaMember = 81,
+    ClassicSession = 82,
     Transaction = 96,
     TransactionPartition = 97,
     TransactionGroup = 98,
@@ -177,7 +179,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 80] = [
+    const ALL: [Self; 81] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -243,6 +245,7 @@ impl RowKind {
         Self::ReservedMember,
         Self::KafkaGroup,
         Self::KafkaMember,
+        Self::ClassicSession,
         Self::Transaction,
         Self::TransactionPartition,
         Self::TransactionGroup,

@@ -5,6 +5,7 @@ mod classic;
 mod clients;
 mod commits;
 mod kafka;
+mod mixed;
 mod model;
 mod ops;
 mod plans;

@@ -157,8 +157,9 @@ impl<'a> Table<'a> {
     }
 
     pub fn member_bytes(all: &'a Groups) -> Self {
-        let sizes =
-            move || all.iter().filter_map(|(id, group)| Some((id.as_str(), group.classic()?.bytes())));
+        let sizes = move || {
+            all.iter().map(|(id, group)| (id.as_str(), group.classic_bytes())).filter(|(_, size)| *size > 0)
+        };
         Self::new(
             "member_bytes",
             sizes().map(|(_, size)| size).sum(),

@@ -8,6 +8,7 @@ mod describe;
 mod error;
 mod expiry;
 mod membership;
+mod mixed;
 mod offsets;
 mod request;
 mod sessions;

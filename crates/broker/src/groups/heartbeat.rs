@@ -18,8 +18,8 @@ use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Assignor, Cause, Command, Join, Refusal};
 use flotilla_raft::Shard;
-use flotilla_types::GroupEpoch;
 use flotilla_types::error::Describe;
+use flotilla_types::{FeatureLevel, GroupEpoch};
 use std::time::Duration;
 use step::Step;
 
@@ -92,7 +92,8 @@ impl GroupCoordinator {
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group, super::instead::OF_JOIN).await?;
-        if look(shard, |groups| groups.classic(&key.group).is_some())? {
+        let converts = kafka.is_some() && self.has_level(FeatureLevel::V0_3);
+        if !converts && look(shard, |groups| groups.classic(&key.group).is_some())? {
             // Checked early, because the next steps would fail with a less specific error.
             Box::pin(self.confirm(&key.group, shard)).await?;
             precheck(shard, |groups| groups.check_server_assignment(&key.group))?;
@@ -115,8 +116,6 @@ impl GroupCoordinator {
                 })
             }
         };
-        // Before it is a member: its session then ends even if the client disconnects meanwhile.
-        self.is_heard(key, heartbeat);
         let join = Join {
             group: key.group.clone(),
             member: key.member.clone(),
@@ -129,9 +128,11 @@ impl GroupCoordinator {
             now: self.clock.wall(),
         };
         let command = match kafka {
-            Some(profile) => Command::KafkaJoin(Box::new(join), profile),
+            Some(profile) => self.kafka_join_command(shard, join, profile)?,
             None => Command::Join(Box::new(join)),
         };
+        // Before it is a member: its session then ends even if the client disconnects meanwhile.
+        self.is_heard(key, heartbeat);
         let outcome = self.decide(&key.group, shard, command).await?;
         match outcome.answer {
             Ok(Decided::Member(assignment)) => self.tell(shard, key, *assignment),
@@ -142,6 +143,10 @@ impl GroupCoordinator {
                 })?;
                 if !is_member {
                     self.local.memory.forget(key);
+                }
+                if converts && matches!(refusal, Refusal::Classic(_) | Refusal::ProtocolMismatch { .. }) {
+                    let why = "its classic members have changed during the join".to_owned();
+                    return Err(Error::Loading { group: key.group.clone(), why });
                 }
                 Err(self.refused(refusal))
             }

@@ -7,9 +7,12 @@ mod heartbeat;
 mod members;
 mod ownership;
 mod request;
+mod session;
 
 pub use flotilla_machine::groups::Partitions;
 pub use request::{DescribedMember, Description, Heartbeat, HeartbeatResponse, Intent, TopicPartitions};
+
+pub(crate) use session::SESSION_TIMEOUT;
 
 pub(super) use describe::state_name;
 pub(super) use ownership::Ownership;

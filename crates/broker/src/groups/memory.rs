@@ -312,6 +312,11 @@ impl Memory {
         is_gone.unwrap_or(false)
     }
 
+    /// When the member's session was last renewed in this term.
+    pub fn heard_at(&self, key: &MemberKey) -> Option<Monotonic> {
+        self.with(key, |seen| seen.heard.map(|(at, _)| at)).flatten()
+    }
+
     /// When a member was heard of, and from where.
     pub fn last_heard(&self, key: &MemberKey) -> Heard {
         let heard = |seen: &mut Seen| Heard { at: seen.heard.map(|(_, wall)| wall), peer: seen.peer.clone() };

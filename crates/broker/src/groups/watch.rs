@@ -4,7 +4,7 @@
 use super::GroupCoordinator;
 use super::lead::look;
 use super::memory::{MemberKey, Timer};
-use flotilla_machine::groups::{Answer, Command, GroupState, Member, MemberState, Overdue};
+use flotilla_machine::groups::{Answer, Cause, Command, GroupState, Member, MemberState, Overdue};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupEpoch, GroupId, MemberId, Term};
 use futures::stream::{self, StreamExt};
@@ -62,7 +62,6 @@ impl GroupCoordinator {
         // Noted from here on, so that nothing falls between this and the look.
         self.local.memory.begin(shard.id(), term);
         let now = self.clock.monotonic();
-        let session = now.plus(self.config.groups.session_timeout);
         let members = look(shard, |groups| {
             let mut members = Vec::new();
             let mut unsettled = Vec::new();
@@ -74,18 +73,21 @@ impl GroupCoordinator {
                     let unrevoked = group.member_state(member) == MemberState::UnrevokedPartitions;
                     let time = unrevoked.then(|| rebalance_timeout(member));
                     let key = MemberKey { shard: shard.id(), group: id.clone(), member: name.clone() };
-                    members.push((key, time));
+                    let is_configurable = member.kafka().is_some() && member.classic().is_none();
+                    members.push((key, self.session_timeout(member), is_configurable, time));
                 }
             }
             (members, unsettled)
         });
         let (members, unsettled) = members.unwrap_or_default();
         self.resume_rebalances(shard, unsettled);
-        self.start_classic_timers(shard);
+        self.start_classic_timers(shard, None);
         tracing::info!(shard = %shard.id(), %term, members = members.len(), "became group coordinator");
-        for (key, unrevoked) in members {
+        for (key, session, is_configurable, unrevoked) in members {
+            let configured = is_configurable.then(|| self.configured_session_timeout(&key.group));
+            let session = configured.flatten().unwrap_or(session);
             self.local.memory.expect(&key, now);
-            self.local.memory.arm_if_absent(Timer::Session(key.clone()), session);
+            self.local.memory.arm_if_absent(Timer::Session(key.clone()), now.plus(session));
             if let Some(time) = unrevoked {
                 self.local.memory.arm_if_absent(Timer::Revocation(key), now.plus(time));
             }
@@ -103,15 +105,20 @@ impl GroupCoordinator {
                 let group = groups.get(&key.group)?;
                 let member = group.members().get(&key.member)?;
                 let unrevoked = group.member_state(member) == MemberState::UnrevokedPartitions;
-                Some(unrevoked.then(|| rebalance_timeout(member)))
+                let session = member.classic().map(|_| self.session_timeout(member));
+                Some((session, unrevoked.then(|| rebalance_timeout(member))))
             });
+            // The members of a converted group have sent no request that would start their sessions.
+            if let Ok(Some((Some(session), _))) = time {
+                self.local.memory.arm_if_absent(Timer::Session(key.clone()), now.plus(session));
+            }
             match time {
                 // The first demand counts: others that come on top of it give no more time until the member has
                 // released something.
-                Ok(Some(Some(time))) => {
+                Ok(Some((_, Some(time)))) => {
                     self.local.memory.arm_if_absent(Timer::Revocation(key), now.plus(time));
                 }
-                Ok(Some(None)) => self.local.memory.disarm(&Timer::Revocation(key)),
+                Ok(Some((_, None))) => self.local.memory.disarm(&Timer::Revocation(key)),
                 Ok(None) => self.local.memory.forget(&key),
                 Err(_) => {}
             }
@@ -120,9 +127,22 @@ impl GroupCoordinator {
         if dropped > 0 {
             self.metrics.group_events_dropped.inc_by(dropped);
         }
+        for converted in changes.iter().filter(|changed| changed.change.cause == Cause::ProtocolChanged) {
+            if let Some(shard) = self.shard(converted.shard) {
+                self.start_classic_timers(&shard, Some(&converted.change.group));
+            }
+        }
         if !changes.is_empty() {
             self.report_changes(changes);
         }
+    }
+
+    /// A classic member has its own.
+    pub(super) fn session_timeout(&self, member: &Member) -> Duration {
+        let own = member
+            .classic()
+            .map(|session| Duration::from_millis(u64::from(session.profile.session_timeout_ms)));
+        own.unwrap_or(self.config.groups.session_timeout)
     }
 
     pub(super) async fn expire(&self, due: Vec<Timer>) {

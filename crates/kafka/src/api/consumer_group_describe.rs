@@ -19,7 +19,8 @@ use std::collections::HashSet;
 pub(super) const LAYOUT: &[Field] =
     &[field("group_ids", Array(&Text)), field("include_authorized_operations", Fixed(1))];
 
-/// The type of a member that does not use the classic protocol.
+/// The types of members, by their protocol.
+const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 impl Handler for ConsumerGroupDescribeRequest {
@@ -72,7 +73,7 @@ fn describe_member(cluster: ClusterId, member: kafka::DescribedMember) -> Result
         .with_subscribed_topic_regex(member.pattern.map(text))
         .with_assignment(assignment(cluster, &member.assigned))
         .with_target_assignment(assignment(cluster, &member.target))
-        .with_member_type(CONSUMER_MEMBER))
+        .with_member_type(if member.is_classic { CLASSIC_MEMBER } else { CONSUMER_MEMBER }))
 }
 
 fn assignment(cluster: ClusterId, topics: &[kafka::TopicPartitions]) -> Assignment {

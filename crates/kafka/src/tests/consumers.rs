@@ -2,6 +2,7 @@
 
 mod clusters;
 mod members;
+mod mixed;
 mod operations;
 mod subscriptions;
 

@@ -7,6 +7,7 @@
 //! Protocol metadata and assignments are opaque bytes here.
 
 mod commit;
+mod consumer;
 mod join;
 mod limits;
 mod rebalance;
@@ -15,12 +16,13 @@ mod response;
 mod rows;
 mod state;
 
+pub use consumer::{CONSUMER, encode_assignment, encode_subscription};
 pub use limits::{COORDINATOR_MAX_BYTES, GROUP_MAX_BYTES, MEMBER_MAX_BYTES, PROTOCOLS_MAX, SYNC_MAX_BYTES};
 pub use request::{Commit, Identity, Join, JoinAs, PendingCommit, Request, SyncGroup, Ticket, Timeout};
 pub use response::{Effects, Error, Joined, JoinedMember, Response, Synced};
 pub use state::{Classic, Member, Profile, State};
 
-pub(super) use rows::delete_rows;
+pub(super) use rows::{delete_rows, write_changes};
 
 use super::{Answer, Change, Group, Groups, Refusal, Step};
 use crate::row::{self, RowKind};
@@ -78,6 +80,10 @@ impl Groups {
                 self.transition(step, id, |next| next.join(join))
             }
             Request::Commit(commit) => self.commit_classic(step, id, commit),
+            // The group was converted after the leader had read it.
+            Request::Sync(_) if self.all.get(id).is_some_and(Group::is_mixed) => {
+                Err(Error::RebalanceInProgress.into())
+            }
             _ if self.classic(id).is_none() => Err(Error::UnknownMemberId.into()),
             Request::Sync(sync) => self.transition(step, id, |next| next.sync(sync)),
             Request::Leave(members) => self.transition(step, id, |next| {
@@ -100,14 +106,21 @@ impl Groups {
 
     fn check_classic_join(&self, id: &GroupId, now: TimestampMs) -> Result<(), Refusal> {
         let Some(group) = self.all.get(id) else { return super::limits::check_groups(self.all.len()) };
-        let why = if !group.members.is_empty() {
-            "its members do not use Kafka's classic protocol; stop them, or use another group id"
-        } else if group.paused_until().is_some_and(|until| until > now) {
-            "it is paused, which Kafka's classic protocol does not support; resume it"
-        } else {
-            return self.check_unfiltered(id);
-        };
-        Err(Refusal::ProtocolMismatch { group: id.clone(), why })
+        if !group.members.is_empty() {
+            let why = "its members do not use Kafka's classic protocol; stop them, or use another group id";
+            return Err(Refusal::ProtocolMismatch { group: id.clone(), why });
+        }
+        self.check_unpaused(id, now)?;
+        self.check_unfiltered(id)
+    }
+
+    /// Rejects a classic member while the group is paused.
+    pub(super) fn check_unpaused(&self, id: &GroupId, now: TimestampMs) -> Result<(), Refusal> {
+        if self.all.get(id).and_then(Group::paused_until).is_some_and(|until| until > now) {
+            let why = "it is paused, which Kafka's classic protocol does not support; resume it";
+            return Err(Refusal::ProtocolMismatch { group: id.clone(), why });
+        }
+        Ok(())
     }
 
     /// Applies `change` to a copy of the membership, so that a rejected request has no effect. The rows and timers to
@@ -122,7 +135,7 @@ impl Groups {
         change(&mut next)?;
         let Transition { group: mut after, responses, left, cause, starts_rebalance } = next;
         after.measure();
-        self.check_classic_size(id, &after)?;
+        self.check_classic_size(id, after.bytes)?;
 
         let group = self.all.entry(id.clone()).or_insert_with(|| Group::after(*step.last_epoch));
         let before = group.classic.take();

@@ -3,7 +3,7 @@
 //!
 //! Topic metadata comes with the commands ([`TopicMetadata`]): applying one reads nothing but its own shard.
 
-use super::{classic, kafka};
+use super::{classic, kafka, mixed};
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{
     GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, Offset, PartitionId, ProducerEpoch, ProducerId,
@@ -20,6 +20,10 @@ pub enum Command {
     KafkaJoin(Box<Join>, kafka::Profile),
     /// Like [`Command::Resubscribe`], for a KIP-848 member.
     KafkaResubscribe(Box<kafka::Resubscribe>, kafka::Profile),
+    /// Like [`Command::KafkaJoin`], in a group with classic members.
+    Upgrade(Box<mixed::Upgrade>),
+    /// A classic member joins a group with KIP-848 members.
+    ClassicJoin(Box<mixed::ClassicJoin>),
     /// A member changes its subscription.
     Resubscribe {
         group: GroupId,
@@ -336,6 +340,8 @@ mod kind {
     pub const CLASSIC: u8 = 81;
     pub const KAFKA_JOIN: u8 = 82;
     pub const KAFKA_RESUBSCRIBE: u8 = 83;
+    pub const UPGRADE: u8 = 84;
+    pub const CLASSIC_JOIN: u8 = 85;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -359,6 +365,8 @@ impl Command {
         match self {
             Self::Join(join) | Self::KafkaJoin(join, _) => join.now,
             Self::KafkaResubscribe(request, _) => request.now,
+            Self::Upgrade(upgrade) => upgrade.join.now,
+            Self::ClassicJoin(request) => request.join.now,
             Self::Resubscribe { now, .. }
             | Self::Acknowledge { now, .. }
             | Self::Leave { now, .. }
@@ -386,6 +394,8 @@ impl Command {
             Self::Join(join) => put!(out, kind::JOIN, join),
             Self::KafkaJoin(join, profile) => put!(out, kind::KAFKA_JOIN, join, profile),
             Self::KafkaResubscribe(request, profile) => put!(out, kind::KAFKA_RESUBSCRIBE, request, profile),
+            Self::Upgrade(upgrade) => put!(out, kind::UPGRADE, upgrade),
+            Self::ClassicJoin(request) => put!(out, kind::CLASSIC_JOIN, request),
             Self::Resubscribe { group, member, epoch, subscription, metadata, now } => {
                 put!(out, kind::RESUBSCRIBE, group, member, epoch, subscription, metadata, now);
             }
@@ -453,6 +463,8 @@ impl Command {
             kind::JOIN => Self::Join(Box::new(Field::take(r)?)),
             kind::KAFKA_JOIN => Self::KafkaJoin(Box::new(Field::take(r)?), Field::take(r)?),
             kind::KAFKA_RESUBSCRIBE => Self::KafkaResubscribe(Box::new(Field::take(r)?), Field::take(r)?),
+            kind::UPGRADE => Self::Upgrade(Box::new(Field::take(r)?)),
+            kind::CLASSIC_JOIN => Self::ClassicJoin(Box::new(Field::take(r)?)),
             kind::RESUBSCRIBE => take!(r, Resubscribe { group, member, epoch, subscription, metadata, now }),
             kind::ACKNOWLEDGE => take!(r, Acknowledge { group, member, epoch, revision, owned, now }),
             kind::LEAVE => take!(r, Leave { group, member, epoch, temporary, now }),

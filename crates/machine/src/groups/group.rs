@@ -227,7 +227,8 @@ impl Group {
         let member = self.members.remove(id)?;
         let old = member.identity.subscription.clone();
         let identity = Identity { subscription: new.clone(), ..member.identity };
-        self.members.insert(id.clone(), Member::new(identity, member.holding, kafka.cloned()));
+        let updated = Member::new(identity, member.holding, kafka.cloned());
+        self.members.insert(id.clone(), Member { classic: member.classic, ..updated });
         Some(old)
     }
 

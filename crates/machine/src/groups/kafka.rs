@@ -12,7 +12,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{GroupEpoch, GroupId, InstanceId, MemberId, TimestampMs, TopicName};
+use flotilla_types::{ChangeSet, GroupEpoch, GroupId, InstanceId, MemberId, TimestampMs, TopicName};
 use std::collections::BTreeSet;
 
 /// The state that only a Kafka member has.
@@ -58,6 +58,12 @@ impl Group {
         self.classic.is_none() && (self.had_kafka_members || !self.members.is_empty())
     }
 
+    pub(super) fn mark_kafka(&mut self, id: &GroupId, changes: &mut ChangeSet) {
+        if !std::mem::replace(&mut self.had_kafka_members, true) {
+            row::put(changes, RowKind::KafkaGroup, id.as_str().as_bytes(), &());
+        }
+    }
+
     /// Finds the member with server-side assignment that a Kafka request names. With an empty member id, the instance
     /// id alone selects it.
     pub fn identify(&self, id: &str, instance: Option<&InstanceId>) -> Result<(&MemberId, &Member), Error> {
@@ -79,6 +85,9 @@ impl Group {
     ) -> Result<(), Error> {
         let found = self.members.get(identity.member.as_str()).filter(|member| member.kafka.is_some());
         let member = found.ok_or(Error::UnknownMemberId)?;
+        if member.classic.is_some() {
+            return self.check_classic_commit(identity, partitions);
+        }
         let epoch =
             u64::try_from(identity.generation).map(GroupEpoch).map_err(|_| Error::StaleMemberEpoch)?;
         let current = self.member_epoch(member);
@@ -133,6 +142,11 @@ impl Groups {
                 Some(row::row(RowKind::KafkaMember, &member_key(id, name), member.kafka()?))
             }));
         }
+        for (id, group) in groups() {
+            out.extend(group.members.iter().filter_map(|(name, member)| {
+                Some(row::row(RowKind::ClassicSession, &member_key(id, name), member.classic()?))
+            }));
+        }
     }
 
     pub(super) fn load_kafka(&mut self, row: &Row<'_>) -> Result<(), Broken> {
@@ -143,6 +157,11 @@ impl Groups {
         }
         let (group, id) = member_ids(row)?;
         let members = &mut self.all.get_mut(&group).ok_or_else(orphaned)?.members;
+        if row.kind == RowKind::ClassicSession {
+            let member = members.get_mut(&id).filter(|member| member.kafka.is_some());
+            member.ok_or_else(orphaned)?.classic = Some(row.value()?);
+            return Ok(());
+        }
         let member = members.remove(&id).ok_or_else(orphaned)?;
         members.insert(id, Member::new(member.identity, member.holding, Some(row.value()?)));
         Ok(())

@@ -1,10 +1,12 @@
 //! A member of a group: identity, subscription, assigned partitions and target.
 
+use super::classic;
 use super::command::Subscription;
 use super::kafka::Profile;
 use crate::encoding::{Field, fields};
 use flotilla_types::{GroupEpoch, InstanceId, LogIndex, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Partitions, each with the epoch since which the owner has it.
@@ -17,6 +19,8 @@ pub struct Member {
     pub(super) holding: Holding,
     /// Set for a Kafka member. It has its own row.
     pub(super) kafka: Option<Profile>,
+    /// Set for a Kafka member that uses the classic protocol. It has its own row.
+    pub(super) classic: Option<ClassicSession>,
     /// Hash of its topics and pattern: members with the same one share a list of topics.
     pub(super) interest: u128,
 }
@@ -54,10 +58,33 @@ pub(super) struct Holding {
 
 fields!(Holding { held, assigned, revoking, target, revision });
 
+/// The state that only a classic member of a [mixed](super::mixed) group has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClassicSession {
+    pub profile: Arc<classic::Profile>,
+    /// The same for all classic members of the group.
+    pub generation: i32,
+    /// The member's revision after its last join.
+    pub(super) revision: LogIndex,
+}
+
+fields!(ClassicSession { profile, generation, revision });
+
 impl Member {
     pub(super) fn new(identity: Identity, holding: Holding, kafka: Option<Profile>) -> Self {
         let interest = interest(&identity.subscription, kafka.as_ref());
-        Self { identity, holding, kafka, interest }
+        Self { identity, holding, kafka, classic: None, interest }
+    }
+
+    /// `None` unless it uses Kafka's classic protocol.
+    pub fn classic(&self) -> Option<&ClassicSession> {
+        self.classic.as_ref()
+    }
+
+    /// Whether a classic member must join again, to revoke or to receive partitions.
+    pub fn must_rejoin(&self) -> bool {
+        self.classic()
+            .is_some_and(|session| session.revision != self.revision() || !self.revoking().is_empty())
     }
 
     /// The group's epoch at its last join. It is fenced under earlier ones.

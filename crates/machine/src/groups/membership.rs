@@ -47,9 +47,8 @@ impl Groups {
         let mut group = self.all.remove(&join.group).unwrap_or_else(|| Group::after(*step.last_epoch));
         super::classic::delete_rows(&join.group, &group, step.changes);
         group.classic = None;
-        if kafka.is_some() && !group.had_kafka_members {
-            group.had_kafka_members = true;
-            row::put(step.changes, RowKind::KafkaGroup, join.group.as_str().as_bytes(), &());
+        if kafka.is_some() {
+            group.mark_kafka(&join.group, step.changes);
         }
         let before = group.begin_epoch(&mut touched);
         let identity = Identity {
@@ -212,6 +211,7 @@ impl Groups {
         self.all.insert(id.clone(), group);
         self.with(id, |group, topics| group.rebalance(topics, &mut touched));
         self.conclude(step, id, cause, touched);
+        self.downgrade_if_classic(step, id);
     }
 
     /// Removes a member from the group's state, without a rebalance.
@@ -231,6 +231,9 @@ impl Groups {
         }
         if gone.kafka().is_some() {
             row::delete(step.changes, RowKind::KafkaMember, &member_key(id, member));
+        }
+        if gone.classic().is_some() {
+            row::delete(step.changes, RowKind::ClassicSession, &member_key(id, member));
         }
         group.disown(gone.assigned());
         group.disown(gone.revoking());
@@ -304,13 +307,14 @@ impl Groups {
 }
 
 /// The other member with the instance id, which the joining one replaces: it is away, or the leader has
-/// stopped hearing from it.
+/// stopped hearing from it. A static classic member never reports that it leaves, so it is always replaced.
 fn other_holder(group: &Group, join: &Join) -> Result<Option<MemberId>, Refusal> {
     let Some(instance) = &join.instance else { return Ok(None) };
     let holder = group.instances.get(instance).filter(|holder| **holder != join.member);
     let Some(holder) = holder else { return Ok(None) };
-    let away = group.members.get(holder).is_some_and(Member::away);
-    if !away && !join.holder_gone {
+    let is_replaceable =
+        group.members.get(holder).is_some_and(|held| held.away() || held.classic().is_some());
+    if !is_replaceable && !join.holder_gone {
         return Err(Refusal::InstanceHeld { instance: instance.clone(), holder: holder.clone() });
     }
     Ok(Some(holder.clone()))

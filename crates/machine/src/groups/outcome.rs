@@ -155,6 +155,8 @@ pub enum Cause {
     Sought,
     FilterChanged,
     TopicsChanged,
+    /// A classic group became mixed, or the reverse.
+    ProtocolChanged,
     /// The group was deleted with its members.
     Deleted,
 }
@@ -207,6 +209,7 @@ impl Cause {
             Self::Sought => "sought",
             Self::FilterChanged => "filter_changed",
             Self::TopicsChanged => "topics_changed",
+            Self::ProtocolChanged => "protocol_changed",
             Self::Deleted => "deleted",
         }
     }
@@ -222,7 +225,11 @@ impl Cause {
             | Self::Left(member)
             | Self::Away(member)
             | Self::Expired(member, _) => Some(member),
-            Self::Sought | Self::FilterChanged | Self::TopicsChanged | Self::Deleted => None,
+            Self::Sought
+            | Self::FilterChanged
+            | Self::TopicsChanged
+            | Self::ProtocolChanged
+            | Self::Deleted => None,
         }
     }
 }

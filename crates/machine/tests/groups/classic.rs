@@ -31,7 +31,7 @@ impl World {
     }
 
     /// Member 0 is the leader, and member 1 a follower. Both are static if `is_static` is set.
-    fn in_state(state: State, is_static: bool) -> Self {
+    pub fn in_state(state: State, is_static: bool) -> Self {
         let mut world = Self::new();
         for (number, join_as) in [(0, JoinAs::New), (1, JoinAs::New), (0, JoinAs::Known)] {
             let mut join = join(number, join_as);
@@ -62,7 +62,7 @@ impl World {
         outcome.answer
     }
 
-    fn send(&mut self, request: Request) -> Result<Answer, Refusal> {
+    pub fn send(&mut self, request: Request) -> Result<Answer, Refusal> {
         self.apply(command(request))
     }
 
@@ -76,16 +76,16 @@ impl World {
         rows.flat_map(|(key, value)| key.into_iter().chain(value)).collect()
     }
 
-    fn groups(&self) -> &Groups {
+    pub fn groups(&self) -> &Groups {
         self.shard.shard.coordinator().unwrap().groups()
     }
 
-    fn classic(&self) -> &Classic {
+    pub fn classic(&self) -> &Classic {
         self.groups().classic(&group()).unwrap()
     }
 
     /// The state, the generation and the number of members.
-    fn status(&self) -> (State, i32, usize) {
+    pub fn status(&self) -> (State, i32, usize) {
         (self.classic().state(), self.classic().generation(), self.classic().members().len())
     }
 
@@ -108,7 +108,7 @@ fn instance(number: usize) -> Option<InstanceId> {
     InstanceId::new(&format!("i{number}")).ok()
 }
 
-fn join(number: usize, join_as: JoinAs) -> Join {
+pub(super) fn join(number: usize, join_as: JoinAs) -> Join {
     join_with(number, join_as, "a")
 }
 
@@ -150,7 +150,7 @@ fn sync_of(number: usize, generation: i32) -> SyncGroup {
     }
 }
 
-fn sync(number: usize, generation: i32) -> Request {
+pub(super) fn sync(number: usize, generation: i32) -> Request {
     Request::Sync(sync_of(number, generation))
 }
 

@@ -1,14 +1,12 @@
 //! Kafka's consumer protocol: the subscriptions and assignments in groups of the protocol type `consumer`.
 //!
-//! Every version starts with the version number and the topics, and the rest is ignored. Membership never depends on
-//! whether these bytes can be decoded.
+//! Later versions only append fields. The membership of a classic group never depends on whether these bytes can be
+//! decoded.
 
-use bytes::{Buf, BufMut, Bytes};
-use flotilla_machine::groups::classic::{Classic, Member};
-use flotilla_types::{PartitionId, TopicName};
+use bytes::Buf;
+use flotilla_machine::groups::classic::{CONSUMER, Classic, Member};
+use flotilla_types::PartitionId;
 use std::collections::BTreeSet;
-
-pub(super) const PROTOCOL_TYPE: &str = "consumer";
 
 /// The topics of all members, or `None` if a subscription is opaque.
 pub(crate) fn subscribed(group: &Classic) -> Option<BTreeSet<&str>> {
@@ -20,38 +18,87 @@ pub(crate) fn subscribed(group: &Classic) -> Option<BTreeSet<&str>> {
 }
 
 pub(crate) fn subscription<'a>(group: &Classic, member: &'a Member) -> Option<Vec<&'a str>> {
-    let (_, preferred) =
-        member.profile().protocols.first().filter(|_| group.protocol_type() == PROTOCOL_TYPE)?;
+    let (_, preferred) = member.profile().protocols.first().filter(|_| group.protocol_type() == CONSUMER)?;
     decode_subscription(member.metadata(group.protocol()).unwrap_or(preferred))
 }
 
 /// Empty if the assignment is opaque.
 pub(super) fn assignment<'a>(group: &Classic, member: &'a Member) -> Vec<(&'a str, PartitionId)> {
-    if group.protocol_type() != PROTOCOL_TYPE {
+    if group.protocol_type() != CONSUMER {
         return Vec::new();
     }
     decode_assignment(member.assignment()).unwrap_or_default()
 }
 
+/// Whether the coordinator can assign partitions in place of an assignor. Others, like that of Streams, need their user data.
+pub(super) fn is_replaceable(protocol: &str, has_user_data: bool) -> bool {
+    !has_user_data || ["range", "roundrobin", "sticky", "cooperative-sticky"].contains(&protocol)
+}
+
+/// The metadata of a protocol. Fields that its version lacks are empty.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Subscription<'a> {
+    pub topics: Vec<&'a str>,
+    pub has_user_data: bool,
+    /// The partitions that a cooperative member still reads.
+    pub owned: Vec<(&'a str, PartitionId)>,
+    pub rack: &'a str,
+}
+
+impl<'a> Subscription<'a> {
+    pub fn decode(mut bytes: &'a [u8]) -> Option<Self> {
+        let rest = &mut bytes;
+        let version = rest.try_get_i16().ok()?;
+        let topics = take_topics(rest)?;
+        let mut subscription = Self { topics, has_user_data: take_user_data(rest)?, ..Self::default() };
+        if version >= 1 {
+            subscription.owned = take_partitions(rest)?;
+        }
+        if version >= 3 {
+            // The generation precedes the rack, which may be null.
+            subscription.rack = take_string(&mut rest.get(4..)?).unwrap_or_default();
+        }
+        Some(subscription)
+    }
+}
+
+/// Whether an assignment has user data, or cannot be decoded. A new member has no assignment.
+pub(super) fn is_custom_assignment(bytes: &[u8]) -> bool {
+    let has_user_data = |mut rest: &[u8]| take_partitions(&mut rest).and_then(|_| take_user_data(&mut rest));
+    !bytes.is_empty() && bytes.get(2..).and_then(has_user_data).unwrap_or(true)
+}
+
 fn decode_subscription(bytes: &[u8]) -> Option<Vec<&str>> {
-    let mut rest = bytes.get(2..)?;
+    take_topics(&mut bytes.get(2..)?)
+}
+
+fn decode_assignment(bytes: &[u8]) -> Option<Vec<(&str, PartitionId)>> {
+    take_partitions(&mut bytes.get(2..)?)
+}
+
+fn take_topics<'a>(bytes: &mut &'a [u8]) -> Option<Vec<&'a str>> {
     let mut topics = Vec::new();
-    for _ in 0..rest.try_get_u32().ok()? {
-        topics.push(take_string(&mut rest)?);
+    for _ in 0..bytes.try_get_u32().ok()? {
+        topics.push(take_string(bytes)?);
     }
     Some(topics)
 }
 
-fn decode_assignment(bytes: &[u8]) -> Option<Vec<(&str, PartitionId)>> {
-    let mut rest = bytes.get(2..)?;
+fn take_partitions<'a>(bytes: &mut &'a [u8]) -> Option<Vec<(&'a str, PartitionId)>> {
     let mut partitions = Vec::new();
-    for _ in 0..rest.try_get_u32().ok()? {
-        let topic = take_string(&mut rest)?;
-        for _ in 0..rest.try_get_u32().ok()? {
-            partitions.push((topic, PartitionId(rest.try_get_u32().ok()?)));
+    for _ in 0..bytes.try_get_u32().ok()? {
+        let topic = take_string(bytes)?;
+        for _ in 0..bytes.try_get_u32().ok()? {
+            partitions.push((topic, PartitionId(bytes.try_get_u32().ok()?)));
         }
     }
     Some(partitions)
+}
+
+/// Returns whether there is any. The length of null is negative.
+fn take_user_data(bytes: &mut &[u8]) -> Option<bool> {
+    let len = usize::try_from(bytes.try_get_i32().ok()?).unwrap_or(0);
+    bytes.split_off(..len).map(|data| !data.is_empty())
 }
 
 fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
@@ -59,37 +106,11 @@ fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
     std::str::from_utf8(bytes.split_off(..len)?).ok()
 }
 
-pub(super) fn encode_subscription(topics: &[TopicName]) -> Bytes {
-    encode(topics, put_topic)
-}
-
-/// `partitions` must be ordered by topic.
-pub(super) fn encode_assignment(partitions: &[(TopicName, PartitionId)]) -> Bytes {
-    let topics: Vec<_> = partitions.chunk_by(|a, b| a.0 == b.0).collect();
-    encode(&topics, |out, partitions| {
-        put_topic(out, &partitions[0].0);
-        out.put_u32(partitions.len() as u32);
-        partitions.iter().for_each(|(_, partition)| out.put_u32(partition.get()));
-    })
-}
-
-/// Version 0, with empty user data.
-fn encode<T>(topics: &[T], put: impl Fn(&mut Vec<u8>, &T)) -> Bytes {
-    let mut out: Vec<u8> = vec![0, 0];
-    out.put_u32(topics.len() as u32);
-    topics.iter().for_each(|topic| put(&mut out, topic));
-    out.put_u32(0);
-    out.into()
-}
-
-fn put_topic(out: &mut Vec<u8>, topic: &TopicName) {
-    out.put_u16(topic.as_str().len() as u16);
-    out.extend_from_slice(topic.as_str().as_bytes());
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use flotilla_machine::groups::classic::{encode_assignment, encode_subscription};
+    use flotilla_types::TopicName;
 
     const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 0];
     const ASSIGNMENT: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0];
@@ -99,6 +120,21 @@ mod tests {
         let topic = || TopicName::new("t").unwrap();
         assert_eq!(encode_subscription(&[topic()]), SUBSCRIPTION);
         assert_eq!(encode_assignment(&[(topic(), PartitionId(7))]), ASSIGNMENT);
+    }
+
+    #[test]
+    fn a_subscription_has_the_fields_of_its_version() {
+        let fields =
+            [&SUBSCRIPTION[2..9], &[0, 0, 0, 1, 9], &ASSIGNMENT[2..17], &[0, 0, 0, 5], &[0, 1, b'r']]
+                .concat();
+        for (version, owned, rack) in [(0, 0, ""), (1, 1, ""), (2, 1, ""), (3, 1, "r"), (99, 1, "r")] {
+            let bytes = [&[0, version][..], &fields].concat();
+            let owned = vec![("t", PartitionId(7)); owned];
+            let expected = Subscription { topics: vec!["t"], has_user_data: true, owned, rack };
+            assert_eq!(Subscription::decode(&bytes), Some(expected));
+            // A truncated list of partitions must not count as a revocation.
+            assert_eq!(Subscription::decode(&bytes[..28]).is_some(), version == 0);
+        }
     }
 
     #[test]

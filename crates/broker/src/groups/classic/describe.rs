@@ -1,9 +1,10 @@
 //! Consumer groups of both protocols, described for Kafka's tools.
 
-use super::{DescribedMember, Description, Error, Listed, State, consumer};
+use super::{DescribedMember, Description, Error, Listed, State};
 use crate::groups::GroupCoordinator;
 use crate::groups::kafka::state_name;
 use crate::groups::lead::look;
+use flotilla_machine::groups::classic::{CONSUMER, encode_assignment, encode_subscription};
 use flotilla_machine::groups::{Group, GroupState, Groups};
 use flotilla_types::{Failure, FeatureLevel, GroupId, Reason};
 use std::net::SocketAddr;
@@ -67,8 +68,8 @@ impl GroupCoordinator {
                     instance: member.instance,
                     client_id: member.client_id,
                     client_host: host(&member.peer),
-                    metadata: consumer::encode_subscription(&member.topics),
-                    assignment: consumer::encode_assignment(&member.assigned),
+                    metadata: encode_subscription(&member.topics),
+                    assignment: encode_assignment(&member.assigned),
                 });
                 (group.assignor().name(), members.collect())
             }
@@ -89,10 +90,10 @@ impl GroupCoordinator {
 fn status(group: &Group) -> (State, String) {
     let (state, protocol_type) = match (group.classic(), group.state()) {
         (Some(classic), _) => (classic.state(), classic.protocol_type()),
-        (None, GroupState::Empty) if group.has_consumer_type() => (State::Empty, consumer::PROTOCOL_TYPE),
+        (None, GroupState::Empty) if group.has_consumer_type() => (State::Empty, CONSUMER),
         (None, GroupState::Empty) => (State::Empty, ""),
-        (None, GroupState::Reconciling) => (State::CompletingRebalance, consumer::PROTOCOL_TYPE),
-        (None, GroupState::Stable) => (State::Stable, consumer::PROTOCOL_TYPE),
+        (None, GroupState::Reconciling) => (State::CompletingRebalance, CONSUMER),
+        (None, GroupState::Stable) => (State::Stable, CONSUMER),
     };
     (state, protocol_type.to_owned())
 }

@@ -17,11 +17,13 @@ const CONCURRENCY: usize = 64;
 const BACKOFF_MS: u32 = 1_000;
 
 impl GroupCoordinator {
-    /// Starts all timers from zero, after this node has become the leader.
-    pub(in crate::groups) fn start_classic_timers(&self, shard: &Shard) {
+    /// Starts the missing timers of all groups after this node has become the leader, or of one that has become classic.
+    pub(in crate::groups) fn start_classic_timers(&self, shard: &Shard, only: Option<&GroupId>) {
         let found = look(shard, |groups| {
-            let all = groups.iter().filter_map(|(id, group)| Some((id.clone(), group.classic()?.timeouts())));
-            all.collect::<Vec<_>>()
+            let selected = groups.iter().filter(|(id, _)| only.is_none_or(|only| only == *id));
+            selected
+                .filter_map(|(id, group)| Some((id.clone(), group.classic()?.timeouts())))
+                .collect::<Vec<_>>()
         });
         let now = self.clock.monotonic();
         self.local.memory.classic(shard.id(), |sessions| {

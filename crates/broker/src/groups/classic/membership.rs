@@ -8,7 +8,7 @@ use crate::groups::lead::look;
 use crate::groups::memory::Memory;
 use crate::groups::{GroupCoordinator, instead};
 use flotilla_machine::groups::classic::{self as rules, JoinAs, Profile, Request, Response, Ticket, Timeout};
-use flotilla_machine::groups::{Answer, Command, TEXT_MAX};
+use flotilla_machine::groups::{Answer, Command, Group, TEXT_MAX};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::MEMBER_ID_MAX_LEN;
@@ -94,10 +94,17 @@ impl GroupCoordinator {
             can_skip_assignment: join.can_skip_assignment,
             members_max: self.config.groups.members_max,
         };
+        if self.is_mixable(&shard, &join.group) {
+            return Box::pin(self.join_mixed(context, &shard, &join.group, request)).await;
+        }
         self.delay_first_rebalance(&shard, &join.group, &request).await;
         let response =
-            self.await_response(&shard, &join.group, ticket, Request::Join(request), reservation).await?;
-        let Response::Joined(joined) = response else { return Err(Error::unexpected()) };
+            self.await_response(&shard, &join.group, ticket, Request::Join(request), reservation).await;
+        // A KIP-848 member has joined in the meantime, and the client's retry joins the mixed group.
+        if matches!(response, Err(Error::Other(_))) && self.is_mixable(&shard, &join.group) {
+            return Err(RebalanceInProgress.into());
+        }
+        let Response::Joined(joined) = response? else { return Err(Error::unexpected()) };
         self.renew_session(&shard, &join.group, &member);
         Ok(joined)
     }
@@ -128,8 +135,11 @@ impl GroupCoordinator {
         sync: SyncGroup,
         reservation: impl Send,
     ) -> Result<Synced, Error> {
+        let shard = self.coordinator(&sync.group)?;
+        if look(&shard, |groups| groups.get(&sync.group).is_some_and(Group::is_mixed))? {
+            return Box::pin(self.sync_mixed(&shard, sync)).await;
+        }
         let SyncGroup { group, identity, protocol_type, protocol, assignments } = sync;
-        let shard = self.coordinator(&group)?;
         let (ticket, member) = (self.ticket(&shard), identity.member.clone());
         let assignments = assignments
             .into_iter()
@@ -148,12 +158,17 @@ impl GroupCoordinator {
         let shard = self.coordinator(group)?;
         // A deposed leader would keep a removed member consuming, or reject a member that joined elsewhere.
         self.confirm(group, &shard).await?;
-        let state = look(&shard, |groups| -> Result<State, rules::Error> {
-            let classic = groups.classic(group).ok_or(UnknownMemberId)?;
-            classic.check(identity).map(|_| classic.state())
+        let must_rejoin = look(&shard, |groups| -> Result<bool, rules::Error> {
+            let group = groups.get(group).ok_or(UnknownMemberId)?;
+            match group.classic() {
+                Some(classic) => {
+                    classic.check(identity).map(|_| classic.state() == State::PreparingRebalance)
+                }
+                None => group.check_classic(identity).map(|(_, member, _)| member.must_rejoin()),
+            }
         })??;
         self.renew_session(&shard, group, &identity.member);
-        if state == State::PreparingRebalance { Err(Error::Membership(RebalanceInProgress)) } else { Ok(()) }
+        if must_rejoin { Err(Error::Membership(RebalanceInProgress)) } else { Ok(()) }
     }
 
     pub async fn leave_classic(
@@ -216,7 +231,9 @@ impl GroupCoordinator {
             let (id, member) = groups.classic(group)?.members().get_key_value(member)?;
             Some((Timeout::Session(id.clone()), member.profile().session_timeout_ms))
         });
-        let Ok(Some((session, timeout_ms))) = found else { return };
+        let Ok(Some((session, timeout_ms))) = found else {
+            return self.renew_mixed_session(shard, group, member);
+        };
         let (deadline, wall) = (after(self.clock.monotonic(), timeout_ms), self.clock.wall());
         let timer = (group.clone(), session);
         if self.local.memory.classic(shard.id(), |sessions| sessions.renew(timer, deadline, wall))

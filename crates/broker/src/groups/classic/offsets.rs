@@ -8,7 +8,7 @@ use crate::groups::lead::{look, precheck};
 use crate::groups::{
     self, DeleteOffsets, FetchOffsets, FetchedOffsets, GroupCoordinator, Holder, OffsetCommit, instead,
 };
-use flotilla_machine::groups::classic::{Commit, PendingCommit, Request};
+use flotilla_machine::groups::classic::{CONSUMER, Commit, PendingCommit, Request};
 use flotilla_machine::groups::{self as rules, Answer, Command, Groups, Refusal, TopicPartition};
 use flotilla_raft::Shard;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, OFFSET_METADATA_MAX};
@@ -267,9 +267,7 @@ impl GroupCoordinator {
 }
 
 fn check_unsubscribed(groups: &Groups, id: &GroupId, topic: &TopicName) -> Result<(), Refusal> {
-    let Some(classic) =
-        groups.classic(id).filter(|classic| classic.protocol_type() == consumer::PROTOCOL_TYPE)
-    else {
+    let Some(classic) = groups.classic(id).filter(|classic| classic.protocol_type() == CONSUMER) else {
         return groups.check_no_classic_members(id, "delete offsets of");
     };
     if consumer::subscribed(classic).is_none_or(|topics| topics.contains(topic.as_str())) {

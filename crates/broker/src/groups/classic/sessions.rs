@@ -24,8 +24,12 @@ impl Sessions {
     /// Delivers the responses of a command and updates the timers. Returns whether the earliest deadline has changed.
     pub fn applied(&mut self, outcome: &Outcome, now: Monotonic) -> bool {
         let earliest = self.timers.next();
-        for change in outcome.changes.iter().filter(|change| change.cause == Cause::Deleted) {
-            self.remove_group(&change.group);
+        for change in &outcome.changes {
+            match change.cause {
+                Cause::Deleted => self.remove_group(&change.group, Error::UnknownMemberId),
+                Cause::ProtocolChanged => self.remove_group(&change.group, Error::RebalanceInProgress),
+                _ => {}
+            }
         }
         if let Ok(Answer::Classic(effects)) = &outcome.answer {
             for timeout in &effects.stopped {
@@ -57,12 +61,12 @@ impl Sessions {
         self.renewed.get(&(group.clone(), Timeout::Session(member.clone()))).copied()
     }
 
-    fn remove_group(&mut self, id: &GroupId) {
+    fn remove_group(&mut self, id: &GroupId, error: Error) {
         self.timers.retain(|(group, _)| group != id);
         self.renewed.retain(|(group, _), _| group != id);
         let all = (id.clone(), Ticket::MIN)..=(id.clone(), Ticket::MAX);
         for (_, sender) in self.waiting.extract_if(all, |_, _| true) {
-            let _ = sender.send(Response::Failed(Error::UnknownMemberId));
+            let _ = sender.send(Response::Failed(error));
         }
     }
 }

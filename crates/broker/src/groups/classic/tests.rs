@@ -8,12 +8,13 @@ mod random;
 use super::MembershipError::{
     IllegalGeneration, InconsistentGroupProtocol, RebalanceInProgress, UnknownMemberId,
 };
-use super::{Error, Identity, Join, Joined, State, SyncGroup, consumer};
+use super::{Error, Identity, Join, Joined, State, SyncGroup};
 use crate::admin::CreateTopic;
 use crate::broker::Broker;
 use crate::groups::OffsetCommit;
 use crate::testing::{Cluster, Node, config, context, create, offset_commit};
 use bytes::Bytes;
+use flotilla_machine::groups::classic::{encode_assignment, encode_subscription};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{FeatureLevel, GroupId, PartitionId, Reason, TopicName};
@@ -67,7 +68,7 @@ fn join_request(member: &str) -> Join {
         session_timeout_ms: 10_000,
         rebalance_timeout_ms: 30_000,
         protocol_type: "consumer".to_owned(),
-        protocols: vec![("range".to_owned(), consumer::encode_subscription(&[topic()]))],
+        protocols: vec![("range".to_owned(), encode_subscription(&[topic()]))],
         require_member_id: false,
         can_skip_assignment: true,
         reason: None,
@@ -132,8 +133,7 @@ async fn sync_with(
 async fn sync(broker: &Broker, joined: &Joined) -> Result<Bytes, Error> {
     let mut assignments = Vec::new();
     for (partition, member) in (0..).zip(&joined.members) {
-        assignments
-            .push((member.id.to_string(), consumer::encode_assignment(&[(topic(), PartitionId(partition))])));
+        assignments.push((member.id.to_string(), encode_assignment(&[(topic(), PartitionId(partition))])));
     }
     sync_with(broker, identity(joined), assignments).await
 }

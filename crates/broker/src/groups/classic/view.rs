@@ -3,14 +3,13 @@
 use super::{State, consumer};
 use crate::groups::{Member, MemberState};
 use crate::routes::Routes;
-use flotilla_machine::groups::classic::Classic;
+use flotilla_machine::groups::classic::{CONSUMER, Classic};
 use flotilla_types::{MemberId, PartitionId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `kafka:range` for consumers, and `kafka:connect:sessioned` for another protocol type.
 pub(crate) fn assignor(group: &Classic) -> String {
-    let other_type =
-        if group.protocol_type() == consumer::PROTOCOL_TYPE { "" } else { group.protocol_type() };
+    let other_type = if group.protocol_type() == CONSUMER { "" } else { group.protocol_type() };
     let parts = ["kafka", other_type, group.protocol()];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(":")
 }
@@ -78,7 +77,7 @@ pub(crate) fn blocker(group: &Classic) -> Option<String> {
     Some(format!("the rebalance is waiting for {members} to {action}"))
 }
 
-fn valid_names<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeSet<TopicName> {
+pub(super) fn valid_names<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeSet<TopicName> {
     let distinct: BTreeSet<&str> = names.into_iter().collect();
     distinct.into_iter().filter_map(|name| TopicName::new(name).ok()).collect()
 }

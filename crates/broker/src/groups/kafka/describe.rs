@@ -46,6 +46,7 @@ fn describe(groups: &Groups, group: &Group, id: &MemberId, member: &Member) -> D
     DescribedMember {
         id: id.clone(),
         instance: member.instance().cloned(),
+        is_classic: member.classic().is_some(),
         rack: subscription.rack.clone(),
         epoch: (!member.away()).then(|| group.member_epoch(member)),
         client_id: subscription.client.clone(),

@@ -7,7 +7,7 @@ use crate::forward::RequestError;
 use crate::groups::classic::{Error, MembershipError, member_id, sanitize};
 use crate::groups::heartbeat::check_subscription;
 use crate::groups::lead::{look, precheck};
-use crate::groups::memory::{LastSent, MemberKey};
+use crate::groups::memory::{LastSent, MemberKey, Timer};
 use crate::groups::{self, GroupCoordinator, HeartbeatAnswer, Subscription, prefix_of};
 use flotilla_machine::groups::kafka::{Profile, Resubscribe};
 use flotilla_machine::groups::{self as rules, Command, Member, Refusal};
@@ -47,8 +47,10 @@ impl GroupCoordinator {
         if call.request.intent != Intent::Join {
             call.check_identity()?;
         }
+        let response = call.run().await;
+        call.apply_session_timeout();
         // The conversion with `From` would drop the message, which this response can carry.
-        call.run().await.map_err(|error| Error::Other(error.describe()))
+        response.map_err(|error| Error::Other(error.describe()))
     }
 }
 
@@ -57,9 +59,22 @@ impl Call<'_> {
         look(self.shard, |groups| -> Result<(), MembershipError> {
             let group = groups.get(&self.key.group).ok_or(MembershipError::UnknownMemberId)?;
             let (_, member) = group.identify(self.key.member.as_str(), self.request.instance.as_ref())?;
-            member.kafka().map(|_| ()).ok_or(MembershipError::UnknownMemberId)
+            let uses_protocol = member.kafka().is_some() && member.classic().is_none();
+            uses_protocol.then_some(()).ok_or(MembershipError::UnknownMemberId)
         })??;
         Ok(())
+    }
+
+    /// The shared steps renew a session with the node's timeout, which the group may override.
+    fn apply_session_timeout(&self) {
+        let Some(timeout) = self.groups.configured_session_timeout(&self.key.group) else { return };
+        let (memory, timer) = (&self.groups.local.memory, Timer::Session(self.key.clone()));
+        if let Some(heard) = memory.heard_at(&self.key)
+            && memory.is_armed(&timer)
+            && memory.arm(timer, heard.plus(timeout))
+        {
+            self.groups.local.nudge();
+        }
     }
 
     async fn run(&self) -> Result<HeartbeatResponse, groups::Error> {

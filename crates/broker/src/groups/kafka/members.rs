@@ -19,7 +19,14 @@ impl GroupCoordinator {
         }
         self.confirm(id, &shard).await?;
         let mut results = Vec::with_capacity(members.len());
-        for (member, instance) in members {
+        let mut members = members.into_iter();
+        while let Some((member, instance)) = members.next() {
+            // Removing the last KIP-848 member makes a mixed group classic.
+            if look(&shard, |groups| groups.classic(id).is_some())? {
+                let rest = std::iter::once((member, instance)).chain(members).collect();
+                results.extend(self.leave_classic(id, rest).await?);
+                break;
+            }
             let found = look(&shard, |groups| -> Result<MemberId, MembershipError> {
                 let group = groups.get(id).ok_or(MembershipError::UnknownMemberId)?;
                 Ok(group.identify(&member, instance.as_ref())?.0.clone())

@@ -76,6 +76,8 @@ pub struct DescribedMember {
     pub id: MemberId,
     /// Set for a static member.
     pub instance: Option<InstanceId>,
+    /// Whether it uses the classic protocol.
+    pub is_classic: bool,
     /// The client's rack.
     pub rack: Option<String>,
     /// `None` for a static member that has left temporarily.

@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::{ControllerLeader, Version};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::groups::kafka::SESSION_TIMEOUT;
 use crate::queue::error::Error;
 use crate::queue::registry::Edit;
 use crate::queue::{QueueManager, check_group};
@@ -111,10 +112,16 @@ fn set_flag(setting: &mut Option<bool>, value: bool) {
     *setting = (!value).then_some(false);
 }
 
-/// The configs that are only stored: name, default, the accepted values, and their check. Only the first has an effect.
+/// The configs that are only stored: name, default, the accepted values, and their check. Only the first two have
+/// an effect.
 type Stored = (&'static str, &'static str, &'static str, fn(&str) -> bool);
-const STORED: [Stored; 7] = [
+const STORED: [Stored; 9] = [
     (OFFSET_RESET, "latest", "latest, earliest or by_duration:PnDTnHnMnS", |text| parse_reset(text).is_ok()),
+    // Its default and its bounds are settings of the node.
+    (SESSION_TIMEOUT, "", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
+    ("consumer.heartbeat.interval.ms", "1000", "a number of milliseconds", |text| {
+        text.parse::<u32>().is_ok()
+    }),
     ("share.isolation.level", "read_committed", "read_committed", |text| text == "read_committed"),
     ("share.session.timeout.ms", "45000", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
     ("share.heartbeat.interval.ms", "5000", "a number of milliseconds", |text| text.parse::<u32>().is_ok()),
@@ -187,9 +194,13 @@ impl QueueManager {
                 value,
             }
         });
+        let session_ms = self.config.groups.session_timeout.as_millis().to_string();
         let others = STORED.iter().map(|&(name, default, ..)| GroupConfig {
             name,
-            value: stored.get(name).map_or(default, String::as_str).to_owned(),
+            value: stored
+                .get(name)
+                .map_or(if name == SESSION_TIMEOUT { &session_ms } else { default }, String::as_str)
+                .to_owned(),
             is_default: !stored.contains_key(name),
         });
         Ok(fields.chain(others).collect())
@@ -203,6 +214,9 @@ impl QueueManager {
         for (name, value) in &edit.values {
             let value = value.as_deref().map(str::trim);
             check(name, value)?;
+            if let Some(value) = value.filter(|_| name.starts_with("consumer.")) {
+                self.check_consumer_config(name, value)?;
+            }
             values.insert(name.clone(), value.map(str::to_owned));
         }
         let group = edit.group.clone();
@@ -238,6 +252,17 @@ impl QueueManager {
         }
         if !edit.validate_only {
             self.core.call(SetGroupConfigs { group, values }).await?;
+        }
+        Ok(())
+    }
+
+    /// An older coordinator would ignore these configs.
+    fn check_consumer_config(&self, name: &str, value: &str) -> Result<(), Error> {
+        self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        let groups = &self.config.groups;
+        let (min, max) = (groups.session_timeout_min.as_millis(), groups.session_timeout_max.as_millis());
+        if name == SESSION_TIMEOUT && !value.parse().is_ok_and(|ms: u128| (min..=max).contains(&ms)) {
+            return Err(Error::invalid(SESSION_TIMEOUT, value, format!("{min} to {max}")));
         }
         Ok(())
     }
@@ -325,7 +350,7 @@ fn check(name: &str, value: Option<&str>) -> Result<(), Error> {
         None => Err(Error::invalid(
             "config name",
             name,
-            "a config of share groups; describe the group's configs to list them",
+            "a group config; describe the group's configs to list them",
         )),
     }
 }

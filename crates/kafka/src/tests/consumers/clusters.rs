@@ -8,22 +8,25 @@ use flotilla_testkit::eventually;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
 use kafka_protocol::messages::ApiVersionsRequest;
 
-async fn connect(cluster: &Cluster, node: NodeId) -> Client {
+pub(super) async fn connect(cluster: &Cluster, node: NodeId) -> Client {
     Client::connect(service(cluster.broker(node)).await, context())
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_new_coordinator_requests_the_owned_partitions_and_completes_the_rebalance() {
-    let cluster = Cluster::start(3, |config| config.groups.coordinators = 1).await;
-    eventually("the expected state", || {
-        cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_ASSIGNMENT))
-    })
-    .await;
+/// Starts a cluster with one coordinator and [`TOPIC`], at this feature level or above.
+pub(super) async fn start(builds: &[Option<LevelRange>], level: FeatureLevel) -> Cluster {
+    let cluster = Cluster::start_builds(builds, |config| config.groups.coordinators = 1).await;
+    eventually("the feature level", || cluster.brokers().all(|broker| broker.has_level(level))).await;
     let topic = CreateTopic { partition_count: 3, replication_factor: 3, ..testing::create(TOPIC) };
     cluster.broker(NodeId(1)).create_topic(&context(), topic).await.unwrap();
     for broker in cluster.brokers() {
         service(broker).await;
     }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_coordinator_requests_the_owned_partitions_and_completes_the_rebalance() {
+    let cluster = start(&[Some(LevelRange::SUPPORTED); 3], FeatureLevel::KAFKA_ASSIGNMENT).await;
     let leader = cluster.coordinator(&group()).await;
     let mut old = connect(&cluster, leader).await;
     let mut first = Member::join(&mut old, join("a")).await;

@@ -65,7 +65,7 @@ async fn a_description_shows_a_rebalance_in_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets() {
+async fn only_an_empty_group_changes_its_protocol_type_and_it_keeps_its_offsets() {
     let (_node, mut client) = start().await;
     let client = &mut client;
     assert_eq!(describe(client).await.error_code, 69);
@@ -103,4 +103,20 @@ async fn members_follow_a_pause_but_prevent_a_seek() {
     assert_eq!(code(client, member.request().with_member_epoch(-2)).await, 0);
     assert_eq!(node.broker.seek_group(&context(), seek).await.unwrap().moves.len(), 3);
     assert_eq!(member.commit(client, 0, 2).await, 113);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_config_sets_the_session_timeout() {
+    for (value, code, seconds) in [("10000", 0, 10), ("120000", 0, 120), ("5999", 40, 45)] {
+        let (node, mut client) = start().await;
+        node.await_level(flotilla_types::FeatureLevel::V0_3).await;
+        let mut request = crate::tests::admin::alter(GROUP, &[("consumer.session.timeout.ms", 0, value)]);
+        request.resources[0].resource_type = 32;
+        assert_eq!(client.call(1, &request).await.responses[0].error_code, code);
+        Member::join(&mut client, join("a")).await;
+        for (wait, members) in [(seconds - 1, 1), (2, 0)] {
+            sleep(wait * SECOND).await;
+            assert_eq!(describe(&mut client.another()).await.members.len(), members, "{value}");
+        }
+    }
 }

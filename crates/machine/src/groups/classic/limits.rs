@@ -24,11 +24,8 @@ impl Request {
     pub fn check(&self) -> Result<(), Refusal> {
         match self {
             Self::Join(join) => {
-                let Profile { protocols, client_id, peer, .. } = &join.profile;
-                at_most("the number of protocols", protocols.len(), PROTOCOLS_MAX)?;
-                let names = protocols.iter().map(|(name, _)| name);
-                check_names(names.chain([&join.protocol_type, client_id, peer]))?;
-                at_most("the size of the member's protocols in bytes", join.profile.size(), MEMBER_MAX_BYTES)
+                join.profile.check()?;
+                check_names([&join.protocol_type])
             }
             Self::Sync(sync) => {
                 check_names(sync.protocol_type.iter().chain(&sync.protocol).chain([&sync.identity.member]))?;
@@ -55,6 +52,19 @@ impl PendingCommit {
 }
 
 impl Profile {
+    /// Like [`Request::check`].
+    pub fn check(&self) -> Result<(), Refusal> {
+        let Self { protocols, client_id, peer, .. } = self;
+        at_most("the number of protocols", protocols.len(), PROTOCOLS_MAX)?;
+        check_names(protocols.iter().map(|(name, _)| name).chain([client_id, peer]))?;
+        at_most("the size of the member's protocols in bytes", self.size(), MEMBER_MAX_BYTES)
+    }
+
+    /// The size of a member without its assignment.
+    pub(in crate::groups) fn member_bytes(&self) -> usize {
+        self.size() + OVERHEAD_BYTES
+    }
+
     fn size(&self) -> usize {
         self.protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
     }
@@ -68,14 +78,22 @@ impl Classic {
     }
 }
 
+impl Group {
+    /// The size of the classic members, in a classic or a mixed group.
+    pub fn classic_bytes(&self) -> usize {
+        let mixed = || self.sessions().map(|session| session.profile.member_bytes()).sum();
+        self.classic().map_or_else(mixed, Classic::bytes)
+    }
+}
+
 impl Groups {
-    pub(super) fn check_classic_size(&self, id: &GroupId, after: &Classic) -> Result<(), Refusal> {
-        let growth = after.bytes.saturating_sub(self.classic(id).map_or(0, |before| before.bytes));
+    pub(in crate::groups) fn check_classic_size(&self, id: &GroupId, bytes: usize) -> Result<(), Refusal> {
+        let growth = bytes.saturating_sub(self.all.get(id).map_or(0, Group::classic_bytes));
         if growth == 0 {
             return Ok(());
         }
-        at_most("the size of the group's members in bytes", after.bytes, GROUP_MAX_BYTES)?;
-        let total: usize = self.all.values().filter_map(Group::classic).map(|classic| classic.bytes).sum();
+        at_most("the size of the group's members in bytes", bytes, GROUP_MAX_BYTES)?;
+        let total: usize = self.all.values().map(Group::classic_bytes).sum();
         at_most(
             "the size of the coordinator's classic members in bytes",
             total + growth,

@@ -82,7 +82,7 @@ pub(in crate::groups) fn delete_rows(id: &GroupId, group: &Group, changes: &mut 
 }
 
 /// Writes the rows that differ.
-pub(super) fn write_changes(
+pub(in crate::groups) fn write_changes(
     id: &GroupId,
     before: Option<&Classic>,
     after: &Classic,

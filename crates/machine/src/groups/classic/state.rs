@@ -1,5 +1,6 @@
 //! The replicated membership of a classic group.
 
+use super::consumer::CONSUMER;
 use super::request::{Identity, Ticket, Timeout};
 use super::response::Error;
 use bytes::Bytes;
@@ -70,6 +71,27 @@ pub(super) struct Progress {
 }
 
 impl Classic {
+    /// A group of consumers with their most recent assignments, which must all join again.
+    pub(in crate::groups) fn rebalancing(
+        generation: i32,
+        members: impl Iterator<Item = (MemberId, Arc<Profile>, Bytes)>,
+    ) -> Self {
+        let members = members.map(|(id, profile, assignment)| {
+            (id, Member { profile, progress: Progress::default(), assignment: Arc::new(assignment) })
+        });
+        let mut group = Self { members: members.collect(), ..Self::default() };
+        group.head = Head {
+            state: State::PreparingRebalance,
+            generation,
+            protocol_type: CONSUMER.to_owned(),
+            protocol: String::new(),
+            leader: group.members.keys().next().cloned(),
+        };
+        group.head.protocol = group.elect_protocol().map(str::to_owned).unwrap_or_default();
+        group.measure();
+        group
+    }
+
     pub fn state(&self) -> State {
         self.head.state
     }
@@ -157,7 +179,7 @@ impl Classic {
     }
 
     /// The static member with this instance id.
-    pub(super) fn holder(&self, instance: &InstanceId) -> Option<&MemberId> {
+    pub(in crate::groups) fn holder(&self, instance: &InstanceId) -> Option<&MemberId> {
         let mut members = self.members.iter();
         members.find(|(_, member)| member.profile.instance.as_ref() == Some(instance)).map(|(id, _)| id)
     }
@@ -204,11 +226,17 @@ impl Member {
     }
 
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
-        self.profile.protocols.iter().find(|(name, _)| name == protocol).map(|(_, metadata)| metadata)
+        self.profile.metadata(protocol)
     }
 
     fn protocols(&self) -> impl Iterator<Item = &str> {
         self.profile.protocols.iter().map(|(name, _)| name.as_str())
+    }
+}
+
+impl Profile {
+    pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
+        self.protocols.iter().find(|(name, _)| name == protocol).map(|(_, metadata)| metadata)
     }
 }
 

@@ -129,7 +129,7 @@ async fn protocols_do_not_mix_and_an_empty_group_keeps_its_offsets() {
     let described = broker.describe_kafka_group(&context(), &group()).await.unwrap().unwrap();
     let assigned = [0, 1].map(|partition| (TopicName::new("other").unwrap(), PartitionId(partition)));
     assert_eq!((described.state, described.protocol.as_str()), (State::Stable, "uniform"));
-    assert_eq!(described.members[0].assignment, consumer::encode_assignment(&assigned));
+    assert_eq!(described.members[0].assignment, encode_assignment(&assigned));
 
     broker.delete_group(&context(), group(), true).await.unwrap();
     broker.update_queue_group(&context(), queue(group())).await.unwrap();
