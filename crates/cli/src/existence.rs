@@ -34,19 +34,29 @@ pub(crate) async fn require_topics(
     admin: &Admin,
     topics: impl IntoIterator<Item = &String>,
 ) -> Result<(), Failed> {
-    let lookups = topics.into_iter().map(|topic| require_topic(admin, topic));
+    let topics: Vec<_> = topics.into_iter().collect();
+    // The records of one topic could complete the command before it notices that another is missing, so these lookups
+    // have only the client's timeout.
+    let limit = if topics.len() > 1 { Duration::MAX } else { TIMEOUT };
+    let lookups = topics.into_iter().map(|topic| find_topic(admin, topic, limit));
     futures::future::try_join_all(lookups).await.map(drop)
 }
 
 /// Like [`require_topics`], and returns the topic if the lookup has succeeded.
 pub(crate) async fn require_topic(admin: &Admin, topic: &str) -> Result<Option<Topic>, Failed> {
-    match timeout(TIMEOUT, admin.topic(topic)).await {
+    find_topic(admin, topic, TIMEOUT).await
+}
+
+async fn find_topic(admin: &Admin, topic: &str, limit: Duration) -> Result<Option<Topic>, Failed> {
+    match timeout(limit, admin.topic(topic)).await {
         Ok(Err(error)) if is_not_found(&error) => {}
         lookup => return Ok(lookup.ok().and_then(Result::ok)),
     }
     // Like a producer, this request waits briefly for a topic that is being created.
     match admin.offsets(topic, OffsetQuery::Earliest, Isolation::ReadUncommitted).await {
         Err(error) if is_not_found(&error) => Err(error.into()),
-        _ => Ok(None),
+        // Another error does not show that the topic exists.
+        Err(_) => require(|| admin.topic(topic)).await,
+        Ok(_) => Ok(None),
     }
 }

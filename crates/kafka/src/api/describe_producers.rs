@@ -1,4 +1,4 @@
-//! DescribeProducers: returns the producer state of partitions that this node leads.
+//! DescribeProducers: returns the producer state of this node's replicas.
 
 use crate::call::{Call, Handler, Reply};
 use crate::errors::{self, Code, Error, Scope};

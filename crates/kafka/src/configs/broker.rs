@@ -12,6 +12,7 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
     let settings = broker.settings();
     let replication = settings.default_replication.min(broker.members().len() as u32);
     let configured = [
+        ("advertised.listeners", Type::List, advertised_listeners(service)),
         ("auto.create.topics.enable", Type::Boolean, options.auto_create_topics.to_string()),
         ("broker.id", Type::Int, broker.node().to_string()),
         ("connections.max.idle.ms", Type::Long, options.idle_timeout.as_millis().to_string()),
@@ -52,6 +53,18 @@ pub(crate) fn describe(service: &Service) -> Vec<Entry> {
     entries.extend(dynamic);
     entries.sort_by_key(|entry| entry.name);
     entries
+}
+
+/// In Kafka's format, with the names in upper case.
+fn advertised_listeners(service: &Service) -> String {
+    let routes = service.broker.routes();
+    let addresses =
+        routes.kafka_addresses.get(&service.broker.node()).into_iter().flat_map(|list| list.split(','));
+    let listeners = addresses.map(|entry| {
+        let (name, address) = entry.split_once('=').unwrap_or(("default", entry));
+        format!("{}://{address}", name.to_uppercase())
+    });
+    listeners.collect::<Vec<_>>().join(",")
 }
 
 /// The cluster-wide defaults that are set.

@@ -187,3 +187,25 @@ async fn factor_two_is_rounded_up_or_warned_about() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_replica_describes_its_producers() {
+    use kafka_protocol::messages::DescribeProducersRequest;
+    use kafka_protocol::messages::describe_producers_request::TopicRequest;
+    let cluster = start_cluster(4, |_| {}).await;
+    let topic = flotilla_broker::admin::CreateTopic {
+        partition_count: 1,
+        replication_factor: 3,
+        ..testing::create(TOPIC)
+    };
+    cluster.broker(NodeId(1)).create_topic(&testing::context(), topic).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    let topic = TopicRequest::default().with_name(name(TOPIC)).with_partition_indexes(vec![0]);
+    let (request, mut codes) = (DescribeProducersRequest::default().with_topics(vec![topic]), Vec::new());
+    for broker in cluster.brokers() {
+        let mut client = Client::connect(service(broker).await, testing::context());
+        codes.push(client.call(0, &request).await.topics[0].partitions[0].error_code);
+    }
+    codes.sort_unstable();
+    assert_eq!(codes, [0, 0, 0, 6]);
+}

@@ -139,9 +139,12 @@ async fn every_version_reports_defaults_synonyms_and_types() {
 async fn broker_configs_other_than_topic_defaults_are_read_only() {
     let (_node, mut client) = start().await;
     let configs = client.call(4, &describe(4, "1")).await.results.remove(0).configs;
-    for (key, value) in
-        [("log.cleanup.policy", "delete"), ("broker.id", "1"), ("default.replication.factor", "1")]
-    {
+    for (key, value) in [
+        ("log.cleanup.policy", "delete"),
+        ("advertised.listeners", "DEFAULT://[::1]:9001"),
+        ("broker.id", "1"),
+        ("default.replication.factor", "1"),
+    ] {
         let config = configs.iter().find(|config| config.name.as_str() == key).unwrap();
         assert_eq!((config.value.as_deref(), config.read_only), (Some(value), key != "log.cleanup.policy"));
     }

@@ -7,6 +7,7 @@ use crate::groups::OffsetCommit;
 use crate::groups::classic::{self, Identity};
 use crate::groups::commit::find;
 use crate::produce::KafkaSession;
+use crate::routes::RouteError;
 use crate::transactions::kafka::{ActiveProducer, Error};
 use crate::transactions::lead::JoinTransaction;
 use crate::transactions::{Holder, Transaction};
@@ -145,7 +146,7 @@ impl Broker {
         Ok(listed)
     }
 
-    /// Lists the producers of a partition that this node leads.
+    /// Lists the producers of a partition, as this node's replica has them.
     #[gate(needs = [topic(Permission::Read, name)])]
     pub async fn describe_kafka_producers(
         &self,
@@ -156,7 +157,16 @@ impl Broker {
         self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS)?;
         let routes = self.core.routes();
         let located = self.core.locate_soon(&routes, name, partition, None).await;
-        let shard = located.map_err(|error| error.describe())?.shard;
+        let shard = match located {
+            Ok(located) => located.shard,
+            Err(error @ RouteError::NotLeader { .. }) => {
+                let placed = routes.find(name, partition, None).ok();
+                placed
+                    .and_then(|(_, placed)| self.core.shard(placed.shard))
+                    .ok_or_else(|| error.describe())?
+            }
+            Err(error) => return Err(error.describe()),
+        };
         Ok(shard.read(|state| state.partition().map(ActiveProducer::list)).unwrap_or_default())
     }
 

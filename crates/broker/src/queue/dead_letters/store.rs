@@ -102,6 +102,10 @@ impl QueueManager {
         let max_bytes =
             if self.has_level(FeatureLevel::V0_2) { limits::BODY_MAX_BYTES } else { limits::BATCH_MAX_BYTES };
         for (offset, state) in &dead {
+            // The next record would be read and copied only to be left out.
+            if bytes >= BATCH_BYTES {
+                break;
+            }
             let original = self.original(&queue.shard, *offset).await?;
             let source = queue.source(*offset);
             let fits =
