@@ -219,7 +219,12 @@ async fn delay_survivors(scenario: &Scenario, survivors: &[NodeId]) {
 /// The topics that any running node has applied.
 fn known_topics(cluster: &Cluster) -> Topics {
     let running = cluster.ids().into_iter().filter_map(|node| cluster.running(node));
-    running.flat_map(|(broker, _)| broker.routes().topics.clone()).collect()
+    let tables: Vec<_> = running.map(|(broker, _)| broker.routes()).collect();
+    tables
+        .iter()
+        .flat_map(|routes| routes.topics.iter())
+        .map(|(name, topic)| (name.clone(), topic.clone()))
+        .collect()
 }
 
 /// Creates a topic, compares its ids with those of the topics from before the loss, and returns its partition.

@@ -22,8 +22,8 @@ pub struct Config {
     /// Most bytes in one commit. Default 16MiB, which amortizes slow syncs. Commits are smaller while the disk's
     /// bandwidth would make them slow. One larger write is still one commit. At least 64KiB.
     pub commit_max_bytes: ByteSize,
-    /// Payloads of a commit with at least so many bytes of them go to segments: the disk writes them once, and syncs once
-    /// more. Default 128KiB. 0 = those of all commits.
+    /// Payloads of a commit with at least so many bytes of them go straight to segments: the disk writes them once, and
+    /// syncs once more. Default 128KiB. 0 = those of all commits.
     pub segment_from_bytes: ByteSize,
     /// Bytes that may wait for the writer; appends wait for room. Default 64MiB. At least 1MiB, and no less
     /// than the largest batch.
@@ -38,16 +38,15 @@ pub struct Config {
     pub sync_timeout: Duration,
     /// Threads for flushing and compacting. Default 2. Between 1 and 64.
     pub background_jobs: u32,
-    /// Size of a file of payloads, a segment too. Default 128MiB. Smaller files give space back sooner, larger ones are
+    /// Size of a segment. Default 128MiB. Smaller files give space back sooner, larger ones are
     /// fewer to keep open. At least 1MiB.
     pub blob_file_bytes: ByteSize,
-    /// Rows of at least this size go to payload files, so that compaction moves only their keys. Default
+    /// Payloads of at least this size are stored in segments, so that compaction moves only their rows. Default
     /// 512B. At least 1.
     pub blob_min_bytes: ByteSize,
-    /// Share of the oldest payload files from which compaction moves what is still needed, in percent.
-    /// Default 25. Higher gives space back sooner and writes more. At most 100.
+    /// Has no effect. Releases up to 0.2.0 had this setting, so it is still accepted. At most 100.
     pub blob_gc_percent: u8,
-    /// Interval between two checks for purged space that a compaction can free. Default 10s. At most 1h.
+    /// Interval between two checks for purged space that rewriting a file can free. Default 10s. At most 1h.
     #[serde(with = "flotilla_types::duration")]
     pub compaction_pause: Duration,
     /// Files the database keeps open; an eighth as many segments, at most 256, stay open too. Default 2048. At least 64.

@@ -122,17 +122,7 @@ fn log_family(config: &Config, cache: &Cache) -> Options {
     options.set_write_buffer_size(config.log_memtable_bytes());
     // Three may wait for the disk while one is written: that stalled less when it was measured.
     options.set_max_write_buffer_number(4);
-    // Payloads go to files of their own, so that compaction moves keys and references only. Otherwise each
-    // byte was written 2.7 to 3.3 times within seconds, and growing.
-    options.set_enable_blob_files(true);
-    options.set_min_blob_size(config.blob_min_bytes.0);
-    options.set_blob_file_size(config.blob_file_bytes.0);
-    // Producers have compressed the batches already.
-    options.set_blob_compression_type(DBCompressionType::None);
-    // Every flush mixes all shards, so a shard that keeps its log pins the purged payloads of others until
-    // its own are moved. Measured: 590 MiB to 267 with it, and only 280 to 228 without.
-    options.set_enable_blob_gc(true);
-    options.set_blob_gc_age_cutoff(f64::from(config.blob_gc_percent) / 100.0);
+    // Payloads move to segments before they are flushed. The blob files of older releases stay readable without an option.
     options
 }
 

@@ -282,6 +282,11 @@ pub(crate) fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error
     move |source| OpenError::Io { what, path, source }
 }
 
+/// The space that is available on the file system of `path`, or 0 if that is unknown.
+pub(crate) fn free_bytes(path: &Path) -> u64 {
+    rustix::fs::statvfs(path).map_or(0, |stat| stat.f_bavail * stat.f_frsize)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

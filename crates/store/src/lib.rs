@@ -46,6 +46,8 @@ pub mod error;
 #[cfg(feature = "rocks")]
 pub mod fault;
 #[cfg(feature = "rocks")]
+mod garbage;
+#[cfg(feature = "rocks")]
 pub mod hostile;
 pub mod identity;
 pub mod interface;

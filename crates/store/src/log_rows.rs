@@ -6,18 +6,30 @@ use crate::database;
 use crate::error::ReadError;
 use crate::reader::{self, Reader};
 use crate::rows::{entry, family};
-use crate::segments::{Extent, PayloadError, Position, Segments};
+use crate::segments::{Appender, Extent, PayloadError, Position, Segments};
 use crate::write::LogRow;
 use bytes::Bytes;
 use flotilla_types::{LogId, LogIndex, ShardId};
+use parking_lot::Mutex;
 use rocksdb::{DB, WriteBatch};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct LogRows {
     reader: Reader,
     segments: Arc<Segments>,
+    incarnations: Mutex<parts::Incarnations>,
+}
+
+/// Where the payloads are that [`LogRows::payloads_in`] reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source {
+    /// With their rows. Smaller payloads are skipped.
+    Rows {
+        min_bytes: usize,
+    },
+    Segment(u64),
 }
 
 /// Reads of at least this many bytes use readahead.
@@ -32,7 +44,16 @@ const WHAT: &str = ReadError::ENTRY;
 
 impl LogRows {
     pub fn new(reader: Reader, segments: Arc<Segments>) -> Self {
-        Self { reader, segments }
+        Self { reader, segments, incarnations: Mutex::default() }
+    }
+
+    pub fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// A further writer of segments, which ends each at `max_bytes`.
+    pub fn appender(&self, max_bytes: u64) -> Appender {
+        Appender::new(Arc::clone(&self.segments), max_bytes)
     }
 
     pub fn segments(&self) -> &Segments {
@@ -170,6 +191,37 @@ impl LogRows {
             PayloadError::Io(why) => ReadError::Io { shard, what: WHAT, why },
         })?;
         Ok(payload.map(|payload| LogRow { payload, ..row }))
+    }
+
+    /// Entries of the range whose payloads are in `source`, about `max_bytes` of them, and the index up to which that is all.
+    pub fn payloads_in(
+        &self,
+        shard: ShardId,
+        source: Source,
+        range: RangeInclusive<LogIndex>,
+        max_bytes: usize,
+    ) -> Result<(Vec<LogRow>, LogIndex), ReadError> {
+        let (mut rows, mut bytes, (first, mut upto)) = (Vec::new(), 0, range.into_inner());
+        let (start, end) = (entry::key(shard, first), entry::key(shard, upto.next()).to_vec());
+        self.reader.scan(shard, family::LOG, WHAT, &start, end, |key, value| {
+            let index = self.index_of(shard, key)?;
+            let (row, extent) = self.decode(shard, index, value)?;
+            let is_in_source = match source {
+                Source::Rows { min_bytes } => row.payload.len() >= min_bytes,
+                Source::Segment(segment) => extent.is_some_and(|extent| extent.at.segment == segment),
+            };
+            bytes += value.len();
+            if is_in_source {
+                bytes += extent.map_or(0, |extent| extent.len);
+                // The segment is gone only if the shard no longer needs it.
+                rows.extend(self.with_payload(shard, row, extent)?);
+            }
+            if bytes >= max_bytes {
+                upto = index;
+            }
+            Ok(bytes < max_bytes)
+        })?;
+        Ok((rows, upto))
     }
 
     /// The id of the last entry below `end`, verified.

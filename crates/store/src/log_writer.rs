@@ -10,6 +10,7 @@
 //! If step 4 fails, nothing is written any more. It is unknown whether the batch is on disk, and after a
 //! failed sync the kernel may report the next one as successful (measured).
 
+use crate::chunks::directory::ChunkDirectory;
 use crate::commit_size::CommitSize;
 use crate::error::{ReadError, WriteError};
 use crate::fault::{Faults, Sync};
@@ -21,7 +22,7 @@ use crate::preallocation::Preallocation;
 use crate::presence::Presence;
 use crate::queue::{Job, Queue};
 use crate::reader::{self, family};
-use crate::reclaim::Reclaimer;
+use crate::reclaim::Work;
 use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, replica, state, vote};
 use crate::segments::Appender;
 use crate::sync_latency::SyncLatency;
@@ -79,7 +80,8 @@ pub(crate) struct LogWriter {
     /// Number of the last batch that this process has synced. Set before any `done` of the batch.
     pub synced_batch: Arc<AtomicU64>,
     pub marker: Arc<MarkerWriter>,
-    pub reclaimer: Arc<Reclaimer>,
+    pub work: Arc<Work>,
+    pub chunks: ChunkDirectory,
     pub commit_size: CommitSize,
     pub faults: Arc<Faults>,
     pub clock: Arc<dyn Clock>,
@@ -97,12 +99,13 @@ impl LogWriter {
         let watchdog = Arc::clone(&self.watchdog);
         while let Some(jobs) = self.queue.take(self.commit_size.limit()) {
             match watchdog.watch("a sync", || self.commit(&jobs)) {
-                Ok((written, log_bytes)) => {
+                Ok((written, log_bytes, synced)) => {
                     let superseded = superseded(&jobs);
                     for (job, superseded) in jobs.into_iter().zip(superseded) {
                         (job.done)(Ok(Written { queued: job.queued, superseded, ..written }));
                     }
-                    watchdog.watch("preallocating the log", || self.preallocation.committed(log_bytes));
+                    watchdog
+                        .watch("preallocating the log", || self.preallocation.committed(log_bytes, synced));
                     watchdog.watch("evicting cached pages", || self.appender.evict_pages());
                 }
                 Err(why) => {
@@ -125,17 +128,22 @@ impl LogWriter {
         }
     }
 
-    /// Also returns how many bytes the commit took of the write-ahead log.
-    fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize), String> {
+    /// Also returns how many bytes the commit took of the write-ahead log, and whether it was synced.
+    fn commit(&mut self, jobs: &[Job]) -> Result<(Written, usize, bool), String> {
         let taken = self.clock.monotonic();
         self.sync_latency.start(taken);
         let weight: usize = jobs.iter().map(|job| job.write.weight()).sum();
-        let payload = jobs.iter().map(|job| segment_bytes(&job.write)).sum::<usize>();
+        let payload = jobs.iter().map(|job| self.segment_bytes(&job.write)).sum::<usize>();
         let in_segment = payload > 0 && payload >= self.segment_from_bytes && self.appender.prepare()?;
         let row_bytes = weight.saturating_sub(if in_segment { payload } else { 0 });
         let mut batch = WriteBatch::with_capacity_bytes(row_bytes + row_bytes / 16);
         // Entries of this batch, which the database cannot return yet.
         let mut fresh = BTreeMap::new();
+        for job in jobs {
+            if let Write::Relocate { relocation, .. } = &job.write {
+                self.log.refresh(&mut batch, &relocation.refreshed);
+            }
+        }
         for job in jobs {
             if planted(Mutant::SnapshotNotAtomic)
                 && let Write::Install { shard, .. } = &job.write
@@ -146,8 +154,8 @@ impl LogWriter {
             }
             self.put(&mut batch, &job.write, &mut fresh, in_segment)?;
         }
-        if !in_segment && self.log.segments().table().close_if_sparse() {
-            self.appender.close();
+        if !in_segment {
+            self.appender.close_if_sparse();
         }
         // The file of an emptied segment is removed only after a sync.
         let sync = jobs.iter().any(|job| job.write.needs_sync()) || self.log.segments().table().has_emptied();
@@ -174,10 +182,14 @@ impl LogWriter {
         self.metrics.bytes.inc_by(bytes as u64);
         self.metrics.batch_bytes.observe(bytes as f64);
         self.metrics.batch_writes.observe(jobs.len() as f64);
-        self.reclaim(jobs);
+        self.hand_over(jobs, in_segment);
         let (writes, bytes) = (jobs.len() as u32, bytes as u64);
         let commit = self.number;
-        Ok((Written { queued: taken, taken, synced, commit, writes, bytes, superseded: false }, log_bytes))
+        Ok((
+            Written { queued: taken, taken, synced, commit, writes, bytes, superseded: false },
+            log_bytes,
+            sync,
+        ))
     }
 
     fn write(&mut self, batch: WriteBatch, sync: bool) -> Result<(), String> {
@@ -231,7 +243,7 @@ impl LogWriter {
             Write::Append { rows, keep_cached, .. } => {
                 let mut segment = None;
                 for row in rows {
-                    let goes = in_segment && row.payload.len() >= SEGMENT_ROW_MIN;
+                    let goes = in_segment && self.work.belongs_in_segment(row);
                     let at = if goes { Some(self.appender.place(&row.payload, *keep_cached)?) } else { None };
                     if let Some(at) = at {
                         let (index, len) = (row.id.index, row.payload.len() as u64);
@@ -254,7 +266,6 @@ impl LogWriter {
             Write::Purge { upto, mark, index_below, .. } => {
                 let start = before.purged.map_or(LogIndex(0), LogIndex::next);
                 self.log.remove(batch, shard, start..upto.next());
-                self.log.purge_parts(batch, shard, *upto).map_err(text)?;
                 batch.put_cf(log, purged::key(shard), purged::encode(shard, *upto, mark));
                 let index = family(&self.db, family::INDEX);
                 let zero = index::key(shard, flotilla_types::Offset(0));
@@ -285,7 +296,6 @@ impl LogWriter {
             Write::Install { applied, membership, mark, rows, checkpoint, .. } => {
                 let start = before.purged.map_or(LogIndex(0), LogIndex::next);
                 self.log.remove(batch, shard, start..applied.index.next());
-                self.log.purge_parts(batch, shard, applied.index).map_err(text)?;
                 batch.put_cf(log, purged::key(shard), purged::encode(shard, applied.index, mark));
                 self.clear_state(batch, shard);
                 let states = family(&self.db, family::STATE);
@@ -296,9 +306,8 @@ impl LogWriter {
                 batch.put_cf(states, applied::key(shard), applied::encode(shard, *applied, membership));
                 self.put_checkpoint(batch, shard, applied.index, checkpoint);
             }
-            Write::Rewrite { segment, upto, rows, .. } => {
-                let place = (shard, *segment);
-                self.log.rewrite(batch, place, *upto, rows, before.purged).map_err(text)?;
+            Write::Relocate { relocation, .. } => {
+                self.log.relocate(batch, shard, relocation, before).map_err(text)?;
             }
             Write::Repair { row, precondition, .. } => {
                 let id_at = |index: LogIndex| match fresh.get(&(shard, index)) {
@@ -320,7 +329,7 @@ impl LogWriter {
             Write::Destroy { tombstone, .. } => {
                 let (start, end) = reader::entry_keys(shard);
                 batch.delete_range_cf(log, start, end);
-                self.log.purge_parts(batch, shard, LogIndex(u64::MAX)).map_err(text)?;
+                self.log.remove_parts(batch, shard).map_err(text)?;
                 reader::mark_keys(shard).iter().for_each(|key| batch.delete_cf(log, key));
                 self.clear_state(batch, shard);
                 if let Some(record) = tombstone.map(ReplicaRecord::Removed) {
@@ -344,26 +353,29 @@ impl LogWriter {
         }
     }
 
-    fn reclaim(&self, jobs: &[Job]) {
+    /// Passes on the background work that written jobs cause.
+    fn hand_over(&self, jobs: &[Job], in_segment: bool) {
         for job in jobs {
             match &job.write {
-                Write::Purge { .. } | Write::Install { .. } | Write::Rewrite { .. } => {
-                    self.reclaimer.purged();
+                Write::Append { shard, rows, keep_cached } if !in_segment => {
+                    self.work.appended(*shard, rows, *keep_cached);
                 }
-                Write::Destroy { shard, .. } => self.reclaimer.destroyed(*shard),
+                Write::Purge { shard, .. } | Write::Install { shard, .. } => self.work.purged(*shard),
+                Write::Destroy { shard, .. } => {
+                    self.log.destroyed(*shard);
+                    self.chunks.remove_shard(*shard);
+                    self.work.destroyed(*shard);
+                }
                 _ => {}
             }
         }
     }
-}
 
-/// Smaller payloads stay with their rows.
-const SEGMENT_ROW_MIN: usize = 1 << 10;
-
-/// Bytes of a write that may go to a segment.
-fn segment_bytes(write: &Write) -> usize {
-    let Write::Append { rows, .. } = write else { return 0 };
-    rows.iter().map(|row| row.payload.len()).filter(|len| *len >= SEGMENT_ROW_MIN).sum()
+    /// Bytes of a write that may go to a segment.
+    fn segment_bytes(&self, write: &Write) -> usize {
+        let Write::Append { rows, .. } = write else { return 0 };
+        rows.iter().filter(|row| self.work.belongs_in_segment(row)).map(|row| row.payload.len()).sum()
+    }
 }
 
 /// [`Written::superseded`] of each write of a commit.

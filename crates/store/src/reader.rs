@@ -2,7 +2,7 @@
 
 use crate::database;
 use crate::error::ReadError;
-use crate::interface::ShardMarks;
+use crate::interface::{Applied, ShardMarks};
 use crate::metrics::Metrics;
 use crate::rows::{
     self, applied, batch_number, checkpoint, entry, family, index, part, purged, replica, state, vote,
@@ -65,7 +65,7 @@ impl Reader {
         }
     }
 
-    fn get(
+    pub fn get(
         &self,
         shard: ShardId,
         name: &'static str,
@@ -87,10 +87,10 @@ impl Reader {
 
     /// All marks but `last`, which only the log knows.
     pub fn marks(&self, shard: ShardId) -> Result<ShardMarks, ReadError> {
-        let (vote_what, purged_what, applied_what) = ("the vote", "the purge point", "the applied position");
+        let (vote_what, purged_what) = ("the vote", "the purge point");
         let vote = self.get(shard, family::LOG, vote_what, &vote::key(shard))?;
         let purged = self.get(shard, family::LOG, purged_what, &purged::key(shard))?;
-        let applied = self.get(shard, family::STATE, applied_what, &applied::key(shard))?;
+        let applied = self.applied(shard)?;
         let record_what = "the replica record";
         let record = self.get(shard, family::LOG, record_what, &replica::key(shard))?;
         let sound = |what| move |why| self.corrupt(shard, None, what, why);
@@ -105,11 +105,15 @@ impl Reader {
                 .map(|value| replica::decode(shard, &value))
                 .transpose()
                 .map_err(sound(record_what))?,
-            applied: applied
-                .map(|value| applied::decode(shard, value))
-                .transpose()
-                .map_err(sound(applied_what))?,
+            applied,
         })
+    }
+
+    pub fn applied(&self, shard: ShardId) -> Result<Option<Applied>, ReadError> {
+        const WHAT: &str = "the applied position";
+        let value = self.get(shard, family::STATE, WHAT, &applied::key(shard))?;
+        let applied = value.map(|value| applied::decode(shard, value)).transpose();
+        applied.map_err(|why| self.corrupt(shard, None, WHAT, why))
     }
 
     pub fn state(&self, shard: ShardId) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
@@ -243,18 +247,19 @@ impl Reader {
         value.map(|value| self.decode_part(shard, segment, &value)).transpose()
     }
 
-    /// Calls `each` with each segment's number and the shard's part of it, shard by shard, until it returns false.
+    /// Calls `each` with each segment's number and the shard's part of it, shard by shard.
     pub fn parts(
         &self,
         shards: RangeInclusive<ShardId>,
-        mut each: impl FnMut(u64, Part) -> bool,
+        mut each: impl FnMut(u64, Part),
     ) -> Result<(), ReadError> {
         let (first, last) = shards.into_inner();
         self.scan(first, family::LOG, PART, &part::key(first, 0), part::keys_end(last), |key, value| {
             let misplaced =
                 || self.corrupt(first, None, PART, "its key is not a valid segment key".to_owned());
             let (shard, segment) = part::of_key(key).ok_or_else(misplaced)?;
-            Ok(each(segment, self.decode_part(shard, segment, value)?))
+            each(segment, self.decode_part(shard, segment, value)?);
+            Ok(true)
         })
     }
 

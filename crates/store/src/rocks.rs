@@ -1,10 +1,11 @@
-//! The store of a server: the database, its writer thread and three helper threads.
+//! The store of a server: the database, its writer thread and four helper threads.
 //!
 //! | thread | task | ends |
 //! | --- | --- | --- |
 //! | `store-writer` | all writes | when closed and everything is synced, or when a write fails |
 //! | `store-marker` | the durable-tail marker | when stopped by `close`, or when writing it fails |
-//! | `store-reclaim` | compactions after purges, flushes when idle; detects failed flushes | when stopped by `close` |
+//! | `store-reclaim` | moves payloads, removes files, flushes when idle; detects failed flushes | when stopped by `close`, or when a write fails |
+//! | `store-compact` | compactions after purges | when stopped by `close`, or when a write fails |
 //! | `store-watchdog` | detects a disk operation that hangs | when stopped by `close`, or when one hangs |
 
 use crate::chunks::Chunks;
@@ -28,8 +29,8 @@ use crate::preallocation::Preallocation;
 use crate::presence::Presence;
 use crate::queue::Queue;
 use crate::reader::Reader;
-use crate::reclaim::Reclaimer;
-use crate::segments::{Appender, Segments};
+use crate::reclaim::{Reclaimer, Work};
+use crate::segments::Segments;
 use crate::sync_latency::SyncLatency;
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
@@ -59,7 +60,7 @@ pub struct RocksStore {
     budget: Arc<Semaphore>,
     queue_max_bytes: usize,
     marker: Arc<MarkerWriter>,
-    reclaimer: Arc<Reclaimer>,
+    work: Arc<Work>,
     sync_latency: Arc<SyncLatency>,
     watchdog: Arc<Watchdog>,
     presence: Arc<Presence>,
@@ -76,6 +77,7 @@ struct Threads {
     writer: JoinHandle<Option<u64>>,
     marker: JoinHandle<()>,
     reclaim: JoinHandle<()>,
+    compact: JoinHandle<()>,
     watchdog: JoinHandle<()>,
 }
 
@@ -135,9 +137,8 @@ impl RocksStore {
         let queue = Arc::new(Queue::new(queue_max_bytes, wait, Arc::clone(&clock), metrics.clone()));
         let breaker = Breaker { queue: Arc::clone(&queue), on_fatal };
         let reader = Reader::new(Arc::clone(&db), metrics.clone());
-        let next = segments.prepare()?;
+        segments.prepare()?;
         let presence = Arc::new(Presence::new(&directory)?);
-        let appender = Appender::new(Arc::clone(&segments), next, config.blob_file_bytes.0);
         let log = Arc::new(LogRows::new(reader.clone(), segments));
         let chunks = ChunkDirectory::new(directory.chunks());
         // A shard whose marks are unreadable keeps its chunks.
@@ -146,7 +147,7 @@ impl RocksStore {
             matches!(replica, Ok(Some(ReplicaRecord::Live(_))) | Err(_))
         };
         chunks.recover(has_replica).map_err(io_error("clean up", &directory.chunks()))?;
-        let reclaimer = Arc::new(Reclaimer::new(chunks.clone()));
+        let work = Arc::new(Work::new(config));
         let watchdog = Arc::new(Watchdog::new(config.sync_timeout));
         let synced_batch = Arc::new(AtomicU64::new(0));
         let sync_latency = Arc::new(SyncLatency::new(Arc::clone(&clock)));
@@ -154,14 +155,15 @@ impl RocksStore {
             db: Arc::clone(&db),
             log: Arc::clone(&log),
             preallocation: Preallocation::new(directory.database()),
-            appender,
+            appender: log.appender(config.blob_file_bytes.0),
             segment_from_bytes: config.segment_from_bytes.get(),
             queue: Arc::clone(&queue),
             tails,
             number,
             synced_batch: Arc::clone(&synced_batch),
             marker: Arc::clone(&marker),
-            reclaimer: Arc::clone(&reclaimer),
+            work: Arc::clone(&work),
+            chunks: chunks.clone(),
             commit_size: CommitSize::new(config.commit_max_bytes.get()),
             faults,
             clock: Arc::clone(&clock),
@@ -170,6 +172,19 @@ impl RocksStore {
             sync_latency: Arc::clone(&sync_latency),
             watchdog: Arc::clone(&watchdog),
             presence: Arc::clone(&presence),
+        };
+        let reclaimer = Reclaimer {
+            log: Arc::clone(&log),
+            work: Arc::clone(&work),
+            chunks: chunks.clone(),
+            config: config.clone(),
+            metrics: metrics.clone(),
+            queue: Arc::clone(&queue),
+            watchdog: Arc::clone(&watchdog),
+        };
+        let spawn_reclaimer = |name, run: fn(&Reclaimer) -> Result<(), String>| {
+            let (reclaimer, tripped) = (reclaimer.clone(), breaker.clone());
+            spawn(name, &breaker, move || run(&reclaimer).unwrap_or_else(|why| tripped.trip(&why)))
         };
         let threads = Threads {
             writer: spawn("store-writer", &breaker, move || writer.run())?,
@@ -185,12 +200,8 @@ impl RocksStore {
                     }
                 }
             })?,
-            reclaim: spawn("store-reclaim", &breaker, {
-                let (reclaimer, log, metrics) = (Arc::clone(&reclaimer), Arc::clone(&log), metrics.clone());
-                let (reader, config, breaker) = (reader.clone(), config.clone(), breaker.clone());
-                let watchdog = Arc::clone(&watchdog);
-                move || reclaimer.run(&reader, &log, &config, &metrics, &breaker, &watchdog)
-            })?,
+            reclaim: spawn_reclaimer("store-reclaim", Reclaimer::run)?,
+            compact: spawn_reclaimer("store-compact", Reclaimer::run_compactions)?,
             watchdog: spawn("store-watchdog", &breaker, {
                 let (watchdog, breaker) = (Arc::clone(&watchdog), breaker.clone());
                 move || {
@@ -212,7 +223,7 @@ impl RocksStore {
             budget: Arc::new(Semaphore::new(queue_max_bytes)),
             queue_max_bytes,
             marker,
-            reclaimer,
+            work,
             sync_latency,
             watchdog,
             presence,
@@ -255,6 +266,11 @@ impl RocksStore {
         &self.reader
     }
 
+    #[cfg(test)]
+    pub(crate) fn log_for_tests(&self) -> &LogRows {
+        &self.log
+    }
+
     /// Moves everything written so far out of the write-ahead log.
     #[cfg(test)]
     pub(crate) fn flush_for_tests(&self) {
@@ -266,7 +282,7 @@ impl RocksStore {
     /// Waits until everything purged so far is compacted.
     #[cfg(test)]
     pub(crate) fn wait_for_compactions(&self) {
-        self.reclaimer.wait();
+        self.work.wait();
     }
 }
 
@@ -405,10 +421,10 @@ impl Store for RocksStore {
         self.queue.close();
         let number = threads.writer.join().ok().flatten();
         self.marker.stop();
-        self.reclaimer.stop();
+        self.work.stop();
         database::quiesce(self.reader.db());
         // A panic in one of the threads was reported by its guard.
-        let _ = (threads.marker.join(), threads.reclaim.join());
+        let _ = (threads.marker.join(), threads.reclaim.join(), threads.compact.join());
         let closed = match (number, self.queue.stopped()) {
             (Some(number), None | Some(WriteError::Closed)) => self
                 .watchdog
@@ -432,7 +448,7 @@ impl Drop for RocksStore {
             self.chunks.close();
             self.queue.close();
             self.marker.stop();
-            self.reclaimer.stop();
+            self.work.stop();
             self.watchdog.stop();
             return;
         }

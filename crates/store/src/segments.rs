@@ -1,11 +1,9 @@
-//! Segments: files with the payloads of large commits. RocksDB would write each payload twice, to its write-ahead log and
-//! to a blob file; a segment has it once, and the entry's row says where.
+//! Segments: the files with the payloads. An entry's row says where its payload is, so compactions do not copy it.
 //!
-//! 1. The log writer gives each payload a position, writes and syncs them all, and then writes the rows.
+//! 1. A large commit writes and syncs its payloads, and then its rows. A small one writes its payloads with the rows, because
+//!    a second sync would cost more than to write them twice. They move to a segment before their memtable is flushed.
 //! 2. Once the entries of a segment are purged, and that is synced, the file is removed.
-//! 3. What is left in a segment that is mostly purged moves to the database.
-//!
-//! Small commits write their payloads with the rows: a second sync would cost more than to write them twice.
+//! 3. What is left in a segment with enough garbage moves to another segment.
 
 mod appender;
 mod page_cache;
@@ -86,10 +84,7 @@ impl Segments {
         watchdog: &Watchdog,
     ) -> Result<Self, Defect> {
         let mut table = Table::default();
-        reader.parts(ShardId(0)..=ShardId(u32::MAX), |segment, part| {
-            table.load(segment, &part);
-            true
-        })?;
+        reader.parts(ShardId(0)..=ShardId(u32::MAX), |segment, part| table.load(segment, &part))?;
         let found = Self {
             directory: directory.to_owned(),
             table: Mutex::new(table),
@@ -104,7 +99,7 @@ impl Segments {
                 Ok(file) if file.is_dir() => {
                     return Err(Defect::io(format_args!("{} is a directory", path.display())));
                 }
-                Ok(file) if file.len() >= end => {}
+                Ok(file) if file.len() >= end => found.table().set_len(segment, file.len()),
                 Ok(file) => return Err(defect(format!("has {} bytes instead of {end}", file.len()))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     return Err(defect("is missing".to_owned()));
@@ -115,23 +110,21 @@ impl Segments {
         Ok(found)
     }
 
-    /// Makes the directory, and finds files that no row refers to. Returns the number for the next segment.
-    pub fn prepare(&self) -> Result<u64, OpenError> {
+    /// Makes the directory, and finds files that no row refers to.
+    pub fn prepare(&self) -> Result<(), OpenError> {
         let failed = directory::io_error;
         if !directory::exists(&self.directory)? {
             directory::create_directory(&self.directory)?;
         }
         let known: BTreeSet<u64> = self.table.lock().ends().into_keys().collect();
-        let mut last = known.last().copied().unwrap_or(0);
         for file in fs::read_dir(&self.directory).map_err(failed("list", &self.directory))? {
             let path = file.map_err(failed("list", &self.directory))?.path();
             let Some(number) = directory::number_of(&path, "segment") else { continue };
-            last = last.max(number);
             if !known.contains(&number) {
                 self.table.lock().add_emptied(number);
             }
         }
-        Ok(last + 1)
+        Ok(())
     }
 
     fn path(&self, segment: u64) -> PathBuf {
@@ -195,13 +188,13 @@ impl Segments {
     }
 
     /// Removes the files that nothing refers to any more, while `goes_on`. The next start removes the others.
-    pub fn remove_unused(&self, watchdog: &Watchdog, goes_on: impl Fn() -> bool) {
+    pub fn remove_unused(&self, watchdog: &Watchdog, mut goes_on: impl FnMut() -> bool) {
         while goes_on()
             && let Some(segment) = { self.table().next_unused() }
         {
             self.files.lock().remove(&segment);
             let path = self.path(segment);
-            match remove(&path, watchdog, &goes_on) {
+            match remove(&path, watchdog, &mut goes_on) {
                 Ok(()) => tracing::debug!(path = %path.display(), "segment removed"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -214,7 +207,7 @@ impl Segments {
 }
 
 /// Frees a file's blocks in steps: while a file system frees many at once, syncs of other files wait.
-fn remove(path: &Path, watchdog: &Watchdog, goes_on: &impl Fn() -> bool) -> io::Result<()> {
+fn remove(path: &Path, watchdog: &Watchdog, goes_on: &mut impl FnMut() -> bool) -> io::Result<()> {
     const NAME: &str = "removing a segment";
     let file = watchdog.watch(NAME, || File::options().write(true).open(path))?;
     let metadata = watchdog.watch(NAME, || file.metadata())?;

@@ -105,7 +105,7 @@ impl Tails {
                 tail.applied = Some(applied.index);
                 purge(tail, applied.index);
             }
-            Write::Vote { .. } | Write::Create { .. } | Write::Rewrite { .. } | Write::Repair { .. } => {}
+            Write::Vote { .. } | Write::Create { .. } | Write::Relocate { .. } | Write::Repair { .. } => {}
             Write::Destroy { .. } => {
                 self.0.remove(&shard);
             }

@@ -4,6 +4,7 @@ mod chunks;
 mod damage;
 mod failures;
 mod io_errors;
+mod moves;
 mod opening;
 mod repair;
 mod retention;
@@ -21,7 +22,8 @@ use flotilla_types::{
     ChangeSet, ClusterId, IndexRow, LogId, LogIndex, NodeId, Offset, ShardId, StateWrite, Term,
 };
 use parking_lot::Mutex;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
@@ -76,6 +78,42 @@ fn create(path: &Path) -> RocksStore {
 
 fn reopen(path: &Path) -> RocksStore {
     sound(try_open(path, OpenMode::Existing, "", &Fatal::default()))
+}
+
+fn open_with(path: &Path, config: &Config) -> RocksStore {
+    let (expected, clock) = (expected(path, OpenMode::Init), Arc::new(SystemClock::new()));
+    sound(RocksStore::open(config, &expected, Fatal::default().handler(), clock))
+}
+
+/// A store that puts its payloads in blob files, as release 0.2.0 did with those of small commits.
+fn open_with_blobs(path: &Path, file_bytes: u64) -> RocksStore {
+    let store = open_with(path, &Config { blob_min_bytes: ByteSize(u64::MAX), ..config() });
+    let (db, file_bytes) = (store.reader_for_tests().db(), file_bytes.to_string());
+    let options = [("enable_blob_files", "true"), ("min_blob_size", "512"), ("blob_file_size", &file_bytes)];
+    db.set_options_cf(crate::reader::family(db, crate::rows::family::LOG), &options).unwrap();
+    store
+}
+
+/// The files of the database and the segments that have one of these extensions, and their sizes.
+fn files_of(root: &Path, extensions: &[&str]) -> BTreeMap<PathBuf, u64> {
+    let files = ["db", "segments"].into_iter().flat_map(|name| std::fs::read_dir(root.join(name)).unwrap());
+    let files = files.flatten().filter_map(|file| Some((file.path(), file.metadata().ok()?.len())));
+    files.filter(|(path, _)| extensions.iter().any(|name| path.extension() == Some(name.as_ref()))).collect()
+}
+
+fn bytes_of(root: &Path, extensions: &[&str]) -> u64 {
+    files_of(root, extensions).values().sum()
+}
+
+/// Waits until `is_done`, without a write.
+fn until(store: &RocksStore, mut is_done: impl FnMut() -> bool) {
+    for _ in 0..30 {
+        if is_done() {
+            return;
+        }
+        store.wait_for_compactions();
+    }
+    panic!("the condition is false after 60 rounds");
 }
 
 fn quarantined(path: &Path) -> Quarantine {

@@ -3,6 +3,7 @@
 use crate::error::WriteError;
 use bytes::Bytes;
 use flotilla_types::{ChangeSet, Generation, LogId, LogIndex, Monotonic, Mutant, Offset, ShardId, planted};
+use std::ops::RangeInclusive;
 
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,8 +67,8 @@ pub enum Write {
         from: LogIndex,
     },
     /// Removes the beginning of the log, the index rows that point into it, and checkpoints before `upto`,
-    /// and stores the purge point, all in one. Synced only if it empties a segment: if it is lost, it is done again. The
-    /// space is freed later, by a compaction in the background.
+    /// and stores the purge point, all in one. Never synced by itself: if it is lost, it is done again. The space is
+    /// freed later, in the background.
     Purge {
         shard: ShardId,
         /// The last entry that is removed.
@@ -107,16 +108,9 @@ pub enum Write {
         /// The snapshot, stored as a checkpoint at `applied`.
         checkpoint: Bytes,
     },
-    /// Moves payloads from a segment to the database, so that the segment can be removed. The entries do not change. Only
-    /// the store itself submits this. Synced.
-    Rewrite {
-        shard: ShardId,
-        /// Number of the segment.
-        segment: u64,
-        upto: LogIndex,
-        /// All entries of the shard up to `upto` whose payloads are in the segment.
-        rows: Vec<LogRow>,
-    },
+    /// Changes where payloads are stored, so that files can be removed. The entries do not change. Only the store itself
+    /// submits this. Synced only if it empties a segment.
+    Relocate { shard: ShardId, relocation: Relocation },
     /// Replaces a damaged or missing entry with a copy from another replica. Has no effect if the entry is purged or the
     /// precondition is false, so it may be submitted at any time, also during a `Destroy`. Synced.
     Repair { shard: ShardId, row: LogRow, precondition: Precondition },
@@ -128,6 +122,32 @@ pub enum Write {
     },
     /// Records the generation of a new replica, before any of its other rows. Synced.
     Create { shard: ShardId, generation: Generation },
+}
+
+/// The changes of a [`Write::Relocate`].
+#[derive(Clone, Debug, Default)]
+pub struct Relocation {
+    /// Identifies the replica that was read. `rows` and `released` have no effect if it was destroyed since.
+    pub incarnation: u64,
+    /// The segment to which the payloads of `rows` were written and synced.
+    pub segment: u64,
+    pub rows: Vec<MovedRow>,
+    /// Segments, each with entries of the shard whose payloads it no longer has to keep. A range has no effect while the
+    /// segment has earlier ones, so a refused write cannot be skipped.
+    pub released: Vec<(u64, RangeInclusive<LogIndex>)>,
+    /// The keys of rows that are written again unchanged, which takes them out of their blob file.
+    pub refreshed: Vec<Vec<u8>>,
+}
+
+/// An applied entry whose payload was copied to a segment.
+#[derive(Clone, Debug)]
+pub struct MovedRow {
+    pub index: LogIndex,
+    /// The payload's offset in the segment, and its length.
+    pub offset: u64,
+    pub len: u64,
+    /// The entry's new row, encoded.
+    pub value: Vec<u8>,
 }
 
 /// Proves, at the time of a [`Write::Repair`], that no truncation has replaced the damaged entry.
@@ -148,7 +168,7 @@ impl Write {
             | Self::Vote { shard, .. }
             | Self::Apply { shard, .. }
             | Self::Install { shard, .. }
-            | Self::Rewrite { shard, .. }
+            | Self::Relocate { shard, .. }
             | Self::Repair { shard, .. }
             | Self::Create { shard, .. }
             | Self::Destroy { shard, .. } => *shard,
@@ -158,7 +178,7 @@ impl Write {
     /// Whether `done` waits for a sync.
     pub fn needs_sync(&self) -> bool {
         match self {
-            Self::Apply { .. } | Self::Purge { .. } => false,
+            Self::Apply { .. } | Self::Purge { .. } | Self::Relocate { .. } => false,
             Self::Vote { .. } => !planted(Mutant::VoteNotSynced),
             _ => true,
         }
@@ -173,7 +193,11 @@ impl Write {
     pub fn weight(&self) -> usize {
         const ROW: usize = 64;
         ROW + match self {
-            Self::Append { rows, .. } | Self::Rewrite { rows, .. } => rows.iter().map(LogRow::weight).sum(),
+            Self::Append { rows, .. } => rows.iter().map(LogRow::weight).sum(),
+            Self::Relocate { relocation: Relocation { rows, released, refreshed, .. }, .. } => {
+                let values: usize = rows.iter().map(|row| row.value.len()).sum();
+                values + (rows.len() + released.len() + refreshed.len()) * ROW
+            }
             Self::Truncate { .. } | Self::Create { .. } | Self::Destroy { .. } => 0,
             Self::Repair { row, .. } => row.weight(),
             Self::Purge { mark, .. } => mark.len(),

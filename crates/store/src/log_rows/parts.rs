@@ -1,151 +1,111 @@
-//! Which payloads are in which segment: purges parts of segments, and moves what is left of a segment that is mostly
-//! purged.
+//! The log writer's side of a [`Relocation`], and the parts of a destroyed shard.
 
-use super::{LogRows, WHAT};
-use crate::error::{ReadError, WriteError};
-use crate::queue::Queue;
+use super::LogRows;
+use crate::error::ReadError;
 use crate::reader;
 use crate::rows::{entry, family, part};
-use crate::segments::Part;
-use crate::watchdog::Watchdog;
-use crate::write::{LogRow, Write};
+use crate::segments::{Part, Position};
+use crate::tails::Tail;
+use crate::write::Relocation;
 use flotilla_types::{LogIndex, ShardId};
 use rocksdb::WriteBatch;
-use std::error::Error;
-use std::ops::Range;
-use std::sync::mpsc::sync_channel;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
-/// Bytes that leave a segment in one write.
-const MOVED_PER_WRITE: usize = 1 << 20;
-/// Bytes that leave segments between two compactions, and at most a segment more.
-const MOVED_PER_TURN: usize = 64 << 20;
+/// Distinguishes the replicas that a shard has had in this process.
+#[derive(Debug, Default)]
+pub(super) struct Incarnations {
+    /// Assigned on first use, and removed with the shard.
+    current: BTreeMap<ShardId, u64>,
+    last: u64,
+}
 
 impl LogRows {
-    /// Removes, with this batch, the parts of segments that a purge up to `upto` covers.
-    pub fn purge_parts(
+    /// For [`Relocation::incarnation`]. Must be called before the rows are read.
+    pub fn incarnation(&self, shard: ShardId) -> u64 {
+        let incarnations = &mut *self.incarnations.lock();
+        *incarnations.current.entry(shard).or_insert_with(|| {
+            incarnations.last += 1;
+            incarnations.last
+        })
+    }
+
+    pub fn is_current(&self, shard: ShardId, incarnation: u64) -> bool {
+        self.incarnations.lock().current.get(&shard) == Some(&incarnation)
+    }
+
+    /// The batch that destroys the shard is written.
+    pub fn destroyed(&self, shard: ShardId) {
+        self.incarnations.lock().current.remove(&shard);
+    }
+
+    /// Adds a relocation to the batch, except for its refreshed rows.
+    pub fn relocate(
         &self,
         batch: &mut WriteBatch,
         shard: ShardId,
-        upto: LogIndex,
+        relocation: &Relocation,
+        tail: Tail,
     ) -> Result<(), ReadError> {
-        let (mut ended, mut remaining) = (Vec::new(), None);
+        if !self.is_current(shard, relocation.incarnation) {
+            return Ok(());
+        }
+        let log = reader::family(self.db(), family::LOG);
+        let (segment, mut added) = (relocation.segment, None);
+        // The log may be purged since the entries were read, or destroyed by this batch.
+        let is_retained = |index| Some(index) > tail.purged && Some(index) <= tail.applied;
+        for row in relocation.rows.iter().filter(|row| is_retained(row.index)) {
+            let at = Position { segment, offset: row.offset };
+            added = Some(self.segments.table().add(at, shard, row.index, row.len));
+            batch.put_cf(log, entry::key(shard, row.index), &row.value);
+        }
+        if let Some(part) = added {
+            batch.put_cf(log, part::key(shard, segment), part::encode(shard, segment, &part));
+        }
+        for (segment, range) in &relocation.released {
+            self.release(batch, (shard, *segment), range, self.reader.part(shard, *segment)?);
+        }
+        Ok(())
+    }
+
+    /// Writes rows again as the database has them. Anything that the batch does afterwards takes precedence.
+    pub fn refresh(&self, batch: &mut WriteBatch, keys: &[Vec<u8>]) {
+        let log = reader::family(self.db(), family::LOG);
+        for key in keys {
+            match self.db().get_cf(log, key) {
+                Ok(Some(value)) => batch.put_cf(log, key, value),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "cannot move a row out of a blob file"),
+            }
+        }
+    }
+
+    /// Removes all parts of a shard with this batch.
+    pub fn remove_parts(&self, batch: &mut WriteBatch, shard: ShardId) -> Result<(), ReadError> {
+        let recent = self.segments.table().recent_segments(shard);
+        let mut parts: BTreeMap<u64, Option<Part>> =
+            recent.into_iter().map(|segment| (segment, None)).collect();
         self.reader.parts(shard..=shard, |segment, part| {
-            let has_ended = part.last <= upto;
-            if has_ended {
-                ended.push((segment, part));
-            } else {
-                remaining = Some((segment, part));
-            }
-            // The parts of later segments end later. A part that a truncation has left may end later than its successors:
-            // a later purge removes them together.
-            has_ended
+            parts.insert(segment, Some(part));
         })?;
-        let (log, mut table) = (reader::family(self.db(), family::LOG), self.segments.table());
-        for segment in table.purge(shard, upto, ended) {
-            batch.delete_cf(log, part::key(shard, segment));
-        }
-        if let Some((segment, rest)) = table.cut(shard, upto, remaining) {
-            batch.put_cf(log, part::key(shard, segment), part::encode(shard, segment, &rest));
+        for (segment, stored) in parts {
+            self.release(batch, (shard, segment), &(LogIndex(0)..=LogIndex(u64::MAX)), stored);
         }
         Ok(())
     }
 
-    /// The shard's part of a segment that is not written any more.
-    fn part(&self, shard: ShardId, segment: u64) -> Result<Option<Part>, ReadError> {
-        let part = self.reader.part(shard, segment)?;
-        Ok(part.filter(|_| !self.segments.table().is_removed(segment, shard)))
-    }
-
-    /// Writes the payloads of `rows` to the database. The segment then has no payload of the shard up to `upto`.
-    pub fn rewrite(
+    fn release(
         &self,
         batch: &mut WriteBatch,
-        (shard, segment): (ShardId, u64),
-        upto: LogIndex,
-        rows: &[LogRow],
-        purged: Option<LogIndex>,
-    ) -> Result<(), ReadError> {
-        // The log may be purged since the entries were read, or the shard gone.
-        let Some(part) = self.part(shard, segment)? else { return Ok(()) };
-        for row in rows.iter().filter(|row| Some(row.id.index) > purged) {
-            self.put(batch, shard, row, None);
-        }
+        place: (ShardId, u64),
+        range: &RangeInclusive<LogIndex>,
+        stored: Option<Part>,
+    ) {
+        let (shard, segment) = place;
         let (log, key) = (reader::family(self.db(), family::LOG), part::key(shard, segment));
-        if part.last <= upto {
-            self.segments.table().remove(segment, shard, &part);
-            batch.delete_cf(log, key);
-        } else {
-            let left = Part { first: upto.next(), ..part };
-            batch.put_cf(log, key, part::encode(shard, segment, &left));
+        match self.segments.table().release(place, range, stored) {
+            Some(rest) => batch.put_cf(log, key, part::encode(shard, segment, &rest)),
+            None => batch.delete_cf(log, key),
         }
-        Ok(())
-    }
-
-    /// Removes segments that are purged, and moves payloads out of some that are mostly purged.
-    pub fn reclaim_segments(&self, queue: &Queue, watchdog: &Watchdog) {
-        self.segments.remove_unused(watchdog, || queue.stopped().is_none());
-        let mut bytes = 0;
-        while bytes < MOVED_PER_TURN {
-            let Some(segment) = self.segments.table().next_sparse() else { return };
-            match self.move_out(queue, segment, watchdog) {
-                // The rest is not applied yet.
-                Ok(0) => return,
-                Ok(moved) => bytes += moved,
-                Err(error) if error.downcast_ref::<ReadError>().is_some_and(ReadError::is_io) => {
-                    return tracing::warn!(segment, %error, "cannot compact a segment; retrying later");
-                }
-                Err(error) => {
-                    tracing::warn!(segment, %error, "keeping a mostly purged segment");
-                    return self.segments.table().set_failed(segment);
-                }
-            }
-        }
-    }
-
-    /// Moves the entries of a segment to the database. Returns their bytes.
-    fn move_out(&self, queue: &Queue, segment: u64, watchdog: &Watchdog) -> Result<usize, Box<dyn Error>> {
-        let mut bytes = 0;
-        for shard in self.reader.shards()? {
-            while let Some(part) = self.part(shard, segment)? {
-                // What is applied now is never replaced, so it cannot be outdated once it is written.
-                let applied = self.reader.marks(shard)?.applied;
-                let last = applied.map(|applied| applied.id.index.min(part.last));
-                let Some(last) = last.filter(|last| *last >= part.first) else { break };
-                let (rows, upto) =
-                    watchdog.watch("a read", || self.in_segment(shard, segment, part.first..last.next()))?;
-                bytes += rows.iter().map(|row| row.payload.len()).sum::<usize>();
-                let (done, written) = sync_channel(1);
-                let rewrite = Write::Rewrite { shard, segment, upto, rows };
-                queue.push(rewrite, Box::new(move |result| drop(done.send(result))));
-                written.recv().unwrap_or(Err(WriteError::Closed))?;
-            }
-        }
-        Ok(bytes)
-    }
-
-    /// Entries of the range whose payloads are in a segment, some [`MOVED_PER_WRITE`] of them, and how far that goes.
-    fn in_segment(
-        &self,
-        shard: ShardId,
-        segment: u64,
-        range: Range<LogIndex>,
-    ) -> Result<(Vec<LogRow>, LogIndex), ReadError> {
-        let (mut rows, mut bytes, mut upto) = (Vec::new(), 0, LogIndex(range.end.get() - 1));
-        let (start, end) = (entry::key(shard, range.start), entry::key(shard, range.end).to_vec());
-        self.reader.scan(shard, family::LOG, WHAT, &start, end, |key, value| {
-            let index = self.index_of(shard, key)?;
-            let (row, extent) = self.decode(shard, index, value)?;
-            if let Some(extent) = extent.filter(|extent| extent.at.segment == segment) {
-                bytes += extent.len;
-                // Only this thread removes segments.
-                rows.extend(self.with_payload(shard, row, Some(extent))?);
-            }
-            let is_enough = bytes >= MOVED_PER_WRITE;
-            if is_enough {
-                upto = index;
-            }
-            Ok(!is_enough)
-        })?;
-        Ok((rows, upto))
     }
 }

@@ -88,7 +88,7 @@ impl Tables {
                 shard.purged = Some(Purged { upto: applied.index, mark: mark.clone() });
                 shard.applied = Some(Applied { id: *applied, membership: membership.clone() });
             }
-            Write::Rewrite { .. } => {}
+            Write::Relocate { .. } => {}
             Write::Repair { row, precondition, .. } => {
                 let id_at = |index: LogIndex| shard.log.get(&index).map(|found| found.id);
                 if shard.tail().allows_repair(row.id.index, *precondition, id_at) {

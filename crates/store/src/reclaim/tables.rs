@@ -1,189 +1,258 @@
-//! Frees the space of purged rows in the database, in two steps. A compaction of the tables drops the rows, and with them
-//! the blob files that contain nothing else. RocksDB then knows the garbage in the other blob files, and a second compaction
-//! rewrites them.
+//! Compacts the key ranges of a column family whose tables contain purged rows.
+//!
+//! The unit is a *region*: the keys of one table of the last level, in all levels. Regions without garbage are left alone.
 
-use super::{GARBAGE_MIN_BYTES, Garbage};
-use crate::config::Config;
-use crate::error::ReadError;
-use crate::interface::ReplicaRecord;
+use crate::directory;
+use crate::garbage::Garbage;
 use crate::metrics::Metrics;
-use crate::reader::{self, Reader};
-use crate::rows::{checkpoint, entry, family};
-use flotilla_types::{LogIndex, ShardId};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, Range};
-use std::time::Instant;
+use crate::reader;
+use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::{Duration, Instant};
 
-/// A purged key range of this size is compacted separately, because it spans at least one table.
-const LARGE_RANGE_BYTES: u64 = 64 << 20;
 /// RocksDB compacts tables in steps, and needs at most this much free space for one step.
 const STEP_BYTES: u64 = 2 << 30;
+/// Greater than every key. A key starts with a letter, or with a shard and at most a number of 8 bytes or a letter.
+pub(super) const END: [u8; 16] = [u8::MAX; 16];
 
-type Position = (ShardId, LogIndex);
+pub(super) type Keys = Range<Vec<u8>>;
 
-/// A column family whose keys are ordered by shard and log index.
-#[derive(Debug)]
-struct Family {
-    name: &'static str,
-    key: fn(ShardId, LogIndex) -> Vec<u8>,
-    /// The families that are compacted with it, because they lose rows at the same time.
-    related: &'static [&'static str],
-    /// The estimated garbage, as of the last measurement.
-    garbage: u64,
-    /// The size that was measured after the last compaction. Sizes are rounded to blocks, so it may not be zero.
-    residue: u64,
-    compacted_at: Instant,
-}
-
+/// The tables of one column family.
 #[derive(Debug)]
 pub(super) struct Tables<'a> {
-    database: Database<'a>,
-    families: [Family; 2],
-    blobs_rewritten_at: Instant,
+    db: &'a DB,
+    name: &'static str,
+    metrics: &'a Metrics,
+    /// What was measured in a region just after its compaction, by the name of its table. Sizes are rounded to blocks, so
+    /// that may not be zero.
+    residues: BTreeMap<String, u64>,
+    swept_at: Instant,
 }
 
+/// A region, and its share of some key ranges.
 #[derive(Debug)]
-struct Database<'a> {
-    reader: &'a Reader,
-    config: &'a Config,
-    metrics: &'a Metrics,
+struct Region {
+    /// Its position in the last level.
+    number: usize,
+    table: String,
+    /// From the start of the first range to the end of the last.
+    keys: Keys,
+    /// The size of the ranges, and of the rest of the region.
+    garbage: Garbage,
 }
 
 impl<'a> Tables<'a> {
-    pub fn new(reader: &'a Reader, config: &'a Config, metrics: &'a Metrics) -> Self {
-        let now = Instant::now();
-        let entries = Family {
-            name: family::LOG,
-            key: |shard, index| entry::key(shard, index).to_vec(),
-            related: &[family::INDEX, family::STATE],
-            garbage: 0,
-            residue: 0,
-            compacted_at: now,
-        };
-        let checkpoints = Family {
-            name: family::CHECKPOINT,
-            key: |shard, index| checkpoint::key(shard, index).to_vec(),
-            related: &[],
-            ..entries
-        };
-        let database = Database { reader, config, metrics };
-        Self { database, families: [entries, checkpoints], blobs_rewritten_at: now }
+    pub fn new(db: &'a DB, name: &'static str, metrics: &'a Metrics) -> Self {
+        Self { db, name, metrics, residues: BTreeMap::new(), swept_at: Instant::now() }
     }
 
-    /// Runs the compactions that are worthwhile, and returns the estimated garbage that remains.
-    pub fn reclaim(&mut self, has_purged: bool) -> u64 {
-        let database = &self.database;
-        let stored: u64 = self.families.iter().map(|rows| database.stored_bytes(rows.name)).sum();
-        let is_waiting = self.families.iter().any(|rows| rows.garbage >= GARBAGE_MIN_BYTES);
-        if stored < GARBAGE_MIN_BYTES {
-            self.families.iter_mut().for_each(|rows| rows.garbage = 0);
-        } else if has_purged || is_waiting {
-            match database.purged_ranges() {
-                Ok(ranges) => self.families.iter_mut().for_each(|rows| database.reclaim_rows(rows, &ranges)),
-                Err(error) => tracing::warn!(%error, "cannot measure the space of purged entries"),
+    /// Runs the compactions that are worthwhile, and returns the estimated garbage that remains. `purged` is sorted.
+    pub fn reclaim(&mut self, purged: &[Keys]) -> u64 {
+        let files = self.files();
+        let mut regions = self.regions(&files, purged);
+        self.residues = regions
+            .iter_mut()
+            .filter_map(|region| {
+                let residue = region.garbage.bytes.min(*self.residues.get(&region.table)?);
+                region.garbage.bytes -= residue;
+                region.garbage.live_bytes += residue;
+                Some((region.table.clone(), residue))
+            })
+            .collect();
+        let all: u64 = regions.iter().map(|region| region.garbage.bytes).sum();
+        for in_sweep in [true, false] {
+            regions.retain(|region| region.garbage.is_sparse(in_sweep));
+            let bytes = regions.iter().map(|region| region.garbage.bytes).sum();
+            let garbage = Garbage { bytes, live_bytes: input_bytes(&files, &regions).saturating_sub(bytes) };
+            if self.fits(garbage.live_bytes) && garbage.is_worthwhile(self.swept_at.elapsed()) {
+                let spans = spans(&regions);
+                spans.iter().for_each(|keys| self.compact_span(keys));
+                let after = self.regions(&self.files(), purged).into_iter();
+                let compacted = after.filter(|region| spans.iter().any(|keys| overlap(keys, &region.keys)));
+                self.residues.extend(compacted.map(|region| (region.table, region.garbage.bytes)));
+                self.swept_at = Instant::now();
+                return all - bytes;
             }
         }
-        let blobs = database.blobs(family::LOG);
-        if blobs.is_worthwhile(self.blobs_rewritten_at.elapsed()) {
-            // The oldest files are rewritten first, so further rounds continue with the others.
-            let share = (database.free_bytes() / 2) as f64 / blobs.live_bytes.max(1) as f64;
-            database.compact(family::LOG, None, share.min(1.0));
-            self.blobs_rewritten_at = Instant::now();
-        }
-        database.blobs(family::LOG).bytes + self.families.iter().map(|rows| rows.garbage).sum::<u64>()
-    }
-}
-
-impl Database<'_> {
-    /// The ranges between the retained entries of the shards. They include shards that were deleted.
-    fn purged_ranges(&self) -> Result<Vec<(Position, Position)>, ReadError> {
-        let (mut ranges, mut start) = (Vec::new(), (ShardId(0), LogIndex(0)));
-        for shard in self.reader.shards()? {
-            let marks = self.reader.marks(shard)?;
-            if !matches!(marks.record, Some(ReplicaRecord::Removed(_))) {
-                ranges.push((start, (shard, marks.purged.map_or(LogIndex(0), |purged| purged.upto))));
-                start = (shard, LogIndex(u64::MAX));
-            }
-        }
-        ranges.push((start, (ShardId(u32::MAX), LogIndex(u64::MAX))));
-        Ok(ranges)
+        all
     }
 
-    fn reclaim_rows(&self, rows: &mut Family, purged: &[(Position, Position)]) {
-        let (name, key) = (rows.name, |(shard, index): Position| (rows.key)(shard, index));
-        let keys: Vec<(Vec<u8>, Vec<u8>)> = purged.iter().map(|(from, to)| (key(*from), key(*to))).collect();
-        let ranges: Vec<Range<'_>> = keys.iter().map(|(from, to)| Range::new(from, to)).collect();
-        let db = self.reader.db();
-        let measure = || db.get_approximate_sizes_cf(reader::family(db, name), &ranges);
-        let sizes = measure();
-        let (tables, in_tables) = (self.table_bytes(name), sizes.iter().sum::<u64>());
-        rows.residue = rows.residue.min(in_tables);
-        let in_tables = in_tables - rows.residue;
-        // The rows' blobs are estimated to be of average size. A few rows can refer to large ones.
-        let blobs = self.blobs(name).live_bytes;
-        let in_blobs = (blobs as f64 * (in_tables as f64 / tables.max(1) as f64).min(1.0)) as u64;
-        let in_blobs = if in_tables > 0 { in_blobs.max(blobs.min(GARBAGE_MIN_BYTES)) } else { 0 };
-        let related: u64 = rows.related.iter().map(|name| self.table_bytes(name)).sum();
-        let garbage =
-            Garbage { bytes: in_tables + in_blobs, live_bytes: tables.saturating_sub(in_tables) + related };
-        rows.garbage = garbage.bytes;
-        let fits = garbage.live_bytes.min(STEP_BYTES) <= self.free_bytes() / 2;
-        if fits && garbage.is_worthwhile(rows.compacted_at.elapsed()) {
-            self.compact(name, None, 0.0);
-            rows.related.iter().for_each(|name| self.compact(name, None, 0.0));
-            (rows.garbage, rows.residue, rows.compacted_at) = (0, measure().iter().sum(), Instant::now());
-        } else {
-            for ((from, to), _) in keys.iter().zip(sizes).filter(|(_, size)| *size >= LARGE_RANGE_BYTES) {
-                self.compact(name, Some((from, to)), 0.0);
-            }
+    /// Compacts the tables of level 0 whose rows have at least `row_bytes` on average, if that is cheap.
+    pub fn compact_large_rows(&self, row_bytes: u64) {
+        let files = self.files();
+        let large =
+            || files.get(&0).into_iter().flatten().filter(|file| file.bytes / file.rows.max(1) >= row_bytes);
+        let Some((first, end)) = large().next().zip(large().map(|file| &file.keys.end).max()) else { return };
+        let (keys, bytes) = ([first.keys.start.clone()..end.clone()], large().map(|file| file.bytes).sum());
+        let garbage = Garbage { bytes, live_bytes: self.measure(&keys, 0).1.saturating_sub(bytes) };
+        if self.fits(garbage.live_bytes) && garbage.is_worthwhile(Duration::ZERO) {
+            self.compact(&keys, 0);
         }
     }
 
-    /// Compacts a family or a range of it, and rewrites the live blobs of the oldest `blob_share` of its blob files.
-    fn compact(&self, name: &'static str, range: Option<(&[u8], &[u8])>, blob_share: f64) {
-        let db = self.reader.db();
-        let rows = reader::family(db, name);
-        // The Rust binding has this option only per family, not per compaction.
-        let set_blob_share = |share: f64| {
-            let share = format!("{share:.6}");
-            if name == family::LOG
-                && let Err(error) = db.set_options_cf(rows, &[("blob_garbage_collection_age_cutoff", &share)])
-            {
-                tracing::warn!(%error, "cannot set the share of blob files that a compaction rewrites");
-            }
-        };
+    /// The size of the rows in sorted ranges, and that of the tables that [`Tables::compact`] would read.
+    pub fn measure(&self, ranges: &[Keys], min_bytes: u64) -> (u64, u64) {
+        let files = self.files();
+        let mut regions = self.regions(&files, ranges);
+        regions.retain(|region| region.garbage.bytes >= min_bytes);
+        (regions.iter().map(|region| region.garbage.bytes).sum(), input_bytes(&files, &regions))
+    }
+
+    /// Compacts the regions that overlap sorted ranges, except those whose share of them is less than `min_bytes`.
+    pub fn compact(&self, ranges: &[Keys], min_bytes: u64) {
+        let mut regions = self.regions(&self.files(), ranges);
+        regions.retain(|region| region.garbage.bytes >= min_bytes);
+        spans(&regions).iter().for_each(|keys| self.compact_span(keys));
+    }
+
+    /// Whether the disk has space for a compaction that writes this much.
+    pub fn fits(&self, bytes: u64) -> bool {
+        bytes.min(STEP_BYTES) <= directory::free_bytes(self.db.path()) / 2
+    }
+
+    pub fn bytes(&self) -> u64 {
+        let rows = reader::family(self.db, self.name);
+        self.db.property_int_value_cf(rows, "rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0)
+    }
+
+    fn compact_span(&self, keys: &Keys) {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
         // Deleted ranges in the last level are dropped only if that level is rewritten.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        set_blob_share(blob_share);
-        db.compact_range_cf_opt(rows, range.map(|(from, _)| from), range.map(|(_, to)| to), &options);
-        set_blob_share(f64::from(self.config.blob_gc_percent) / 100.0);
+        let rows = reader::family(self.db, self.name);
+        // RocksDB includes the end, which may be the first key of the next region.
+        let last = key_before(&keys.end).max(keys.start.clone());
+        self.db.compact_range_cf_opt(rows, Some(&keys.start), Some(&last), &options);
         self.metrics.compactions.inc();
     }
 
-    fn stored_bytes(&self, name: &'static str) -> u64 {
-        self.table_bytes(name) + self.property(name, "rocksdb.live-blob-file-size")
+    /// The tables of each level that has any, ordered by key.
+    fn files(&self) -> BTreeMap<i32, Vec<File>> {
+        let mut levels: BTreeMap<i32, Vec<File>> = BTreeMap::new();
+        let files = self.db.live_files().unwrap_or_default().into_iter();
+        for LiveFile { name, size, level, start_key, end_key, num_entries, .. } in
+            files.filter(|file| file.column_family_name == self.name)
+        {
+            let keys = start_key.unwrap_or_default()..[end_key.unwrap_or_default(), vec![0]].concat();
+            levels.entry(level).or_default().push(File { name, keys, bytes: size as u64, rows: num_entries });
+        }
+        levels.values_mut().for_each(|files| files.sort_by(|a, b| a.keys.start.cmp(&b.keys.start)));
+        levels
     }
 
-    fn table_bytes(&self, name: &'static str) -> u64 {
-        self.property(name, "rocksdb.live-sst-files-size")
+    /// The regions that overlap sorted ranges.
+    fn regions(&self, files: &BTreeMap<i32, Vec<File>>, ranges: &[Keys]) -> Vec<Region> {
+        let Some((level, last)) = files.last_key_value() else { return Vec::new() };
+        // The tables of level 0 overlap, so they form one region.
+        let last = if *level == 0 { &last[..1] } else { &last[..] };
+        let region = |(number, table): (usize, &File)| {
+            let start: &[u8] = if number == 0 { &[] } else { &table.keys.start };
+            let end: &[u8] = last.get(number + 1).map_or(&END, |next| &next.keys.start);
+            let later = &ranges[ranges.partition_point(|keys| &keys.end[..] <= start)..];
+            let within = later.iter().take_while(|keys| &keys.start[..] < end);
+            let within: Vec<(&[u8], &[u8])> =
+                within.map(|keys| (start.max(&keys.start), end.min(&keys.end))).collect();
+            let keys = within.first()?.0.to_vec()..within.last()?.1.to_vec();
+            let bytes = self.size(&within);
+            let garbage = Garbage { bytes, live_bytes: self.size(&[(start, end)]).saturating_sub(bytes) };
+            Some(Region { number, table: table.name.clone(), keys, garbage })
+        };
+        last.iter().enumerate().filter_map(region).collect()
     }
 
-    /// The garbage that compactions have found in blob files.
-    fn blobs(&self, name: &'static str) -> Garbage {
-        let bytes = self.property(name, "rocksdb.live-blob-file-garbage-size");
-        Garbage {
-            bytes,
-            live_bytes: self.property(name, "rocksdb.live-blob-file-size").saturating_sub(bytes),
+    fn size(&self, ranges: &[(&[u8], &[u8])]) -> u64 {
+        let ranges: Vec<_> = ranges.iter().map(|(start, end)| rocksdb::Range::new(start, end)).collect();
+        self.db.get_approximate_sizes_cf(reader::family(self.db, self.name), &ranges).iter().sum()
+    }
+}
+
+#[derive(Debug)]
+struct File {
+    name: String,
+    keys: Keys,
+    bytes: u64,
+    rows: u64,
+}
+
+/// The keys of regions, with neighbors joined.
+fn spans(regions: &[Region]) -> Vec<Keys> {
+    let runs = regions.chunk_by(|a, b| a.number + 1 == b.number);
+    runs.map(|run| run[0].keys.start.clone()..run[run.len() - 1].keys.end.clone()).collect()
+}
+
+/// The size of the tables that a compaction of regions reads. A table is compacted whole, with all that it overlaps in the
+/// next level.
+fn input_bytes(files: &BTreeMap<i32, Vec<File>>, regions: &[Region]) -> u64 {
+    let mut inputs = BTreeSet::new();
+    for span in spans(regions) {
+        let mut reach = span.clone();
+        for (level, files) in files {
+            let overlapping = |keys: &Keys| match level {
+                0 => files.iter().filter(|file| overlap(&file.keys, keys)).collect::<Vec<_>>(),
+                _ => {
+                    let later = &files[files.partition_point(|file| file.keys.end <= keys.start)..];
+                    later.iter().take_while(|file| file.keys.start < keys.end).collect()
+                }
+            };
+            inputs.extend(overlapping(&reach).into_iter().map(|file| (&file.name, file.bytes)));
+            reach = overlapping(&span).into_iter().fold(span.clone(), |reach, file| {
+                reach.start.min(file.keys.start.clone())..reach.end.max(file.keys.end.clone())
+            });
         }
     }
+    inputs.iter().map(|(_, bytes)| bytes).sum()
+}
 
-    fn property(&self, name: &'static str, property: &str) -> u64 {
-        let db = self.reader.db();
-        db.property_int_value_cf(reader::family(db, name), property).ok().flatten().unwrap_or(0)
+fn overlap(a: &Keys, b: &Keys) -> bool {
+    a.start < b.end && b.start < a.end
+}
+
+/// A key just below this one.
+fn key_before(key: &[u8]) -> Vec<u8> {
+    match key {
+        [] => Vec::new(),
+        [front @ .., 0] => front.to_vec(),
+        [front @ .., last] => [front, &[last - 1], &END].concat(),
     }
+}
 
-    fn free_bytes(&self) -> u64 {
-        rustix::fs::statvfs(self.reader.db().path()).map_or(0, |stat| stat.f_bavail * stat.f_frsize)
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use crate::database::{self, Access};
+    use crate::rows::family;
+
+    #[test]
+    fn only_the_tables_with_garbage_are_compacted() {
+        let home = tempfile::tempdir().unwrap();
+        let db = database::open(home.path(), &Config::default(), Access::Create).unwrap();
+        let (rows, metrics) = (reader::family(&db, family::INDEX), Metrics::default());
+        let mut tables = Tables::new(&db, family::INDEX, &metrics);
+        let key = |table: u8, row: u8| vec![table, row];
+        for table in 0..5 {
+            (0..100).for_each(|row| db.put_cf(rows, key(table, row), vec![row; 30_000]).unwrap());
+            db.compact_range_cf(rows, Some(key(table, 0)), Some(key(table, 99)));
+        }
+        let names = |tables: &Tables<'_>| -> Vec<String> {
+            tables.files().into_values().flatten().map(|file| file.name).collect()
+        };
+        let (before, bytes) = (names(&tables), tables.bytes());
+        assert_eq!(before.len(), 5);
+        // A half, the end of a table up to the start of the next one, and too little.
+        let purged = [key(0, 0)..key(0, 50), key(2, 50)..key(3, 0), key(4, 10)..key(4, 12)];
+        for keys in &purged {
+            db.delete_range_cf(rows, &keys.start, &keys.end).unwrap();
+            db.flush_cf(rows).unwrap();
+        }
+        assert!(tables.reclaim(&purged) < 100_000);
+        assert!(tables.bytes() < bytes - 2_900_000);
+        let after = names(&tables);
+        let kept: Vec<bool> = before.iter().map(|name| after.contains(name)).collect();
+        assert_eq!(kept, [false, true, false, true, true]);
+        tables.reclaim(&purged);
+        assert_eq!(names(&tables), after);
     }
 }

@@ -1,4 +1,4 @@
-//! Writes payloads to the newest segment. Only the log writer has one.
+//! Writes payloads to one segment after another. The log writer has an appender, and so has each mover.
 
 use super::page_cache::{Evictions, FileRange};
 use super::{Position, Segments};
@@ -13,8 +13,6 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Appender {
     segments: Arc<Segments>,
-    /// Number of the next segment.
-    next: u64,
     /// A segment that has so many bytes gets no more.
     max_bytes: u64,
     open: Option<Open>,
@@ -39,8 +37,8 @@ struct Placed {
 }
 
 impl Appender {
-    pub fn new(segments: Arc<Segments>, next: u64, max_bytes: u64) -> Self {
-        Self { segments, next, max_bytes, open: None, evictions: Evictions::default() }
+    pub fn new(segments: Arc<Segments>, max_bytes: u64) -> Self {
+        Self { segments, max_bytes, open: None, evictions: Evictions::default() }
     }
 
     /// Provides a segment for the next commit. Returns false if the process lacks the descriptors or the memory to create
@@ -49,7 +47,8 @@ impl Appender {
         if self.open.as_ref().is_some_and(|open| open.end < self.max_bytes) {
             return Ok(true);
         }
-        let number = self.next;
+        self.close();
+        let number = self.segments.table().next_number();
         let path = self.segments.path(number);
         let file = match directory::create_file(&path) {
             Ok(file) => Arc::new(file),
@@ -59,22 +58,28 @@ impl Appender {
                     Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
                 ) =>
             {
-                tracing::warn!(path = %path.display(), %error, "cannot create a segment; writing payloads to the database");
-                // The file may exist if the error came from the sync.
-                self.next += 1;
+                tracing::warn!(path = %path.display(), %error, "cannot create a segment; payloads stay where they are");
                 return Ok(false);
             }
             Err(error) => return Err(format!("create {}: {error}", path.display())),
         };
-        self.next += 1;
         self.segments.table().open(number);
         self.open = Some(Open { number, file, end: 0, waiting: Vec::new() });
         Ok(true)
     }
 
-    /// Ends the current segment. No payload may be waiting.
+    /// Ends the current segment. The rows of all its payloads must have reached the log writer's batch.
     pub fn close(&mut self) {
-        self.open = None;
+        if let Some(open) = self.open.take() {
+            self.segments.table().close(open.number);
+        }
+    }
+
+    /// Ends the current segment if it has garbage, so that it can be removed or rewritten.
+    pub fn close_if_sparse(&mut self) {
+        if self.open.as_ref().is_some_and(|open| self.segments.table().should_close(open.number)) {
+            self.close();
+        }
     }
 
     /// Gives a payload its position in the prepared segment. [`Appender::write`] writes it.

@@ -1,16 +1,13 @@
 //! How much of each segment is needed.
 
 use super::Position;
-use crate::reclaim::Garbage;
+use crate::garbage::{Garbage, SETTLE_ROUNDS};
 use flotilla_types::{LogIndex, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-/// A segment is rewritten only if no purge has changed it for this many rounds. Retention often empties it by then.
-const SETTLE_ROUNDS: u64 = 2;
-/// A sweep rewrites the segments in which at least one of this many bytes is garbage.
-const SWEEP_DIVISOR: u64 = 20;
-/// The open segment is closed early only if that frees this much.
-const CLOSE_MIN_BYTES: u64 = 4 << 20;
+/// An open segment is closed early only if it has this much garbage.
+const CLOSE_MIN_BYTES: u64 = 1 << 20;
 
 /// A shard's payloads in one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,34 +20,39 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    /// The rest after a purge within the part. Its size is an estimate, which assumes payloads of equal size.
-    fn after(self, upto: LogIndex) -> Self {
-        let (kept, all) = (self.last.get() - upto.get(), self.last.get() - self.first.get() + 1);
-        Self { first: upto.next(), bytes: (self.bytes as f64 * kept as f64 / all as f64) as u64, ..self }
+    /// The rest without the entries up to `upto`. Its size is an estimate, which assumes payloads of equal size.
+    fn after(self, upto: LogIndex) -> Option<Self> {
+        let kept = self.last.get().checked_sub(upto.get()).filter(|kept| *kept > 0)?;
+        let all = self.last.get() - self.first.get() + 1;
+        Some(Self {
+            first: upto.next(),
+            bytes: (self.bytes as f64 * kept as f64 / all as f64) as u64,
+            ..self
+        })
     }
 }
 
-/// Counts the parts of each segment. The database has the parts themselves, because there can be millions; only those of
-/// the segment that is being written are here too.
+/// Counts the parts of each segment. The database has the parts themselves, because there can be millions. Only the log
+/// writer changes them.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     segments: BTreeMap<u64, Usage>,
-    /// The segment that is being written.
-    open: Option<u64>,
-    open_parts: BTreeMap<ShardId, Part>,
-    /// Parts that the batch in progress removes: the database still has them.
-    removed: BTreeSet<(u64, ShardId)>,
+    /// The highest number that a file has had.
+    last: u64,
+    /// The segments that are being written, one per appender.
+    open: BTreeSet<u64>,
+    /// All parts of the open segments, and those that the batch in progress changes, which the database cannot return
+    /// yet. `None` = removed.
+    recent: BTreeMap<u64, BTreeMap<ShardId, Option<Part>>>,
     /// Segments without parts, but the rows that say so may not be synced.
     emptied: Vec<u64>,
     /// Segments whose files can be removed.
     unused: Vec<u64>,
-    /// The last answer of [`Table::next_sparse`].
-    sparse: u64,
     /// Segments whose payloads could not be moved.
     failed: BTreeSet<u64>,
     round: u64,
-    /// A sweep covers the segments below this number.
-    sweep_end: u64,
+    /// A sweep covers the segments that had settled in this round.
+    sweep: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,8 +66,8 @@ struct Usage {
 }
 
 impl Usage {
-    fn garbage(&self) -> u64 {
-        self.end.saturating_sub(self.bytes)
+    fn garbage(&self) -> Garbage {
+        Garbage { bytes: self.end.saturating_sub(self.bytes), live_bytes: self.bytes }
     }
 }
 
@@ -76,13 +78,49 @@ impl Table {
         usage.parts += 1;
         usage.bytes += part.bytes;
         usage.end = usage.end.max(part.end);
+        usage.settled_in = SETTLE_ROUNDS;
+        self.last = self.last.max(segment);
     }
 
-    /// A payload is added to the open segment. Returns its shard's part.
+    /// The offset after the last payload of each segment.
+    pub fn ends(&self) -> BTreeMap<u64, u64> {
+        self.segments.iter().map(|(segment, usage)| (*segment, usage.end)).collect()
+    }
+
+    /// The length of a loaded segment's file, which may end with garbage.
+    pub fn set_len(&mut self, segment: u64, len: u64) {
+        self.segments.entry(segment).and_modify(|usage| usage.end = len);
+    }
+
+    /// The number for a new segment.
+    pub fn next_number(&mut self) -> u64 {
+        self.last += 1;
+        self.last
+    }
+
+    pub fn open(&mut self, segment: u64) {
+        self.open.insert(segment);
+    }
+
+    /// All payloads of the segment have been added.
+    pub fn close(&mut self, segment: u64) {
+        self.open.remove(&segment);
+        self.check_empty(segment);
+    }
+
+    /// Whether an open segment should be closed, because further payloads would only delay freeing its garbage.
+    pub fn should_close(&self, segment: u64) -> bool {
+        let garbage = self.segments.get(&segment).map(Usage::garbage).unwrap_or_default();
+        garbage.bytes >= CLOSE_MIN_BYTES && garbage.is_sparse(true)
+    }
+
+    /// A payload is added to an open segment. Returns its shard's part.
     pub fn add(&mut self, at: Position, shard: ShardId, index: LogIndex, len: u64) -> Part {
+        assert!(self.open.contains(&at.segment), "segment {} is open", at.segment);
         let end = at.offset + len;
         let usage = self.segments.entry(at.segment).or_default();
-        let part = self.open_parts.entry(shard).or_insert_with(|| {
+        let part = self.recent.entry(at.segment).or_default().entry(shard).or_default();
+        let part = part.get_or_insert_with(|| {
             usage.parts += 1;
             Part { first: index, last: index, bytes: 0, end }
         });
@@ -94,96 +132,40 @@ impl Table {
         *part
     }
 
-    /// The offset after the last payload of each segment.
-    pub fn ends(&self) -> BTreeMap<u64, u64> {
-        self.segments.iter().map(|(segment, usage)| (*segment, usage.end)).collect()
+    /// The segments in which a shard may have a part that is not in the database yet.
+    pub fn recent_segments(&self, shard: ShardId) -> Vec<u64> {
+        self.recent
+            .iter()
+            .filter(|(_, parts)| parts.contains_key(&shard))
+            .map(|(segment, _)| *segment)
+            .collect()
     }
 
-    /// The segment that is written from now on.
-    pub fn open(&mut self, segment: u64) {
-        self.open_parts.clear();
-        if let Some(before) = self.open.replace(segment) {
-            self.check_empty(before);
-        }
-    }
-
-    /// Closes the open segment if it is mostly purged, so that it can be removed. Returns whether it did.
-    pub fn close_if_sparse(&mut self) -> bool {
-        let is_sparse = |segment: &mut u64| {
-            self.segments
-                .get(segment)
-                .is_some_and(|usage| usage.garbage() >= usage.bytes.max(CLOSE_MIN_BYTES))
-        };
-        let Some(segment) = self.open.take_if(is_sparse) else { return false };
-        self.open_parts.clear();
-        self.check_empty(segment);
-        true
-    }
-
-    /// A shard's log is purged up to `upto`. `ended` are the parts in the database that end there or before. Returns the
-    /// segments that have no part of the shard from now on.
-    pub fn purge(&mut self, shard: ShardId, upto: LogIndex, ended: Vec<(u64, Part)>) -> Vec<u64> {
-        let open = self.open.zip(self.open_parts.get(&shard).copied());
-        let closed = ended.into_iter().filter(|(segment, _)| self.open != Some(*segment));
-        let ended: Vec<(u64, Part)> = closed.chain(open.filter(|(_, part)| part.last <= upto)).collect();
-        let mut purged = Vec::new();
-        for (segment, part) in ended {
-            if !self.is_removed(segment, shard) || self.open == Some(segment) {
-                self.remove(segment, shard, &part);
-                self.shrink(segment, 0);
-                purged.push(segment);
-            }
-        }
-        purged
-    }
-
-    /// Shortens the part within which a purge ends. `stored` is the shard's first remaining part in the database. Returns the
-    /// row to write.
-    pub fn cut(
+    /// Shortens a part whose start is in `range`. `stored` is the part in the database. Returns what is left of it.
+    pub fn release(
         &mut self,
-        shard: ShardId,
-        upto: LogIndex,
-        stored: Option<(u64, Part)>,
-    ) -> Option<(u64, Part)> {
-        let closed =
-            stored.filter(|(segment, _)| self.open != Some(*segment) && !self.is_removed(*segment, shard));
-        let open = self.open.zip(self.open_parts.get(&shard).copied());
-        let (segment, part) = closed.or(open).filter(|(_, part)| part.first <= upto && upto < part.last)?;
-        let rest = part.after(upto);
-        if self.open == Some(segment) {
-            self.open_parts.insert(shard, rest);
-        }
-        self.shrink(segment, part.bytes - rest.bytes);
-        Some((segment, rest))
-    }
-
-    fn shrink(&mut self, segment: u64, bytes: u64) {
-        if let Some(usage) = self.segments.get_mut(&segment) {
-            usage.bytes = usage.bytes.saturating_sub(bytes);
+        (shard, segment): (ShardId, u64),
+        range: &RangeInclusive<LogIndex>,
+        stored: Option<Part>,
+    ) -> Option<Part> {
+        let current = self.recent.entry(segment).or_default().entry(shard).or_insert(stored);
+        let part = (*current)?;
+        let rest = if range.contains(&part.first) { part.after(*range.end()) } else { Some(part) };
+        *current = rest;
+        if rest != Some(part)
+            && let Some(usage) = self.segments.get_mut(&segment)
+        {
+            usage.parts -= usize::from(rest.is_none());
+            usage.bytes = usage.bytes.saturating_sub(part.bytes - rest.map_or(0, |rest| rest.bytes));
             usage.settled_in = self.round + SETTLE_ROUNDS;
+            self.check_empty(segment);
         }
-    }
-
-    pub fn is_removed(&self, segment: u64, shard: ShardId) -> bool {
-        self.removed.contains(&(segment, shard))
-    }
-
-    pub fn remove(&mut self, segment: u64, shard: ShardId, part: &Part) {
-        self.removed.insert((segment, shard));
-        if self.open == Some(segment) {
-            self.open_parts.remove(&shard);
-        }
-        if let Some(usage) = self.segments.get_mut(&segment) {
-            usage.parts -= 1;
-            // Two purges in one batch read the same row, so its bytes may be subtracted twice.
-            usage.bytes = usage.bytes.saturating_sub(part.bytes);
-        }
-        self.check_empty(segment);
+        rest
     }
 
     fn check_empty(&mut self, segment: u64) {
         let is_empty = self.segments.get(&segment).is_none_or(|usage| usage.parts == 0);
-        if is_empty && self.open != Some(segment) {
+        if is_empty && !self.open.contains(&segment) {
             self.segments.remove(&segment);
             self.emptied.push(segment);
         }
@@ -191,6 +173,7 @@ impl Table {
 
     /// A segment that no row refers to. Rows of a synced batch may, if what removed them is lost.
     pub fn add_emptied(&mut self, segment: u64) {
+        self.last = self.last.max(segment);
         self.emptied.push(segment);
     }
 
@@ -200,7 +183,7 @@ impl Table {
 
     /// The batch in progress is written, and everything is synced if `synced` says so.
     pub fn written(&mut self, synced: bool) {
-        self.removed.clear();
+        self.recent.retain(|segment, _| self.open.contains(segment));
         if synced {
             self.unused.append(&mut self.emptied);
         }
@@ -215,35 +198,41 @@ impl Table {
         self.segments.contains_key(&segment)
     }
 
-    /// Starts a round of the reclaimer, and returns the garbage in all segments.
+    /// The garbage in all segments.
+    pub fn garbage_bytes(&self) -> u64 {
+        self.segments.values().map(|usage| usage.garbage().bytes).sum()
+    }
+
+    /// Starts a round of the reclaimer. Returns the garbage that a sweep would free, and the live bytes of all segments.
     pub fn start_round(&mut self) -> Garbage {
         self.round += 1;
-        let all = || self.segments.values();
-        Garbage { bytes: all().map(Usage::garbage).sum(), live_bytes: all().map(|usage| usage.bytes).sum() }
-    }
-
-    /// Makes [`Table::next_sparse`] also return the existing segments with little garbage, until none is left.
-    pub fn start_sweep(&mut self) {
-        self.sweep_end = self.segments.last_key_value().map_or(0, |(last, _)| last + 1);
-    }
-
-    /// The next segment to rewrite, each in turn.
-    pub fn next_sparse(&mut self) -> Option<u64> {
-        let is_sparse = |(segment, usage): &(&u64, &Usage)| {
-            let divisor = if **segment < self.sweep_end { SWEEP_DIVISOR } else { 2 };
-            usage.garbage() > usage.end / divisor
-                && self.open != Some(**segment)
-                && !self.failed.contains(segment)
-        };
-        let later = self.segments.range(self.sparse + 1..);
-        let mut sparse = later.chain(self.segments.range(..=self.sparse)).filter(is_sparse).peekable();
-        if sparse.peek().is_none() {
-            self.sweep_end = 0;
-            return None;
+        let swept =
+            self.settled().map(|(_, usage)| usage.garbage()).filter(|garbage| garbage.is_sparse(true));
+        Garbage {
+            bytes: swept.map(|garbage| garbage.bytes).sum(),
+            live_bytes: self.segments.values().map(|usage| usage.bytes).sum(),
         }
-        let (next, _) = sparse.find(|(_, usage)| usage.settled_in <= self.round)?;
-        self.sparse = *next;
-        Some(self.sparse)
+    }
+
+    /// Makes [`Table::next_sparse`] also return the segments that have settled with little garbage.
+    pub fn start_sweep(&mut self) {
+        self.sweep = Some(self.round);
+    }
+
+    fn settled(&self) -> impl Iterator<Item = (u64, &Usage)> {
+        self.segments.iter().map(|(segment, usage)| (*segment, usage)).filter(|(segment, usage)| {
+            usage.settled_in <= self.round && !self.open.contains(segment) && !self.failed.contains(segment)
+        })
+    }
+
+    /// The next segment to rewrite, of those with at most `live_max` bytes to copy. It has to settle again before it is
+    /// returned another time.
+    pub fn next_sparse(&mut self, live_max: u64) -> Option<u64> {
+        let (segment, _) = self.settled().find(|(_, usage)| {
+            usage.bytes <= live_max && usage.garbage().is_sparse(Some(usage.settled_in) <= self.sweep)
+        })?;
+        self.segments.get_mut(&segment)?.settled_in = self.round + SETTLE_ROUNDS;
+        Some(segment)
     }
 
     /// The segment's payloads could not be moved: it is not sparse again before the next start.
@@ -268,23 +257,27 @@ mod tests {
         }
     }
 
+    fn up_to(index: u64) -> RangeInclusive<LogIndex> {
+        LogIndex(0)..=LogIndex(index)
+    }
+
     fn part(first: u64, last: u64, bytes: u64, end: u64) -> Part {
         Part { first: LogIndex(first), last: LogIndex(last), bytes, end }
     }
 
     #[test]
-    fn a_segment_is_unused_once_all_its_shards_are_purged_and_that_is_synced() {
+    fn a_segment_is_unused_once_all_its_shards_are_released_and_that_is_synced() {
         let mut table = Table::default();
         add(&mut table, 1, &[(A, 5, 100), (B, 1, 10), (A, 6, 100)]);
         assert_eq!(table.ends(), BTreeMap::from([(1, 210)]));
         // The row in the database can be older than what is written now.
-        let a = part(5, 5, 100, 100);
-        assert_eq!(table.purge(A, LogIndex(5), vec![(1, a)]), []);
-        assert_eq!(table.purge(A, LogIndex(6), vec![(1, a)]), [1]);
-        assert_eq!(table.purge(B, LogIndex(9), vec![]), [1]);
+        let a = Some(part(5, 5, 100, 100));
+        assert_eq!(table.release((A, 1), &up_to(5), a), Some(part(6, 6, 100, 210)));
+        assert_eq!(table.release((A, 1), &up_to(6), a), None);
+        assert_eq!(table.release((B, 1), &up_to(9), None), None);
         table.written(true);
         assert_eq!(table.next_unused(), None, "it is still written to");
-        table.open(2);
+        table.close(1);
         table.written(false);
         assert_eq!(table.next_unused(), None);
         table.written(true);
@@ -297,35 +290,33 @@ mod tests {
         let mut table = Table::default();
         let (a, b) = (part(5, 6, 200, 210), part(1, 1, 10, 110));
         [a, b].iter().for_each(|part| table.load(1, part));
-        assert_eq!(table.purge(A, LogIndex(6), vec![(1, a)]), [1]);
-        assert_eq!(table.purge(A, LogIndex(7), vec![(1, a)]), []);
+        assert_eq!(table.release((A, 1), &(LogIndex(6)..=LogIndex(6)), Some(a)), Some(a), "5 is needed");
+        assert_eq!(table.release((A, 1), &up_to(6), Some(a)), None);
+        assert_eq!(table.release((A, 1), &up_to(5), Some(a)), None);
         table.written(true);
         assert_eq!(table.next_unused(), None);
-        assert_eq!(table.purge(B, LogIndex(1), vec![(1, b)]), [1]);
+        assert_eq!(table.release((B, 1), &up_to(1), Some(b)), None);
         table.written(true);
         assert_eq!(table.next_unused(), Some(1));
     }
 
     #[test]
-    fn segments_that_are_mostly_purged_have_their_turns() {
+    fn only_closed_segments_with_settled_garbage_are_rewritten() {
         let mut table = Table::default();
-        for segment in 1..=3 {
-            add(&mut table, segment, &[(A, segment, 100), (B, segment, 10)]);
+        // Of 100 bytes, these become garbage. The last segment stays open.
+        for (segment, purged) in (1..).zip([90, 90, 30, 4, 0, 90]) {
+            add(&mut table, segment, &[(A, 1, purged), (B, 1, 100 - purged)]);
+            table.release((A, segment), &up_to(1), None);
         }
-        assert_eq!(table.next_sparse(), None);
-        let ended = vec![(1, part(1, 1, 100, 100)), (2, part(2, 2, 100, 100))];
-        assert_eq!(table.purge(A, LogIndex(3), ended), [1, 2, 3]);
-        assert_eq!(table.start_round(), Garbage { bytes: 300, live_bytes: 30 });
-        assert_eq!(table.next_sparse(), None, "another purge may follow");
-        table.start_round();
-        // The third one is still written to.
-        assert_eq!(
-            [table.next_sparse(), table.next_sparse(), table.next_sparse()],
-            [Some(1), Some(2), Some(1)]
-        );
+        (1..=5).for_each(|segment| table.close(segment));
         table.set_failed(2);
-        assert_eq!(table.next_sparse(), Some(1));
-        table.remove(1, B, &part(1, 1, 10, 110));
-        assert_eq!(table.next_sparse(), None);
+        assert_eq!(table.start_round(), Garbage { bytes: 0, live_bytes: 296 });
+        assert_eq!(table.next_sparse(100), None, "another purge may follow");
+        assert_eq!(table.start_round(), Garbage { bytes: 120, live_bytes: 296 });
+        assert_eq!(table.next_sparse(9), None, "the disk is too full");
+        assert_eq!([table.next_sparse(100), table.next_sparse(100)], [Some(1), None]);
+        table.start_sweep();
+        assert_eq!([table.next_sparse(100), table.next_sparse(100)], [Some(3), None]);
+        assert_eq!(table.garbage_bytes(), 304);
     }
 }

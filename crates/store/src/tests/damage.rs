@@ -247,18 +247,15 @@ fn a_database_file_that_is_gone_is_noticed() {
 /// Damage in the middle of flushed data is not checked at the start; reads detect it.
 #[test]
 fn a_flipped_bit_in_a_payload_is_found_by_whoever_reads_it() {
-    // Small commits are in blob files, large ones in segments.
-    for (place, together) in [("db", 1), ("segments", 50)] {
+    for (place, together) in [("blob", 1), ("segment", 50)] {
         let home = tempfile::tempdir().unwrap();
-        let store = create(home.path());
+        let store = if place == "blob" { open_with_blobs(home.path(), 1 << 20) } else { create(home.path()) };
         for first in (1..=100).step_by(together) {
             write(&store, append(SHARD, first..=first + together as u64 - 1, 2000)).unwrap();
         }
         store.flush_for_tests();
         drop(store);
-        let files = fs::read_dir(home.path().join(place)).unwrap().map(|file| file.unwrap().path());
-        let has_payloads = |path: &PathBuf| path.extension().is_some_and(|e| e == "blob" || e == "segment");
-        let file = files.into_iter().find(has_payloads).unwrap();
+        let (file, _) = files_of(home.path(), &[place]).pop_first().unwrap();
         let mut bytes = fs::read(&file).unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 4;

@@ -3,9 +3,8 @@
 use super::*;
 use crate::ReadError;
 use std::fs;
-use std::path::PathBuf;
 
-/// A store with tables, a blob file, a segment and a write-ahead log.
+/// A store with tables, a segment and a write-ahead log.
 fn filled(path: &Path, fatal: &Fatal) -> RocksStore {
     let store = sound(try_open(path, OpenMode::Init, "", fatal));
     write(&store, append(SHARD, 1..=9, 2000)).unwrap();

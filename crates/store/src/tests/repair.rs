@@ -26,7 +26,7 @@ fn originals() -> Vec<LogRow> {
 
 /// Creates a store with 100 applied entries, of which [`DAMAGED`] is damaged in the given place.
 fn create_damaged(path: &Path, place: &str) {
-    let store = create(path);
+    let store = if place == "blob" { open_with_blobs(path, 1 << 20) } else { create(path) };
     let per_commit: u64 = if place == "segment" { 50 } else { 1 };
     for first in (1..=100).step_by(per_commit as usize) {
         write(&store, append(SHARD, first..=first + per_commit - 1, LEN)).unwrap();

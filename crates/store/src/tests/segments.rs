@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::{Defect, Identity, savepoint};
-use std::path::PathBuf;
 
 const KIB: usize = 1 << 10;
 
@@ -11,13 +10,6 @@ fn segments(root: &Path) -> Vec<PathBuf> {
         std::fs::read_dir(root.join("segments")).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     files
-}
-
-/// Waits until `is_done`, without a write.
-fn until(store: &RocksStore, mut is_done: impl FnMut() -> bool) {
-    while !is_done() {
-        store.wait_for_compactions();
-    }
 }
 
 fn purge(shard: ShardId, upto: u64) -> Write {
@@ -34,7 +26,7 @@ fn expected_payloads(indexes: std::ops::RangeInclusive<u64>, len: usize) -> Vec<
 }
 
 #[test]
-fn large_commits_are_in_segments_and_small_ones_are_not() {
+fn large_commits_write_to_segments_and_small_ones_do_not() {
     let home = tempfile::tempdir().unwrap();
     let store = create(home.path());
     write(&store, append(SHARD, 1..=3, 2 * KIB)).unwrap();
@@ -80,10 +72,12 @@ fn purged_segments_are_removed_and_what_is_left_of_others_moves() {
     for shard in [SHARD, other] {
         write(&store, apply(shard, 40)).unwrap();
     }
-    assert_eq!(segments(home.path()).len(), 5);
+    let before = segments(home.path());
+    assert_eq!(before.len(), 5);
     write(&store, purge(SHARD, 40)).unwrap();
     // The last one is still written to.
-    until(&store, || segments(home.path()).len() == 1);
+    until(&store, || before[..4].iter().all(|path| !path.exists()));
+    assert_eq!(segments(home.path()).len(), 2, "the survivors share a segment");
     assert_eq!(payloads(&store, other), expected_payloads(1..=40, 10 * KIB));
     assert_eq!(payloads(&store, SHARD), []);
     drop(store);

@@ -178,35 +178,67 @@ proptest! {
     /// Also shows that a valid history is never quarantined.
     #[test]
     fn database_and_memory_answer_alike(steps in proptest::collection::vec(step(), 1..60)) {
-        let home = tempfile::tempdir().unwrap();
-        let mut rocks = create(home.path());
-        let memory = MemoryStore::new(*rocks.identity());
-        let mut last_done: Option<std::sync::mpsc::Receiver<Result<(), WriteError>>> = None;
-        for (number, step) in steps.iter().enumerate() {
-            if matches!(step, Step::Restart) {
-                // Writes complete in order, so the last one's result stands for all.
-                last_done.take().map_or(Ok(()), |done| done.recv().unwrap()).unwrap();
-                same(&rocks, &memory)?;
-                drop(rocks);
-                rocks = reopen(home.path());
-                same(&rocks, &memory)?;
-            }
-            let Some(next) = valid(&memory, step, number as u64) else { continue };
-            write(&memory, next.clone()).unwrap();
-            let (told, tell) = sync_channel(1);
-            rocks.submit(next, Box::new(move |result| drop(told.send(result.map(drop)))));
-            if matches!(step, Step::Destroy { .. }) {
-                // Nothing else of the shard may be submitted before its removal is done.
-                tell.recv().unwrap().unwrap();
-            } else {
-                last_done = Some(tell);
-            }
-        }
-        if let Some(done) = last_done {
-            done.recv().unwrap().unwrap();
-        }
-        same(&rocks, &memory)?;
+        compare(tempfile::tempdir().unwrap().path(), &config(), &steps)?;
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2, max_shrink_iters: 0, ..ProptestConfig::default() })]
+
+    /// The histories are long enough for payloads to move to segments, and from there to others. No segment is left over.
+    #[test]
+    fn moves_change_no_entry(mut steps in proptest::collection::vec(step(), 450)) {
+        let home = tempfile::tempdir().unwrap();
+        let config = Config { memory: ByteSize(16 << 20), segment_from_bytes: ByteSize(1 << 20), ..config() };
+        // A restart empties the backlog.
+        steps.retain(|step| !matches!(step, Step::Restart));
+        steps.insert(250, Step::Restart);
+        compare(home.path(), &config, &steps)?;
+        let store = open_with(home.path(), &config);
+        for shard in SHARDS {
+            if let Some(last) = store.shard_marks(shard).unwrap().last {
+                // Truncated entries beyond the end may still have parts.
+                let (upto, mark) = (LogIndex(last.index.get() + 1000), Bytes::new());
+                write(&store, Write::Purge { shard, upto, mark, index_below: Offset(0) }).unwrap();
+            } else {
+                write(&store, Write::Destroy { shard, tombstone: None }).unwrap();
+            }
+        }
+        until(&store, || files_of(home.path(), &["segment"]).is_empty());
+    }
+}
+
+fn compare(path: &Path, config: &Config, steps: &[Step]) -> Result<(), TestCaseError> {
+    let mut rocks = open_with(path, config);
+    let memory = MemoryStore::new(*rocks.identity());
+    let mut last_done: Option<std::sync::mpsc::Receiver<Result<(), WriteError>>> = None;
+    for (number, step) in steps.iter().enumerate() {
+        if matches!(step, Step::Restart) {
+            // Writes complete in order, so the last one's result stands for all.
+            last_done.take().map_or(Ok(()), |done| done.recv().unwrap()).unwrap();
+            same(&rocks, &memory)?;
+            drop(rocks);
+            rocks = open_with(path, config);
+            same(&rocks, &memory)?;
+        }
+        if number % 100 == 99 {
+            rocks.wait_for_compactions();
+        }
+        let Some(next) = valid(&memory, step, number as u64) else { continue };
+        write(&memory, next.clone()).unwrap();
+        let (told, tell) = sync_channel(1);
+        rocks.submit(next, Box::new(move |result| drop(told.send(result.map(drop)))));
+        if matches!(step, Step::Destroy { .. }) {
+            // Nothing else of the shard may be submitted before its removal is done.
+            tell.recv().unwrap().unwrap();
+        } else {
+            last_done = Some(tell);
+        }
+    }
+    if let Some(done) = last_done {
+        done.recv().unwrap().unwrap();
+    }
+    same(&rocks, &memory)
 }
 
 fn memory() -> MemoryStore {
