@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from signal import SIGKILL, SIGTERM
 from typing import Any
 
 from . import tools
@@ -136,8 +137,8 @@ class Cluster:
         lines = (line for n in nodes for line in self.get(n, "/metrics")[1].splitlines())
         return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")) and label in line)
 
-    def restart(self, n: int) -> None:
-        self.processes[n].kill()
+    def restart(self, n: int, graceful: bool = False) -> None:
+        self.processes[n].send_signal(SIGTERM if graceful else SIGKILL)
         self.processes[n].wait()
         self.processes[n] = self._start(n)
         wait_until(self._is_ready, f"a node of {self.build.name} to restart")

@@ -99,7 +99,7 @@ impl Wire {
 
     /// The newest leadership of a partition that this node has heard of: its epoch, and who has it.
     pub async fn leadership(&mut self, topic: &str, partition: i32) -> Option<(i64, u32)> {
-        let request = v1::GetMetadataRequest { topics: vec![topic.to_owned()] };
+        let request = v1::GetMetadataRequest { topics: vec![topic.to_owned()], selection: None };
         let metadata = self.cluster.get_metadata(request).await.ok()?.into_inner();
         let route = metadata.topics.into_iter().find(|route| route.topic == topic)?;
         let leader = route.leaders.into_iter().nth(usize::try_from(partition).ok()?)?;

@@ -116,6 +116,9 @@ pub struct Broker {
     tasks: Mutex<JoinSet<()>>,
 }
 
+/// A stopping node waits this long to learn which nodes have room for its leaders.
+const CAPACITY_WAIT: std::time::Duration = std::time::Duration::from_millis(250);
+
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Broker").field("node", &self.core.info.id).finish_non_exhaustive()
@@ -131,13 +134,14 @@ impl Broker {
         let broker = Arc::new(Self::new(config, parts));
         let core = &broker.core;
         if let Ok(serving) = core.serving().cloned() {
-            observer.attach(&serving.host, &core.clock);
+            observer.attach(&serving.host, core);
             let reconciler = Arc::new(Reconciler {
                 core: core.clone(),
                 manager: broker.membership.clone(),
                 tail: broker.reader.tail.clone(),
                 groups: broker.groups.local.clone(),
                 stored: Mutex::default(),
+                desired: Mutex::default(),
             });
             broker.repairer.start_repaired_controller(&serving).await?;
             core.check_disk().await;
@@ -196,6 +200,7 @@ impl Broker {
         }
         self.tasks.lock().abort_all();
         if let Ok(serving) = self.core.serving() {
+            tokio::time::timeout(CAPACITY_WAIT, self.core.refresh_capacities()).await.ok();
             serving.host.shutdown().await;
             self.core.announce_stop().await;
         }
@@ -254,6 +259,8 @@ impl Broker {
             pool,
             lags: LagClock::default(),
             in_sync: Default::default(),
+            read_leases: Default::default(),
+            read_offers: Default::default(),
             stops: Default::default(),
             silent_since: Silences::default(),
             draining: watch::Sender::new(false),
@@ -264,7 +271,7 @@ impl Broker {
             orphans: Mutex::default(),
             suspects: Mutex::default(),
             expired: Mutex::default(),
-            replica_limits: Mutex::default(),
+            capacities: Default::default(),
             trims: Trims::default(),
             watermarks: Watermarks::default(),
             requires_auth,

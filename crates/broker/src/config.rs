@@ -74,7 +74,7 @@ pub struct Config {
     /// Leaders and replicas are balanced onto a node only when it has been reachable this long. Default 15s.
     #[serde(with = "flotilla_types::duration")]
     pub balance_delay: Duration,
-    /// Most leaders moved in one planning round. Default 8. 0 switches leader balancing off.
+    /// Most leaders moved in one planning round. Default 2048. 0 switches leader balancing off.
     pub balance_moves: u32,
     /// How often a leader looks at retention and checkpoints. Default 10s.
     #[serde(with = "flotilla_types::duration")]
@@ -111,8 +111,10 @@ pub struct Config {
     pub default_partitions: u32,
     /// Replicas of a new topic where the request says nothing, or all nodes if they are fewer. Default 3.
     pub default_replication: u32,
-    /// Whether a new topic with replication factor 2, which tolerates no stopped node, gets 3. Default false.
+    /// Whether a request for replication factor 2, which tolerates no stopped node, gets 3. Default false.
     pub round_up_replication: bool,
+    /// Whether a cluster with several racks is degraded while the loss of one would stop a shard. Default true.
+    pub require_rack_redundancy: bool,
     /// The cluster's feature level rises once all nodes have been connected and have supported a higher one for this
     /// long. Default 1h: the time in which an upgrade can be rolled back.
     #[serde(with = "flotilla_types::duration")]
@@ -154,7 +156,7 @@ pub struct ScrubConfig {
     /// Time between the starts of two background scrubs. Default 7d. 0 disables them.
     #[serde(with = "flotilla_types::duration")]
     pub period: Duration,
-    /// Read rate of all scrubs on this node. Default 8MiB, which covers 4.6 TiB in the default period.
+    /// Read rate of all scrubs on this node. Default 8MiB, which the server raises on a large disk.
     pub bytes_per_second: ByteSize,
 }
 
@@ -270,7 +272,7 @@ impl Default for Config {
             reconcile_interval: Duration::from_secs(1),
             plan_interval: Duration::from_secs(2),
             balance_delay: Duration::from_secs(15),
-            balance_moves: 8,
+            balance_moves: 2048,
             retention_interval: Duration::from_secs(10),
             producer_expiry: Duration::from_secs(7 * 24 * 3600),
             producers_max: 10_000,
@@ -284,6 +286,7 @@ impl Default for Config {
             default_partitions: 1,
             default_replication: 3,
             round_up_replication: false,
+            require_rack_redundancy: true,
             finalize_delay: Duration::from_secs(3600),
             max_clock_skew: Duration::from_secs(5),
             join_listed_only: false,

@@ -5,6 +5,7 @@
 
 pub(crate) mod admission;
 mod background;
+pub(crate) mod capacity;
 pub(crate) mod clock;
 mod condition;
 mod confirm;
@@ -19,6 +20,7 @@ mod leaders;
 mod level;
 mod locate;
 mod may;
+pub(crate) mod metadata_watch;
 pub(crate) mod notices;
 pub(crate) mod objects;
 mod paging;
@@ -26,11 +28,13 @@ mod permit;
 pub(crate) mod pool;
 pub(crate) mod queue_groups;
 mod quota;
+mod read_offers;
 mod registration;
 pub(crate) mod reserve;
 mod routing;
 mod silence;
 mod spans;
+mod successors;
 mod transfers;
 mod trim;
 mod watermarks;
@@ -119,6 +123,8 @@ pub(crate) struct Core {
     pub(crate) notices: Arc<Notices>,
     pub(crate) lags: LagClock,
     pub(crate) in_sync: control::in_sync::InSyncCache,
+    pub(crate) read_leases: control::read_leases::ReadLeases,
+    pub(crate) read_offers: read_offers::ReadOffers,
     pub(crate) stops: control::stops::Stops,
     pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,
@@ -134,8 +140,7 @@ pub(crate) struct Core {
     pub(crate) suspects: Mutex<BTreeMap<ShardId, String>>,
     /// Partitions led here that still have records past their retention time, and where those end.
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
-    /// The `replicas_max` that each node has last reported.
-    pub(crate) replica_limits: Mutex<BTreeMap<NodeId, u32>>,
+    pub(crate) capacities: capacity::Capacities,
     /// This cluster's part of the bucket, if `archive.url` is set.
     pub(crate) objects: Option<objects::Objects>,
     pub(crate) trims: Trims,
@@ -186,8 +191,7 @@ impl Core {
         self.routes.load_full()
     }
 
-    /// The current table and every later one. A slow watcher sees only the latest; compare with
-    /// [`Routes::changes_since`].
+    /// The current table and every later one. A slow watcher sees only the latest.
     pub fn watch_routes(&self) -> watch::Receiver<Arc<Routes>> {
         self.published.subscribe()
     }
@@ -268,16 +272,11 @@ impl Core {
     /// Transfers the leadership of a damaged replica, if it has it, in the background.
     pub(crate) fn resign(&self, shard: ShardId) {
         let Some(handle) = self.shard(shard) else { return };
-        let own = self.info.id;
-        let mut replicas = handle.replicas();
-        replicas.retain(|replica| self.is_online(replica.node));
+        let Some(to) = self.successor(&handle, |node| self.is_online(node)) else { return };
         self.background.spawn(async move {
-            let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
-            if let Some(best) = best {
-                let error = handle.transfer_leadership(best.node).await.err().map(tracing::field::display);
-                let moved = error.is_none();
-                tracing::warn!(%shard, to = %best.node, moved, error, "transferring leadership away from an unreadable replica");
-            }
+            let error = handle.transfer_leadership(to).await.err().map(tracing::field::display);
+            let moved = error.is_none();
+            tracing::warn!(%shard, %to, moved, error, "transferring leadership away from an unreadable replica");
         });
     }
 }

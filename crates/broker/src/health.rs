@@ -17,7 +17,9 @@ mod links;
 mod moves;
 mod nodes;
 mod queues;
+mod racks;
 mod redundancy;
+mod restart;
 mod retention;
 mod schedules;
 
@@ -33,6 +35,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::core::control::reports::NodeReport;
 use crate::core::disk::{self, DiskState};
+use crate::membership::layout::Layout;
 use crate::queue::LETTERS_GROUP;
 use crate::routes::{PartitionRoute, Routes};
 use flotilla_raft::Fault;
@@ -58,7 +61,8 @@ pub struct Kind {
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`,
-    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`, `schedules`.
+    /// `retention`, `redundancy`, `limits`, `links`, `backlog`, `archive`, `commits`, `fsync_latency`, `schedules`,
+    /// `racks`, `restart`.
     /// An isolated node adds `isolation`.
     pub name: &'static str,
     /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
@@ -138,7 +142,7 @@ pub(crate) async fn health(admin: &Admin, viewer: &Context) -> Health {
     let online: Vec<NodeId> = routes.nodes.iter().filter(|(_, n)| n.online).map(|(id, _)| *id).collect();
     let offline: Vec<NodeId> = routes.nodes.keys().copied().filter(|id| !admin.is_connected(*id)).collect();
     let (reports, out_of_service) =
-        tokio::join!(admin.reports(online, None), admin.peers.out_of_service(offline));
+        tokio::join!(admin.summaries(online), admin.peers.out_of_service(offline));
     evaluate(admin, viewer, &Inputs::complete(admin, routes, reports, out_of_service).await)
 }
 
@@ -159,6 +163,14 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
     let unchecked: Vec<NodeId> =
         routes.nodes.keys().copied().filter(|id| !reports.contains_key(id)).collect();
     let partial = |check| note_unchecked(check, &unchecked);
+    let layout = admin.membership.layout().map(|mut layout| {
+        layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
+        layout
+    });
+    let with_layout = |kind, run: &dyn Fn(&Layout) -> Check| match &layout {
+        Ok(layout) => run(layout),
+        Err(error) => check(kind, Status::Degraded, error.to_string()),
+    };
     let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str()));
     let members: Vec<NodeId> = routes.nodes.keys().copied().collect();
     let mut checks = match isolation::check_isolation(admin.info.id, &voters, inputs) {
@@ -181,7 +193,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         partial(check_orphans(reports)),
         partial(check_quarantine(reports, out_of_service)),
         healing::check_healing(routes),
-        moves::check_moves(admin, routes, reports),
+        with_layout(moves::MOVES, &|layout| moves::check_moves(layout, routes)),
         partial(access::check_access(reports)),
         check_upgrade(admin),
         partial(clock::check_clocks(routes, reports)),
@@ -191,7 +203,7 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         })),
         addresses::check_addresses(advertised, reports),
         partial(retention::check_retention(routes, reports)),
-        redundancy::check_redundancy(admin, reports),
+        with_layout(redundancy::REDUNDANCY, &|layout| redundancy::check_redundancy(admin, layout, reports)),
         partial(limits::check_limits(routes, reports, admin.may_use_archive(viewer))),
         partial(links::check_links(reports)),
         partial(backlog::check_backlog(routes, reports, |group, topic| {
@@ -201,6 +213,8 @@ pub(crate) fn evaluate(admin: &Admin, viewer: &Context, inputs: &Inputs) -> Heal
         partial(commits::check_commits(routes, reports)),
         partial(fsync::check_fsync(reports)),
         schedules::check_schedules(admin, routes),
+        with_layout(racks::RACKS, &|layout| racks::check_racks(admin, layout)),
+        partial(restart::check_restart(reports)),
     ]);
     Health::of(checks)
 }
@@ -546,6 +560,7 @@ mod tests {
             link_delays_ms: BTreeMap::new(),
             stalled_shards: BTreeSet::new(),
             sync_latency_ms: None,
+            restart_error: None,
         };
         BTreeMap::from([(report.node, report)])
     }

@@ -37,6 +37,7 @@ pub mod health;
 pub mod membership;
 pub mod memory;
 pub mod monitor;
+mod placement;
 pub mod produce;
 pub mod queue;
 pub mod recovery;
@@ -51,6 +52,7 @@ pub mod testing;
 pub mod transactions;
 
 pub use crate::broker::observer::{BrokerObserver, OnFatal};
+pub use crate::core::metadata_watch::MetadataUpdate;
 pub use crate::core::{NodeInfo, Registration, Serving};
 pub use crate::telemetry::metrics::Metrics;
 pub use access::Denied;

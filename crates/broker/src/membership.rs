@@ -20,7 +20,6 @@ pub(crate) mod mover;
 pub(crate) mod moves;
 mod node_list;
 pub(crate) mod nodes;
-pub(crate) mod placement;
 pub(crate) mod planner;
 mod progress;
 pub(crate) mod reconcile;

@@ -5,13 +5,15 @@ mod error;
 mod kafka_configs;
 pub mod kafka_settings;
 mod table;
+mod topics;
 
 pub(crate) use build::Source;
 pub use error::RouteError;
 pub(crate) use kafka_configs::DEFAULT_PREFIX;
 pub use kafka_configs::KafkaConfigs;
 pub(crate) use table::log_name;
-pub use table::{Changes, Healing, Node, PartitionRoute, Routes, TopicRoute};
+pub use table::{Healing, Node, PartitionRoute, Routes, TopicRoute};
+pub use topics::Topics;
 
 #[cfg(test)]
 mod tests;

@@ -18,6 +18,8 @@ pub use cluster::{Cluster, Script};
 pub use start::Setup;
 pub use unchecked::append_unchecked;
 
+pub use crate::membership::layout::model::PlacementModel;
+
 use crate::admin::{CreateTopic, Rule};
 use crate::broker::Broker;
 use crate::fetch::{FetchPartition, FetchedPartition, Isolation};
@@ -358,6 +360,7 @@ pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
         sparse: true,
         filter: None,
         max_records: None,
+        local_nodes: Vec::new(),
     }
 }
 

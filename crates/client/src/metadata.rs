@@ -5,6 +5,8 @@
 //! request goes to the next node when one is slow, and producers that wait long for a leader ask whether it
 //! still leads. A node that names no controller may be cut off from the cluster, so other nodes are tried too.
 //!
+//! Only the topics that the client has used are requested. A new one restarts the watch on the same connection.
+//!
 //! The node list follows the newest metadata. The seeds are kept, in case all known nodes are replaced.
 
 mod pacing;
@@ -16,7 +18,7 @@ use crate::config::Options;
 use crate::connection::{Lane, Pool};
 use crate::error::{Error, Result};
 use crate::retry::Backoff;
-use crate::routes::{Routes, TopicRoute};
+use crate::routes::{Routes, Selection, TopicRoute};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
@@ -51,6 +53,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 enum WatchEnd {
     Closed,
     Broken,
+    /// The client uses a further topic.
+    Outdated,
 }
 
 /// The client's view of the cluster.
@@ -62,6 +66,7 @@ pub(crate) struct Metadata {
     pool: Arc<Pool>,
     options: Options,
     routes: watch::Sender<Arc<Routes>>,
+    selection: watch::Sender<Selection>,
     wanted: Notify,
     pacing: Mutex<Pacing>,
 }
@@ -70,7 +75,28 @@ impl Metadata {
     pub(crate) fn new(seeds: Vec<String>, pool: Arc<Pool>, options: Options) -> Self {
         let routes = watch::Sender::new(Arc::new(Routes::default()));
         let pacing = Mutex::new(Pacing::new(options.clock.monotonic()));
-        Self { seeds, removed_seeds: Mutex::default(), pool, options, routes, wanted: Notify::new(), pacing }
+        let (selection, wanted) = (watch::Sender::default(), Notify::new());
+        Self { seeds, removed_seeds: Mutex::default(), pool, options, routes, selection, wanted, pacing }
+    }
+
+    /// Includes a topic in the routes from now on.
+    pub(crate) fn track(&self, topic: &str) {
+        let is_new = !self.selection.borrow().contains(topic);
+        if is_new
+            && let Ok(name) = TopicName::new(topic)
+            && self.selection.send_if_modified(|all| all.insert(name))
+        {
+            // The watch may be waiting for a node that hangs.
+            self.refresh();
+        }
+    }
+
+    /// Like [`Self::track`], and waits a moment until the topic has been looked up.
+    pub(crate) async fn load(&self, topic: &str) {
+        self.track(topic);
+        let (size, mut routes) = (self.selection.borrow().size(), self.watch());
+        let loaded = routes.wait_for(|routes| routes.loaded >= size || routes.topic(topic).is_some());
+        let _ = tokio::time::timeout(TOPIC_WAIT, loaded).await;
     }
 
     /// The routes now.
@@ -113,11 +139,11 @@ impl Metadata {
     }
 
     /// Merges a response, and drops the connections to endpoints that leave the node list.
-    fn merge(&self, news: v1::Metadata, whole: bool) {
+    fn merge(&self, news: v1::Metadata, selection: &Selection, whole: bool) {
         let mut removed = Vec::new();
         self.routes.send_if_modified(|routes| {
             removed.extend(routes.nodes.values().cloned());
-            let has_changed = Arc::make_mut(routes).merge(news, whole);
+            let has_changed = Arc::make_mut(routes).merge(news, selection, whole);
             if !self.pool.is_forwarding() {
                 self.pool.addresses.set_advertised(&routes.nodes);
             }
@@ -217,18 +243,19 @@ impl Metadata {
     pub(crate) async fn ask(&self) -> Result<()> {
         let mut failed: Option<Error> = None;
         let mut endpoints = self.endpoints().into_iter();
+        let selection = self.selection.borrow().clone();
         let mut asked = FuturesUnordered::new();
         let mut has_response = false;
         let hedge_delay = self.pacing.lock().hedge_delay();
         loop {
             let next = endpoints.next();
             let is_last = next.is_none();
-            asked.extend(next.map(|endpoint| self.ask_in_time(endpoint)));
+            asked.extend(next.map(|endpoint| self.ask_in_time(endpoint, &selection)));
             tokio::select! {
                 answer = asked.next() => match answer {
                     Some(Ok(news)) => {
                         let is_current = self.is_up_to_date(&news);
-                        self.merge(news, true);
+                        self.merge(news, &selection, true);
                         if is_current {
                             return Ok(());
                         }
@@ -243,9 +270,10 @@ impl Metadata {
         }
     }
 
-    async fn ask_in_time(&self, endpoint: String) -> Result<v1::Metadata> {
+    async fn ask_in_time(&self, endpoint: String, selection: &Selection) -> Result<v1::Metadata> {
         let started = self.options.clock.monotonic();
-        let response = tokio::time::timeout(ASK_TIMEOUT, self.get_metadata(&endpoint, Vec::new())).await;
+        let response =
+            tokio::time::timeout(ASK_TIMEOUT, self.get_metadata(&endpoint, selection.to_request())).await;
         // A refused connection fails quickly however slow the other nodes are.
         if !matches!(response, Ok(Err(_))) {
             self.pacing.lock().record_latency(self.options.clock.monotonic().since(started));
@@ -253,11 +281,10 @@ impl Metadata {
         response.unwrap_or_else(|_| Err(self.pool.timed_out(&endpoint, ASK_TIMEOUT)))
     }
 
-    /// Requests the routes of these topics from one node. An empty list requests all topics.
-    async fn get_metadata(&self, endpoint: &str, topics: Vec<String>) -> Result<v1::Metadata> {
+    async fn get_metadata(&self, endpoint: &str, request: v1::GetMetadataRequest) -> Result<v1::Metadata> {
         let connection = self.pool.connect(endpoint, Lane::Control).await?;
-        let is_named = !topics.is_empty();
-        let answer = client(&connection).get_metadata(v1::GetMetadataRequest { topics }).await;
+        let is_named = !request.topics.is_empty();
+        let answer = client(&connection).get_metadata(request).await;
         match answer {
             Ok(response) => {
                 let metadata = response.into_inner();
@@ -277,6 +304,7 @@ impl Metadata {
 
     /// A topic's route; waits a moment for one that was made just now.
     pub(crate) async fn topic(&self, topic: &str) -> Result<Arc<TopicRoute>> {
+        self.track(topic);
         let mut routes = self.watch();
         let found = async {
             loop {
@@ -294,7 +322,7 @@ impl Metadata {
     }
 
     /// Why a topic has no route. Only a node with up-to-date metadata can report that it does not exist. The request names
-    /// the topic, because a response for all topics omits those that the caller may not describe.
+    /// the topic, because other responses omit those that the caller may not describe.
     async fn missing(&self, topic: &str) -> Error {
         let unknown = || {
             let message = format!("topic {topic:?} does not exist");
@@ -306,7 +334,10 @@ impl Metadata {
         let endpoints = self.endpoints();
         let mut responses = FuturesUnordered::new();
         for endpoint in &endpoints {
-            responses.push(self.get_metadata(endpoint, vec![topic.to_owned()]));
+            responses.push(self.get_metadata(
+                endpoint,
+                v1::GetMetadataRequest { topics: vec![topic.to_owned()], selection: None },
+            ));
         }
         let mut timeout = std::pin::pin!(tokio::time::sleep(ASK_TIMEOUT));
         let mut refusal = None;
@@ -377,7 +408,14 @@ impl Metadata {
     async fn follow_paced(&self, endpoint: &str) -> Result<()> {
         let started = self.options.clock.monotonic();
         let (lane, limit) = self.pacing.lock().watch_lane(started);
-        let watch = self.follow_at(endpoint, lane);
+        let watch = async {
+            loop {
+                match self.follow_at(endpoint, lane).await {
+                    Ok(WatchEnd::Outdated) => {}
+                    ended => return ended,
+                }
+            }
+        };
         let ended = match limit {
             Some(limit) => tokio::time::timeout(limit, watch).await.unwrap_or(Ok(WatchEnd::Closed)),
             None => watch.await,
@@ -393,8 +431,9 @@ impl Metadata {
         let connection = self.pool.connect(endpoint, lane).await?;
         let mut cluster = client(&connection);
         // The pings of a shared connection would take long to detect a node that hangs.
-        let watch =
-            tokio::time::timeout(ASK_TIMEOUT, cluster.watch_metadata(v1::GetMetadataRequest::default()));
+        let mut selections = self.selection.subscribe();
+        let selection = selections.borrow_and_update().clone();
+        let watch = tokio::time::timeout(ASK_TIMEOUT, cluster.watch_metadata(selection.to_request()));
         let mut watch = match watch.await.map_err(|_| self.pool.timed_out(endpoint, ASK_TIMEOUT))? {
             Ok(watch) => watch.into_inner(),
             Err(status) if status.code() == tonic::Code::Unimplemented => return self.poll(endpoint).await,
@@ -409,6 +448,7 @@ impl Metadata {
             // A node that was removed while it was cut off never sends another update.
             let message = tokio::select! {
                 message = watch.message() => message,
+                Ok(()) = selections.changed(), if had_controller => return Ok(WatchEnd::Outdated),
                 () = tokio::time::sleep(CUT_OFF_WAIT), if !first && !had_controller => return Ok(WatchEnd::Closed),
             };
             match message {
@@ -421,7 +461,7 @@ impl Metadata {
                         return Err(Error::retriable(Reason::LeaderNotAvailable, "the node has no metadata"));
                     }
                     let was_listed = self.routes().has_endpoint(endpoint);
-                    self.merge(news, std::mem::take(&mut first));
+                    self.merge(news, &selection, std::mem::take(&mut first));
                     let is_removed = was_listed && !self.routes().has_endpoint(endpoint);
                     if is_removed || (had_controller && !has_controller) {
                         return Ok(WatchEnd::Closed);
@@ -442,7 +482,8 @@ impl Metadata {
 
     async fn poll(&self, endpoint: &str) -> Result<WatchEnd> {
         loop {
-            self.merge(self.ask_in_time(endpoint.to_owned()).await?, true);
+            let selection = self.selection.borrow().clone();
+            self.merge(self.ask_in_time(endpoint.to_owned(), &selection).await?, &selection, true);
             tokio::time::sleep(POLL_EVERY).await;
         }
     }

@@ -85,6 +85,7 @@ async fn once(
     isolation: Isolation,
     around: Option<&Around>,
 ) -> Result<ListedOffset> {
+    client.metadata.load(topic).await;
     let routes = client.metadata.routes();
     let name = || format!("partition {topic}/{partition}");
     let leadership = routes.leadership(topic, partition).ok_or_else(|| {

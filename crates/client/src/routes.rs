@@ -3,7 +3,7 @@
 use flotilla_proto::convert::errors::leader_from_wire;
 use flotilla_proto::v1;
 use flotilla_types::{LeaderHint, NodeId, PartitionId, Term, TopicName};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// A forced recovery of the controller advances the metadata epoch by more than this.
@@ -27,12 +27,71 @@ pub(crate) struct TopicRoute {
     pub(crate) partitions: Vec<Leadership>,
 }
 
+/// A client that uses more topics follows all of them, because each new one restarts its watch.
+const SELECTED_MAX: usize = 1000;
+
+/// The topics that a client has used. It only grows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Selection {
+    Topics(Arc<BTreeSet<TopicName>>),
+    All,
+}
+
+impl Default for Selection {
+    fn default() -> Self {
+        Self::Topics(Arc::default())
+    }
+}
+
+impl Selection {
+    pub(crate) fn contains(&self, topic: &str) -> bool {
+        match self {
+            Self::Topics(topics) => topics.contains(topic),
+            Self::All => true,
+        }
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Topics(topics) => topics.len(),
+            Self::All => usize::MAX,
+        }
+    }
+
+    /// Returns whether the topic is new.
+    pub(crate) fn insert(&mut self, topic: TopicName) -> bool {
+        let is_new = !self.contains(topic.as_str());
+        match self {
+            Self::Topics(topics) if is_new && topics.len() < SELECTED_MAX => {
+                Arc::make_mut(topics).extend([topic])
+            }
+            _ if is_new => *self = Self::All,
+            _ => {}
+        }
+        is_new
+    }
+
+    pub(crate) fn to_request(&self) -> v1::GetMetadataRequest {
+        let selection = match self {
+            Self::Topics(topics) => Some(v1::get_metadata_request::Selection {
+                topics: topics.iter().map(ToString::to_string).collect(),
+            }),
+            Self::All => None,
+        };
+        v1::GetMetadataRequest { topics: Vec::new(), selection }
+    }
+}
+
 /// One view of the cluster. Swapped whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Routes {
     /// Client endpoints of the nodes.
     pub(crate) nodes: BTreeMap<NodeId, String>,
+    /// The racks of the nodes that have one.
+    pub(crate) racks: BTreeMap<NodeId, String>,
     pub(crate) topics: HashMap<TopicName, Arc<TopicRoute>>,
+    /// The size of the largest selection whose topics have been looked up.
+    pub(crate) loaded: usize,
     epoch: i64,
 }
 
@@ -57,9 +116,9 @@ impl Routes {
         self.topic(topic)?.partitions.get(partition.get() as usize)
     }
 
-    /// Merges the metadata of a node. `whole` = the message names every topic; in a watch only the first does.
-    /// Returns whether anything changed.
-    pub(crate) fn merge(&mut self, news: v1::Metadata, whole: bool) -> bool {
+    /// Merges the metadata of a node. `whole` means that it names every existing topic of `selection`; in a watch, only
+    /// the first message does. Returns whether anything changed.
+    pub(crate) fn merge(&mut self, news: v1::Metadata, selection: &Selection, whole: bool) -> bool {
         let before = self.clone();
         let current = self.is_current(&news);
         if current {
@@ -68,6 +127,10 @@ impl Routes {
             }
             self.epoch = news.metadata_epoch;
             if !news.nodes.is_empty() {
+                let racks = news.nodes.iter().filter(|node| !node.rack_id.is_empty());
+                self.racks = racks
+                    .filter_map(|node| Some((NodeId(node.node_id.try_into().ok()?), node.rack_id.clone())))
+                    .collect();
                 self.nodes = news
                     .nodes
                     .into_iter()
@@ -75,8 +138,9 @@ impl Routes {
                     .collect();
             }
         }
-        let mut named = Vec::new();
-        for topic in news.topics {
+        let mut named = BTreeSet::new();
+        // Older nodes return all topics.
+        for topic in news.topics.into_iter().filter(|topic| selection.contains(&topic.topic)) {
             let Ok(name) = TopicName::new(&topic.topic) else { continue };
             if topic.deleted {
                 if current {
@@ -84,11 +148,12 @@ impl Routes {
                 }
                 continue;
             }
-            named.push(name.clone());
+            named.insert(name.clone());
             self.merge_topic(name, topic, current);
         }
         if whole && current {
-            self.topics.retain(|name, _| named.contains(name));
+            self.topics.retain(|name, _| named.contains(name) || !selection.contains(name.as_str()));
+            self.loaded = self.loaded.max(selection.size());
         }
         *self != before
     }
@@ -179,11 +244,14 @@ mod tests {
     #[test]
     fn only_a_newer_leadership_replaces_a_leader() {
         let mut routes = Routes::default();
-        assert!(routes.merge(news(5, &[("t", "a", &[leader(1, 7)])]), true));
-        assert!(!routes.merge(news(5, &[("t", "a", &[leader(2, 6)])]), false), "an older one is no news");
-        assert!(!routes.merge(news(5, &[("t", "a", &[leader(0, 7)])]), false));
+        assert!(routes.merge(news(5, &[("t", "a", &[leader(1, 7)])]), &Selection::All, true));
+        assert!(
+            !routes.merge(news(5, &[("t", "a", &[leader(2, 6)])]), &Selection::All, false),
+            "an older one is no news"
+        );
+        assert!(!routes.merge(news(5, &[("t", "a", &[leader(0, 7)])]), &Selection::All, false));
         assert_eq!(node(&routes), Some(1));
-        assert!(routes.merge(news(5, &[("t", "a", &[leader(0, 8)])]), false));
+        assert!(routes.merge(news(5, &[("t", "a", &[leader(0, 8)])]), &Selection::All, false));
         assert_eq!(node(&routes), None, "an election is under way");
         let hint =
             |node, term| LeaderHint { node: NodeId(node), endpoint: "x:1".to_owned(), term: Term(term) };
@@ -196,14 +264,20 @@ mod tests {
     #[test]
     fn a_topic_made_again_starts_anew_and_an_old_one_does_not_come_back() {
         let mut routes = Routes::default();
-        routes.merge(news(5, &[("t", "a", &[leader(1, 70), leader(2, 70)])]), true);
-        routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), false);
+        routes.merge(news(5, &[("t", "a", &[leader(1, 70), leader(2, 70)])]), &Selection::All, true);
+        routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), &Selection::All, false);
         assert_eq!(routes.topic("t").unwrap().partitions.len(), 1);
-        assert!(!routes.merge(news(5, &[("t", "a", &[leader(1, 71)])]), false), "a node that lags");
+        assert!(
+            !routes.merge(news(5, &[("t", "a", &[leader(1, 71)])]), &Selection::All, false),
+            "a node that lags"
+        );
         assert_eq!(node(&routes), Some(2));
-        assert!(routes.merge(news(7, &[]), true));
+        assert!(routes.merge(news(7, &[]), &Selection::All, true));
         assert!(routes.topic("t").is_none());
-        assert!(!routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), true), "the topic stays deleted");
+        assert!(
+            !routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), &Selection::All, true),
+            "the topic stays deleted"
+        );
     }
 
     #[test]
@@ -215,8 +289,12 @@ mod tests {
             ("a recreated topic", "older", &[leader(3, 1)][..]),
         ] {
             let mut routes = Routes::default();
-            routes.merge(news(5, &[("t", "a", &before), ("created", "b", &before)]), true);
-            routes.merge(news(4 + (1 << 32), &[("t", id, after), ("deleted", "c", after)]), true);
+            routes.merge(news(5, &[("t", "a", &before), ("created", "b", &before)]), &Selection::All, true);
+            routes.merge(
+                news(4 + (1 << 32), &[("t", id, after), ("deleted", "c", after)]),
+                &Selection::All,
+                true,
+            );
             let leaders = routes.topic("t").unwrap().partitions.iter();
             let nodes: Vec<_> = leaders.map(|of| of.leader.as_ref().unwrap().node).collect();
             assert_eq!(nodes, vec![NodeId(3); after.len()], "{case}");
@@ -232,8 +310,8 @@ mod tests {
             v1::Metadata { nodes: vec![node], ..news(epoch, &[("t", "a", &[leader])]) }
         };
         let mut routes = Routes::default();
-        routes.merge(at(5, "old:1"), true);
-        assert!(routes.merge(at(6, "new:1"), true));
+        routes.merge(at(5, "old:1"), &Selection::All, true);
+        assert!(routes.merge(at(6, "new:1"), &Selection::All, true));
         let leader = routes.leadership("t", PartitionId(0)).unwrap().leader.as_ref().unwrap();
         assert_eq!(leader.endpoint, "new:1");
         for (source, metadata) in [
@@ -241,7 +319,30 @@ mod tests {
             ("a removed node", v1::Metadata { topics: Vec::new(), ..at(0, "old:1") }),
             ("a response without nodes", v1::Metadata { nodes: Vec::new(), ..at(6, "new:1") }),
         ] {
-            assert!(!routes.merge(metadata, true), "{source}");
+            assert!(!routes.merge(metadata, &Selection::All, true), "{source}");
         }
+    }
+
+    #[test]
+    fn a_response_covers_only_the_topics_that_were_selected_for_it() {
+        let (mut routes, mut selection) = (Routes::default(), Selection::default());
+        let select = |selection: &mut Selection, name: &str| selection.insert(TopicName::new(name).unwrap());
+        assert!(select(&mut selection, "a") && !select(&mut selection, "a"));
+        let earlier = selection.clone();
+        select(&mut selection, "b");
+        let leaders = [leader(1, 1)];
+        routes.merge(
+            news(5, &[("a", "1", &leaders), ("b", "2", &leaders), ("c", "3", &leaders)]),
+            &selection,
+            true,
+        );
+        routes.merge(news(6, &[]), &earlier, true);
+        assert_eq!(["a", "b", "c"].map(|name| routes.topic(name).is_some()), [false, true, false]);
+        assert_eq!(routes.loaded, 2);
+
+        for number in 0..SELECTED_MAX {
+            select(&mut selection, &format!("t{number}"));
+        }
+        assert_eq!((selection.to_request().selection, selection.contains("c")), (None, true));
     }
 }

@@ -42,8 +42,10 @@ async fn show(request: &Request) -> Result<Response, Error> {
     .await;
     let nodes = status.as_ref().ok().and_then(|status| status.nodes.as_deref().ok());
     // Both fail on a node that has had no quorum since it started. The other panels still work there.
-    let (figures, lagging) = match (broker.metadata(context, &BTreeSet::new()), lags) {
-        (Ok(routes), Ok(lags)) => (summary::figures(&routes, nodes, &lags), lag::panel(&lags, order, url)),
+    let (figures, lagging) = match (broker.metadata(context, &BTreeSet::new(), None), lags) {
+        (Ok(visible), Ok(lags)) => {
+            (summary::figures(&visible.topics, nodes, &lags), lag::panel(&lags, order, url))
+        }
         (Err(denied), _) | (_, Err(denied)) => {
             (Markup::default(), ui::panel(lag::TITLE, Error::from(denied)).render())
         }

@@ -6,6 +6,7 @@ mod command;
 mod coordinators;
 mod features;
 mod group_configs;
+mod journal;
 mod kafka_addresses;
 mod move_records;
 mod moves;
@@ -34,6 +35,7 @@ pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;
 pub use group_configs::CONFIGURED_GROUPS_MAX;
+pub use journal::Changed;
 pub use move_records::{Move, MoveReason, PlannedMove};
 pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
@@ -45,7 +47,7 @@ pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
 pub use schedules::{PutSchedule, SCHEDULES_MAX, Schedule, ScheduleDefinition, ScheduleProgress};
-pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
+pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, NodeCounts, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
 use crate::outcome::{Broken, Outcome as Answer, PurgeTo};
@@ -61,6 +63,7 @@ use flotilla_types::{
     ShardId, TopicId, TopicName,
 };
 use group_configs::GroupConfigs;
+use journal::Journal;
 use kafka_addresses::KafkaAddresses;
 use move_records::MoveRecords;
 use node_states::NodeStates;
@@ -98,6 +101,7 @@ pub struct Controller {
     schedules: Schedules,
     group_configs: GroupConfigs,
     queue_groups: QueueGroups,
+    journal: Journal,
 }
 
 /// The part that every command changes.
@@ -250,6 +254,16 @@ impl Controller {
         self.head.version
     }
 
+    /// What has changed after `version`. `None` if that is no longer known, and a derived table must be rebuilt.
+    pub fn changed_since(&self, version: LogIndex) -> Option<Changed> {
+        self.journal.between(version, self.head.version)
+    }
+
+    /// The partitions that are placed on a node.
+    pub fn counts_on(&self, node: NodeId) -> NodeCounts {
+        self.topics.counts_on(node)
+    }
+
     /// How far the log may be purged.
     pub fn purge_to(&self) -> Option<PurgeTo> {
         self.head.checkpoint.map(purge_to)
@@ -265,7 +279,7 @@ impl Controller {
             }
             Err(refusal) => Outcome::Refused(refusal),
         };
-        // Every node rebuilds its routes for a new version, and a schedule can run every second.
+        // Every node publishes new routes for a new version, and a schedule can run every second.
         let is_run = matches!(
             command,
             Command::SetScheduleProgress {
@@ -276,6 +290,7 @@ impl Controller {
         );
         if !is_run && (!changes.is_empty() || self.head != before) {
             self.head.version = at.index;
+            self.journal.record((before.version, at.index), &changes);
         }
         self.head.commands = self.head.commands.saturating_add(1);
         let checkpoint = self.head.commands >= CHECKPOINT_EVERY;
@@ -339,7 +354,7 @@ impl Controller {
             Command::RebuildReplica { shard, replica } => self.rebuild_replica(at, *shard, *replica, changes),
             Command::UpdateNode { node } => nodes.update(node, changes),
             Command::RetireNode { node } => {
-                let outcome = nodes.retire(*node, topics.replicas_on(*node), changes)?;
+                let outcome = nodes.retire(*node, topics.counts_on(*node).replicas as usize, changes)?;
                 kafka_addresses.remove(*node, changes);
                 Ok(outcome)
             }

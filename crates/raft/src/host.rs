@@ -38,7 +38,7 @@ pub struct Host {
     pub(crate) runtime: Handle,
     pub(crate) intake: Intake,
     pub(crate) apply_gate: Arc<crate::cut::ApplyGate>,
-    pub(crate) known: watch::Sender<Arc<KnownLeaders>>,
+    pub(crate) known: watch::Sender<KnownLeaders>,
     /// Notified when the leaders should review their followers.
     pub(crate) peers_changed: Arc<Notify>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -89,7 +89,7 @@ impl Host {
             links,
             runtime: Handle::current(),
             intake: Intake::default(),
-            known: watch::Sender::new(Arc::default()),
+            known: watch::Sender::default(),
             peers_changed: Arc::default(),
             clock,
             stopping: AtomicBool::new(false),
@@ -293,6 +293,7 @@ impl Host {
     pub(crate) async fn halt(&self, id: ShardId) {
         let removed = self.shards.write().remove(&id);
         if let Some(shard) = removed {
+            self.observer.known_leader_changed(id);
             self.forget(|_, shard| shard == id);
             self.links.metrics.shards.dec();
             shard.stop().await;
@@ -345,9 +346,18 @@ impl Host {
         self.shards.read().values().cloned().collect()
     }
 
+    pub fn shard_count(&self) -> usize {
+        self.shards.read().len()
+    }
+
+    /// The shards that are not quiesced, in order of ids.
+    pub fn active_shards(&self) -> Vec<Arc<Shard>> {
+        self.links.active.list()
+    }
+
     /// The leader of every shard of the cluster, as the leaders report it. May lag, but never names a wrong
-    /// leader for a term.
-    pub fn known_leaders(&self) -> watch::Receiver<Arc<KnownLeaders>> {
+    /// leader for a term. Borrow it only briefly, because the liveness task updates it in place.
+    pub fn known_leaders(&self) -> watch::Receiver<KnownLeaders> {
         self.known.subscribe()
     }
 
@@ -386,12 +396,9 @@ impl Host {
             if host.stopping.swap(true, Ordering::AcqRel) {
                 return;
             }
-            let wait = host.links.config.handover_timeout();
-            let led: Vec<_> = host.shards().into_iter().filter(|shard| shard.leads()).collect();
-            let handed =
-                join_all(led.iter().map(|shard| shard.hand_over(wait, |node| host.is_working(node)))).await;
-            let count = handed.iter().filter(|handed| **handed).count();
-            tracing::info!(led = led.len(), handed_over = count, "leadership is handed over");
+            let led = host.shards().iter().filter(|shard| shard.leads()).count();
+            let handed_over = host.hand_over(&|node| host.is_working(node)).await;
+            tracing::info!(led, handed_over, "leadership is handed over");
             let shards = std::mem::take(&mut *host.shards.write());
             join_all(shards.values().map(|shard| shard.stop())).await;
             host.links.metrics.shards.set(0);

@@ -157,8 +157,21 @@ impl Host {
 
     fn publish_leaders(&self) {
         let mut claims = self.links.claims.lock();
-        if let Some(known) = claims.take_known() {
-            self.known.send_replace(Arc::new(known));
+        let changes = claims.take_changes();
+        if changes.is_empty() {
+            return;
+        }
+        self.known.send_modify(|known| {
+            for (shard, leader) in &changes {
+                match leader {
+                    Some(leader) => known.insert(*shard, *leader),
+                    None => known.remove(shard),
+                };
+            }
+        });
+        drop(claims);
+        for (shard, _) in changes {
+            self.observer().known_leader_changed(shard);
         }
     }
 

@@ -36,6 +36,16 @@ pub trait Observer: Send + Sync + 'static {
     /// leader.
     fn leadership(&self, shard: ShardId, leadership: &Leadership);
 
+    /// The shard's entry in [`Host::known_leaders`](crate::Host::known_leaders) has changed, or its replica has stopped.
+    fn known_leader_changed(&self, shard: ShardId) {
+        let _ = shard;
+    }
+
+    /// Chooses the next leader of each shard among its candidates, of which it has at least one.
+    fn successors(&self, shards: &[(ShardId, Vec<NodeId>)]) -> Vec<NodeId> {
+        shards.iter().map(|(shard, candidates)| candidates[shard.get() as usize % candidates.len()]).collect()
+    }
+
     /// A snapshot replaced the shard's state: drop what was kept of its entries.
     fn installed(&self, shard: ShardId) {
         let _ = shard;

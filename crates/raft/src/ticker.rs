@@ -2,13 +2,11 @@
 
 use crate::host::Host;
 use crate::shard::Shard;
-use futures::StreamExt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 /// A loop over shards lets other tasks run after this many.
 pub(crate) const SHARDS_PER_YIELD: usize = 128;
-const HANDOVERS_AT_ONCE: usize = 64;
 
 impl Host {
     /// Starts the tasks. They continue while a stopping node hands over its leaders.
@@ -40,23 +38,11 @@ impl Host {
                 tokio::time::sleep(period).await;
                 let Some(host) = running(&host) else { return };
                 if !host.is_working(host.links.node) {
-                    host.hand_over_while_stalled().await;
+                    // Raft still runs on a node with stalled request threads, so the node remains a follower.
+                    host.hand_over(&|node| host.links.detector.lock().is_responsive(node)).await;
                 }
             }
         });
-    }
-
-    /// Raft still runs on a node with stalled request threads, so the node remains a follower and needs no election.
-    #[crate::boxed]
-    async fn hand_over_while_stalled(&self) {
-        let links = &self.links;
-        let hand_over = |shard: Arc<Shard>| async move {
-            if shard.leads() && !links.is_working(links.node) {
-                let is_target = |node| links.detector.lock().is_responsive(node);
-                shard.hand_over(links.config.handover_timeout(), is_target).await;
-            }
-        };
-        futures::stream::iter(self.shards()).for_each_concurrent(HANDOVERS_AT_ONCE, hand_over).await;
     }
 }
 

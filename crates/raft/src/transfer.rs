@@ -4,15 +4,22 @@
 //! out. The target must therefore still be a voter when the transfer starts.
 
 use crate::error::Error;
+use crate::host::Host;
 use crate::shard::Shard;
+use crate::status::ReplicaStatus;
 use crate::types::raft_id;
 use flotilla_types::{NodeId, ReplicaId};
+use futures::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use std::time::Duration;
+use std::sync::Arc;
 
 /// A replica that lacks more bytes than this, or more than a thousand entries, is not made leader. Until it
 /// had them the shard would take no writes, and if it did not get them in time, an election would follow.
 pub(crate) const LAG_MAX_BYTES: u64 = 4 << 20;
+/// Voters that lack at most this many entries are equally good successors.
+const READY_LAG_MAX: u64 = 64;
+/// A shard rejects writes during its transfer, so more at once would lengthen each interruption.
+const HANDOVERS_AT_ONCE: usize = 256;
 
 impl Shard {
     /// Leader only: transfers leadership to a voter and waits until that voter leads. A voter that lacks too
@@ -91,16 +98,48 @@ impl Shard {
         bytes.is_none_or(|bytes| bytes > LAG_MAX_BYTES).then_some(lag)
     }
 
-    /// Transfers leadership to the voter with the most complete log, if there is one, within `wait`.
-    pub(crate) async fn hand_over(&self, wait: Duration, is_target: impl Fn(NodeId) -> bool) -> bool {
-        let this = self.links.node;
-        let best = self
-            .replicas()
-            .into_iter()
-            .filter(|replica| replica.voter && replica.node != this)
-            .filter(|replica| is_target(replica.node))
-            .max_by_key(|replica| (replica.matched, replica.node));
-        let Some(best) = best else { return false };
-        matches!(tokio::time::timeout(wait, self.transfer_leadership(best.node)).await, Ok(Ok(())))
+    /// The voters among the targets that can take over at once, or else the one with the most complete log.
+    pub fn successors(&self, is_target: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
+        let mut voters = self.replicas();
+        voters.retain(|replica| replica.voter && replica.node != self.links.node && is_target(replica.node));
+        let is_ready = |replica: &&ReplicaStatus| {
+            replica.matched.is_some()
+                && replica.lag <= READY_LAG_MAX
+                && self.log.newest_bytes(replica.lag).is_some_and(|bytes| bytes <= LAG_MAX_BYTES)
+        };
+        let mut ready: Vec<NodeId> = voters.iter().filter(is_ready).map(|replica| replica.node).collect();
+        if ready.is_empty() {
+            ready.extend(voters.iter().max_by_key(|replica| replica.matched).map(|replica| replica.node));
+        }
+        ready
     }
+}
+
+impl Host {
+    /// Transfers all leaderships of this node to the targets, within [`Config::handover_timeout_ms`](crate::Config).
+    /// The observer chooses the successors. Returns the number of completed transfers.
+    #[crate::boxed]
+    pub async fn hand_over(&self, is_target: &(dyn Fn(NodeId) -> bool + Sync)) -> usize {
+        let mut led = self.shards();
+        led.retain(|shard| shard.leads());
+        // If the time runs out, idle shards are the ones that wait for an election.
+        led.sort_by_key(|shard| shard.is_quiesced());
+        let (shards, candidates): (Vec<_>, Vec<_>) = led
+            .into_iter()
+            .filter_map(|shard| {
+                let candidates = (shard.id(), shard.successors(is_target));
+                (!candidates.1.is_empty()).then_some((shard, candidates))
+            })
+            .unzip();
+        let successors = self.observer().successors(&candidates);
+        let transfers = shards.into_iter().zip(successors).map(transfer).collect::<Vec<_>>();
+        let completed = stream::iter(transfers).buffer_unordered(HANDOVERS_AT_ONCE);
+        let completed = completed.take_until(tokio::time::sleep(self.links.config.handover_timeout()));
+        completed.collect::<Vec<bool>>().await.into_iter().filter(|is_done| *is_done).count()
+    }
+}
+
+async fn transfer((shard, to): (Arc<Shard>, NodeId)) -> bool {
+    let result = shard.transfer_leadership(to).await;
+    result.inspect_err(|error| tracing::debug!(shard = %shard.id(), %to, %error, "handover failed")).is_ok()
 }

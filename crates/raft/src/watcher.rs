@@ -116,6 +116,7 @@ impl Host {
         let mut now = shard.observe();
         (now.leader, now.is_leader) = (now.leader.filter(|leader| *leader != self.links.node), false);
         shard.leadership.send_replace(now);
+        self.observer().known_leader_changed(shard.id());
         shard.announce();
         if !self.stopping.load(Ordering::Acquire) {
             self.request_heartbeat(shard.id());

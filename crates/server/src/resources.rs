@@ -2,6 +2,7 @@
 //! warning; the node starts in either case.
 
 mod descriptors;
+mod disk;
 mod memory;
 
 use crate::config::Config;
@@ -34,6 +35,9 @@ pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
             memory::fit(config, limit).iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         None => tracing::warn!("cannot determine the available memory; memory settings are not checked"),
+    }
+    if let Some(bytes) = disk::size(&config.data_dir) {
+        disk::scale_rates(config, bytes);
     }
     if let Some(limit) = getrlimit(Resource::Fsize).current {
         tracing::warn!(

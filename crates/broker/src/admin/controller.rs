@@ -5,8 +5,8 @@ use crate::core::DropCause;
 use crate::core::control::{ControllerLeader, ShardLeader, Version, check_labels, read_state, refused};
 use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
-use crate::membership::capacity::gained;
-use crate::membership::placement::{self, Candidate};
+use crate::membership::capacity::{check_memory, gained, place};
+use crate::placement;
 use flotilla_machine::Outcome as Applied;
 use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
@@ -140,37 +140,48 @@ impl Admin {
         let CreateTopicRequest { topic: mut wanted, validate_only, request } = create;
         compaction::adopt_kafka_labels(&mut wanted.config, &mut wanted.labels);
         let controller = self.confirmed_controller().await?;
-        if self.disk.state() != DiskState::Normal {
+        if self.disk.state() == DiskState::Full {
             return Err(Error::DiskFull(self.info.id.get()));
         }
-        let (existing, candidates) = read_state(&controller, |intent| {
-            (intent.topics().get(&wanted.name).map(|topic| topic.request), self.membership.candidates(intent))
-        })?;
-        if existing.is_some_and(|made_by| made_by != request) {
-            return Err(Error::Exists(wanted.name.to_string()));
-        }
+        // A retry finds the partitions of its first attempt.
+        let find_existing = || {
+            read_state(&controller, |intent| match intent.topics().get(&wanted.name) {
+                Some(topic) if topic.request != request => Err(Error::Exists(wanted.name.to_string())),
+                topic => Ok(topic.map(|topic| topic.partitions.clone())),
+            })?
+        };
+        find_existing()?;
         read_state(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
         let schemas = read_state(&controller, |intent| intent.schemas().clone())?;
         self.schemas.check_message(schemas, &wanted.config).await?;
+        self.refresh_capacities().await;
+        // Concurrent requests would choose the same nodes, and could exceed their limits together.
+        let _decision = self.membership.placement_decision.lock().await;
+        let (existing, nodes) =
+            (find_existing()?, read_state(&controller, |intent| self.node_layouts(intent))?);
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
         let replication = match wanted.replication_factor {
-            0 => self.config.default_replication.min(candidates.len() as u32).max(1),
+            0 => self.config.default_replication.min(placement::active_count(&nodes)).max(1),
             asked => asked,
         };
-        let rounds_up = self.config.round_up_replication && assignment.is_none() && candidates.len() >= 3;
-        let replication = if replication == 2 && rounds_up { 3 } else { replication };
+        let replication = if assignment.is_some() {
+            replication
+        } else {
+            self.membership.rounded_factor(&nodes, replication)
+        };
         if replication == 2 && !validate_only {
             tracing::warn!(topic = %wanted.name, "{}", flotilla_types::topic::warnings::TWO_REPLICAS);
         }
-        let placement = match assignment {
-            Some(nodes) => validate::assignment(nodes, &candidates, partition_count, replication)?,
-            None => place(&candidates, partition_count, replication)?,
+        let placement = match (existing, assignment) {
+            (Some(partitions), _) => partitions.iter().map(|placed| placed.nodes().collect()).collect(),
+            (None, Some(assigned)) => {
+                let placement = validate::assignment(assigned, &nodes, partition_count, replication)?;
+                check_memory(&nodes, placement.iter().flatten().copied())?;
+                placement
+            }
+            (None, None) => place(&nodes, &[], partition_count, replication)?,
         };
-        // A retry finds the replicas of its first attempt.
-        if existing.is_none() {
-            self.membership.check_capacity(&candidates, &placement)?;
-        }
         let now = self.clock.wall();
         let mut topic = Topic { partition_count, replication_factor: replication, created_at: now, ..wanted };
         if !validate_only {
@@ -202,8 +213,9 @@ impl Admin {
     ) -> Result<TopicResponse, Error> {
         let _decision = self.membership.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
-        let (current, candidates) = read_state(&controller, |intent| {
-            (intent.topics().get(&update.name).cloned(), self.membership.candidates(intent))
+        self.refresh_capacities().await;
+        let (current, nodes) = read_state(&controller, |intent| {
+            (intent.topics().get(&update.name).cloned(), self.node_layouts(intent))
         })?;
         let current =
             current.ok_or_else(|| Error::NotFound { what: "topic", name: update.name.to_string() })?;
@@ -244,7 +256,8 @@ impl Admin {
         let before = current.partitions.len() as u32;
         let after = count.unwrap_or(before);
         check_count(&config, before, after)?;
-        let factor = update.new_replication_factor();
+        let factor =
+            update.new_replication_factor().map(|factor| self.membership.rounded_factor(&nodes, factor));
         let moves = match factor {
             Some(factor) => self.membership.plan_factor(&current, factor).await?,
             None => Vec::new(),
@@ -257,14 +270,13 @@ impl Admin {
             pairs.all(|(placed, nodes)| placed.nodes().eq(nodes.iter().copied()))
         };
         let placement = match constraint {
-            Some(Constraint::Assignment(nodes)) if after > before || !ends_with(nodes) => {
-                validate::assignment(nodes, &candidates, after - before, replicas)?
+            Some(Constraint::Assignment(assigned)) if after > before || !ends_with(assigned) => {
+                validate::assignment(assigned, &nodes, after - before, replicas)?
             }
-            _ => place(&candidates, after - before, replicas)?,
+            _ => place(&nodes, &current.partitions, after - before, replicas)?,
         };
-        let copies = moves.iter().map(|planned| gained(&planned.from, &planned.to));
-        self.membership
-            .check_capacity(&candidates, &copies.chain(placement.iter().cloned()).collect::<Vec<_>>())?;
+        let copies = moves.iter().flat_map(|planned| gained(&planned.from, &planned.to));
+        check_memory(&nodes, copies.chain(placement.iter().flatten().copied()))?;
         if !update.validate_only {
             if config != current.config || labels != current.labels {
                 let (config, labels) = (config.clone(), labels.clone());
@@ -350,18 +362,6 @@ fn requested(
         created_at: 0,
         partitions: Vec::new(),
     }
-}
-
-fn place(candidates: &[Candidate], partitions: u32, replication: u32) -> Result<Vec<Vec<NodeId>>, Error> {
-    placement::place(candidates, partitions, replication).ok_or_else(|| {
-        let (wanted, nodes) = (replication, candidates.len() as u32);
-        let online = candidates.iter().filter(|candidate| candidate.is_online).count() as u32;
-        if nodes < wanted {
-            Error::NotEnoughNodes { wanted, nodes }
-        } else {
-            Error::NotEnoughOnline { wanted, online }
-        }
-    })
 }
 
 fn same(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), Error> {

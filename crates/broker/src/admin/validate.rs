@@ -4,7 +4,7 @@ use super::{CreateTopic, Error, UpdateTopic, mask};
 use crate::core::Core;
 use crate::core::control::check_labels;
 use crate::forward::RequestError;
-use crate::membership::placement::Candidate;
+use crate::placement::Nodes;
 use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
 use flotilla_types::{FeatureLevel, NodeId, limits, name};
 
@@ -94,7 +94,7 @@ fn part(field: &'static str, text: &str) -> Result<(), Error> {
 /// Checks a manual replica assignment, and returns it as the placement.
 pub(super) fn assignment(
     assignment: &[Vec<NodeId>],
-    candidates: &[Candidate],
+    members: &Nodes,
     partitions: u32,
     replication: u32,
 ) -> Result<Vec<Vec<NodeId>>, Error> {
@@ -103,14 +103,19 @@ pub(super) fn assignment(
         return Err(Error::invalid("assignment.length", assignment.len(), expected));
     }
     for nodes in assignment {
-        let active = || candidates.iter().filter(|candidate| nodes.contains(&candidate.node));
+        let active = || members.iter().filter(|(id, node)| node.is_active() && nodes.contains(id));
         let expected = if nodes.len() != replication as usize {
             format!("expected as many nodes as the replication factor, {replication}")
         } else if active().count() != nodes.len() {
-            let ids: Vec<_> = candidates.iter().map(|candidate| candidate.node.get()).collect();
+            let ids: Vec<_> =
+                members.iter().filter(|(_, node)| node.is_active()).map(|(id, _)| id.get()).collect();
             format!("expected different nodes out of the active ones, {ids:?}")
-        } else if active().filter(|candidate| candidate.is_online).count() * 2 <= nodes.len() {
+        } else if active().filter(|(_, node)| node.is_online()).count() * 2 <= nodes.len() {
             "expected a majority of the nodes to be online".to_owned()
+        } else if active().filter(|(_, node)| node.is_available()).count() * 2 <= nodes.len()
+            && let Some((full, _)) = active().find(|(_, node)| !node.has_room)
+        {
+            return Err(Error::DiskFull(full.get()));
         } else {
             continue;
         };

@@ -4,6 +4,7 @@
 //! so it must not block.
 
 use crate::config::Config;
+use crate::core::Core;
 use crate::core::damage::Change;
 use crate::core::notices::Notices;
 use crate::fetch::tail::{FetchedBatch, Tail};
@@ -29,6 +30,7 @@ pub struct BrokerObserver {
     pub(crate) metrics: Metrics,
     /// Weak, because the host owns the observer, and a stopped node must release its store.
     host: OnceLock<Weak<Host>>,
+    core: OnceLock<Weak<Core>>,
     clock: OnceLock<Arc<dyn Clock>>,
     tracer: OnceLock<Tracer>,
     on_fatal: OnFatal,
@@ -51,6 +53,7 @@ impl BrokerObserver {
             notices: Arc::default(),
             metrics,
             host: OnceLock::new(),
+            core: OnceLock::new(),
             clock: OnceLock::new(),
             tracer: OnceLock::new(),
             on_fatal,
@@ -64,10 +67,11 @@ impl BrokerObserver {
         self
     }
 
-    /// Enables evictions from the tail cache, which depend on what the store can read.
-    pub(crate) fn attach(&self, host: &Arc<Host>, clock: &Arc<dyn Clock>) {
+    /// Enables evictions from the tail cache, which depend on what the store can read, and the choice of successors.
+    pub(crate) fn attach(&self, host: &Arc<Host>, core: &Arc<Core>) {
         let _ = self.host.set(Arc::downgrade(host));
-        let _ = self.clock.set(clock.clone());
+        let _ = self.core.set(Arc::downgrade(core));
+        let _ = self.clock.set(core.clock.clone());
     }
 
     /// Wakes the requests that wait for the groups or transactions that a coordinator has changed.
@@ -137,9 +141,23 @@ impl Observer for BrokerObserver {
         }
     }
 
+    fn known_leader_changed(&self, shard: ShardId) {
+        self.notices.leaders.insert(shard);
+    }
+
+    fn successors(&self, shards: &[(ShardId, Vec<NodeId>)]) -> Vec<NodeId> {
+        match self.core.get().and_then(Weak::upgrade) {
+            Some(core) => core.successors(shards),
+            None => shards.iter().map(|(_, candidates)| candidates[0]).collect(),
+        }
+    }
+
     fn leadership(&self, shard: ShardId, leadership: &Leadership) {
         tracing::debug!(%shard, leader = ?leadership.leader, term = %leadership.term, "leadership changed");
-        self.notices.leaders_changed.notify_one();
+        self.notices.leaders.insert(shard);
+        if leadership.is_leader {
+            self.notices.elected.lock().insert(shard);
+        }
         if shard.is_coordinator() {
             if !leadership.can_serve() {
                 // Waiting requests must go to the new leader.

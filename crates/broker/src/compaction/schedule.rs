@@ -188,7 +188,7 @@ impl Compactor {
 }
 
 fn has_compacted_topics(routes: &Arc<Routes>) -> bool {
-    routes.topics.values().any(|topic| topic.resolved.cleanup.is_compacted())
+    routes.topics.totals().compacted_topics > 0
 }
 
 fn targets(routes: &Routes) -> Vec<Target> {

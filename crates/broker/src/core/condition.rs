@@ -49,9 +49,7 @@ impl Core {
     /// Restores [`Core::damaged_shards`] from before the start, without the shards that were deleted since.
     pub fn restore_damage(&self, mut damaged: BTreeMap<ShardId, String>) {
         let routes = self.routes();
-        damaged.retain(|shard, _| {
-            self.shard(*shard).is_some() || routes.placed().any(|placed| placed.shard == *shard)
-        });
+        damaged.retain(|shard, _| self.shard(*shard).is_some() || routes.route_of(*shard).is_some());
         *self.notices.earlier_damage.lock() = damaged;
     }
 }

@@ -3,11 +3,13 @@
 mod error;
 pub(crate) mod in_sync;
 mod proposals;
+pub(crate) mod read_leases;
 pub(crate) mod replicas;
 pub(crate) mod reports;
 pub(crate) mod routing;
 pub(crate) mod shard_state;
 pub(crate) mod stops;
+pub(crate) mod summaries;
 pub(crate) mod version;
 
 pub use error::Error;
@@ -30,7 +32,9 @@ pub(crate) const HANDLERS: &[Handler<Core>] = &[
     Handler::of::<version::GetVersion>(),
     Handler::of::<version::AwaitVersion>(),
     Handler::of::<reports::GetReport>(),
+    Handler::of::<summaries::GetSummary>(),
     Handler::of::<in_sync::GetInSync>(),
+    Handler::of::<read_leases::GrantReads>(),
     Handler::of::<stops::AnnounceStop>(),
 ];
 

@@ -14,12 +14,38 @@ use tokio::sync::Notify;
 /// The maximum number of queued [`Resolutions`]. If one is dropped, its leases are corrected when they expire.
 const RESOLUTIONS_MAX: usize = 16 * 1024;
 
+/// A set of shards that one task waits for.
+#[derive(Debug, Default)]
+pub(crate) struct ChangedShards {
+    shards: Mutex<BTreeSet<ShardId>>,
+    changed: Notify,
+}
+
+impl ChangedShards {
+    pub fn insert(&self, shard: ShardId) {
+        self.shards.lock().insert(shard);
+        self.changed.notify_one();
+    }
+
+    pub fn take(&self) -> BTreeSet<ShardId> {
+        std::mem::take(&mut self.shards.lock())
+    }
+
+    pub async fn notified(&self) {
+        self.changed.notified().await;
+    }
+}
+
 /// Filled by the observer of the shards.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     pub events: Events,
-    /// Notified when a shard's leader changes.
-    pub leaders_changed: Notify,
+    /// The shards whose leader may have changed since the last routing table.
+    pub leaders: ChangedShards,
+    /// The shards that this node has begun to lead since the last reconciliation.
+    pub elected: Mutex<BTreeSet<ShardId>>,
+    /// Why this node could not start with its current files. Written by the server.
+    pub restart_error: Mutex<Option<String>>,
     /// Shards that stopped here, and why.
     pub broken: Mutex<BTreeMap<ShardId, (BrokenCause, String)>>,
     /// Shards in which corrupt data was found before this start, and why.

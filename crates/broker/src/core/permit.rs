@@ -123,11 +123,10 @@ impl Core {
         if self.sees_all(context) {
             return Arc::clone(routes);
         }
-        let mut visible = Routes::clone(routes);
-        visible
-            .topics
-            .retain(|name, _| self.may(context, Permission::Describe, &Resource::topic(name.as_str())));
-        Arc::new(visible)
+        let is_visible =
+            |name: &TopicName| self.may(context, Permission::Describe, &Resource::topic(name.as_str()));
+        let topics = routes.topics.values().filter(|topic| is_visible(&topic.name)).cloned().collect();
+        Arc::new(Routes { topics, ..Routes::clone(routes) })
     }
 
     /// The time until the caller's token or certificate ends: zero if it has, and `None` if no end is set.

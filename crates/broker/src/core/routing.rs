@@ -1,16 +1,18 @@
-//! The task that keeps the table of routes true: it wakes when intent or a leader changes, and now and then.
+//! The task that keeps the routing table current. It applies the changes of the controller and of the leaders.
 
 use super::Core;
 use crate::routes::{Node, Routes, Source};
 use crate::telemetry::events::kind;
-use flotilla_machine::controller::{Controller, ReplicaSet};
-use flotilla_raft::KnownLeaders;
+use flotilla_raft::{Host, KnownLeaders};
 use flotilla_types::{NodeId, ShardId, Term};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
+/// The whole table is derived again this often, which bounds the effect of a missed notification.
+const REBUILD_EVERY: Duration = Duration::from_secs(60);
 /// Peers coming and going are noticed at least this often.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A burst of changes makes one table.
@@ -26,12 +28,11 @@ impl Core {
         let Ok(serving) = self.serving().cloned() else { return };
         let Some(mut controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
         let mut intent = controller.watch_progress();
-        let mut leaders = serving.host.known_leaders();
+        let mut rebuilt_at = self.clock.monotonic();
         loop {
             tokio::select! {
                 changed = intent.changed() => if changed.is_err() { return },
-                changed = leaders.changed() => if changed.is_err() { return },
-                () = self.notices.leaders_changed.notified() => {}
+                () = self.notices.leaders.notified() => {}
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
             // A forced recovery restarts the replica.
@@ -39,41 +40,48 @@ impl Core {
                 && let Some(restarted) = serving.host.shard(ShardId::CONTROLLER)
             {
                 intent = restarted.watch_progress();
+                self.rebuild_routes();
                 controller = restarted;
             }
             intent.mark_unchanged();
-            leaders.mark_unchanged();
             let started = self.clock.monotonic();
-            self.rebuild_routes();
+            if started.since(rebuilt_at) >= REBUILD_EVERY {
+                rebuilt_at = started;
+                self.rebuild_routes();
+            } else {
+                self.update_routes(false);
+            }
             let gap = self.clock.monotonic().since(started) * GAP_PER_BUILD;
             tokio::time::sleep(gap.clamp(GAP, GAP_MAX)).await;
         }
     }
 
-    /// Publishes a new table, if anything changed.
+    /// Derives the whole table, and publishes it if anything has changed.
     pub(crate) fn rebuild_routes(&self) {
+        self.update_routes(true);
+    }
+
+    fn update_routes(&self, is_rebuild: bool) {
         let Ok(serving) = self.serving() else { return };
         let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
-        let mut leaders = self.leaders();
-        let before = self.routes();
-        let online = |node| self.is_online(node);
+        let (before, known) = (self.routes(), serving.host.known_leaders());
+        let changed_leaders = self.notices.leaders.take();
+        let source = Source {
+            leader: &|shard| self.known_leader(&serving.host, &known, shard),
+            changed_leaders: (!is_rebuild).then_some(&changed_leaders),
+            online: &|node| self.is_online(node),
+        };
         let mut routes = controller.read(|shard| {
-            shard
-                .controller()
-                .filter(|controller| self.includes_registration(controller))
-                .map(|controller| {
-                    remove_stale_leaders(&mut leaders, controller);
-                    Routes::build(&before, controller, &Source { leaders: &leaders, online: &online })
-                })
-                .unwrap_or_default()
+            let controller = shard.controller().filter(|controller| self.includes_registration(controller));
+            controller.map(|controller| before.updated(controller, &source)).unwrap_or_default()
         });
         if routes.nodes.is_empty() {
             // Not set up yet: at least the configured nodes are known.
             routes.nodes = Arc::new(self.initial_nodes());
         }
-        if routes != *before {
+        if !routes.is_unchanged_since(&before) {
             let intent_changed = routes.version != before.version;
-            if routes.schemas != before.schemas {
+            if !Arc::ptr_eq(&routes.schemas, &before.schemas) {
                 self.metrics.schemas.set(routes.schemas.definitions().len() as i64);
                 self.metrics.schema_registry_bytes.set(routes.schemas.bytes() as i64);
             }
@@ -104,27 +112,15 @@ impl Core {
         self.info.initial.iter().map(|spec| (spec.id, self.node_of(spec))).collect()
     }
 
-    /// What nodes tell, and what the shards of this node know themselves; the later term counts.
-    fn leaders(&self) -> KnownLeaders {
-        let Ok(serving) = self.serving() else { return KnownLeaders::default() };
-        let mut leaders = KnownLeaders::clone(&serving.host.known_leaders().borrow());
-        for shard in serving.host.shards() {
-            if let Some((node, term)) = shard.known_leader() {
-                let known = leaders.entry(shard.id()).or_insert((node, term));
-                if term > known.1 {
-                    *known = (node, term);
-                }
-            }
-        }
+    /// The leader that the nodes have reported, or the one that the local replica knows if its term is later.
+    fn known_leader(&self, host: &Host, known: &watch::Receiver<KnownLeaders>, id: ShardId) -> Leader {
+        let (reported, shard) = (known.borrow().get(&id).copied(), host.shard(id));
+        let own = shard.as_ref().and_then(|shard| shard.known_leader());
+        let leader = own.into_iter().chain(reported).max_by_key(|(_, term)| *term);
         // A node that is cut off cannot know the controller's leader. Readiness and clients go by that.
-        let is_cut_off = |leader: NodeId| {
-            let controller = serving.host.shard(ShardId::CONTROLLER);
-            !self.is_online(leader) && controller.is_some_and(|shard| !shard.reaches_majority())
-        };
-        if leaders.get(&ShardId::CONTROLLER).is_some_and(|(leader, _)| is_cut_off(*leader)) {
-            leaders.remove(&ShardId::CONTROLLER);
-        }
-        leaders
+        let is_cut_off =
+            |leader| !self.is_online(leader) && shard.is_some_and(|shard| !shard.reaches_majority());
+        leader.filter(|(leader, _)| id != ShardId::CONTROLLER || !is_cut_off(*leader))
     }
 
     /// An event for every shard that this node leads since the last table. Each node tells of its own, so that
@@ -155,11 +151,8 @@ impl Core {
             let role = vec![("role".to_owned(), "coordinator".to_owned())];
             tell(placed.shard, &format!("coordinator {}", placed.shard), (was, placed.leader), role);
         }
-        for (name, topic) in &now.topics {
-            let old = before.topics.get(name);
-            if old.is_some_and(|old| Arc::ptr_eq(old, topic)) {
-                continue;
-            }
+        for name in now.topics.changed_since(&before.topics) {
+            let (old, Some(topic)) = (before.topics.get(name), now.topics.get(name)) else { continue };
             for (number, placed) in topic.partitions.iter().enumerate() {
                 let was =
                     old.and_then(|old| old.partitions.get(number)).filter(|was| was.shard == placed.shard);
@@ -178,20 +171,17 @@ impl Core {
     }
 
     fn note_leaders(&self, routes: &Routes) {
-        let (mut leaderless, mut led) = (0, 0);
-        for (_, _, partition) in routes.partitions() {
-            match partition.leader {
-                Some((node, _)) if node == self.info.id => led += 1,
-                // The last one that is known counts only if it is there.
-                Some((node, _)) if routes.nodes.get(&node).is_some_and(|node| node.online) => {}
-                _ => leaderless += 1,
-            }
-        }
+        let leaders = &routes.topics.totals().leaders;
+        let led = leaders.get(&self.info.id).copied().unwrap_or(0);
+        let is_online =
+            |node: &NodeId| *node == self.info.id || routes.nodes.get(node).is_some_and(|node| node.online);
+        let served: usize = leaders.iter().filter(|(node, _)| is_online(node)).map(|(_, count)| count).sum();
+        let leaderless = routes.partition_count() - served;
         // The other nodes may have elected leaders that an isolated node does not know.
         let is_isolated = self.is_isolated_with(routes);
         self.metrics.isolated.set(i64::from(is_isolated));
-        self.metrics.leaderless_partitions.set(if is_isolated { 0 } else { leaderless });
-        self.metrics.leaders.set(led);
+        self.metrics.leaderless_partitions.set(if is_isolated { 0 } else { leaderless as i64 });
+        self.metrics.leaders.set(led as i64);
     }
 
     fn record_healing(&self) {
@@ -203,44 +193,5 @@ impl Core {
     /// Whether the shard has no majority without its lost replicas. Its remaining replicas may still name a leader.
     pub(crate) fn is_lost(&self, shard: ShardId) -> bool {
         self.routes.load().healing.get(&shard).is_some_and(|shard| shard.is_lost)
-    }
-}
-
-/// Removes leaders that cannot serve since a store was replaced. Only an election would replace them, and their nodes
-/// are online. The controller is exempt: it had a leader when it registered the store.
-fn remove_stale_leaders(leaders: &mut KnownLeaders, controller: &Controller) {
-    for (shard, set) in controller.replica_sets() {
-        if *shard != ShardId::CONTROLLER && leaders.get(shard).is_some_and(|(node, _)| is_stale(set, *node)) {
-            leaders.remove(shard);
-        }
-    }
-}
-
-fn is_stale(set: &ReplicaSet, leader: NodeId) -> bool {
-    let is_lost =
-        set.members.iter().any(|member| member.id.node == leader && member.is_voter && member.is_lost());
-    is_lost || set.has_lost_majority()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use flotilla_types::StoreId;
-
-    #[test]
-    fn a_leader_is_stale_while_its_replica_or_its_majority_is_lost() {
-        let (first, second) = (StoreId::from_number(1), StoreId::from_number(2));
-        // The replicas, and the nodes that cannot be the leader after node 1 has lost its store.
-        for (replicas, stale) in [(1, vec![1]), (2, vec![1, 2]), (3, vec![1])] {
-            let stale_in = |set: &ReplicaSet| -> Vec<u32> {
-                (1..=replicas).filter(|node| is_stale(set, NodeId(*node))).collect()
-            };
-            let mut set = ReplicaSet::new((1..=replicas).map(NodeId).collect());
-            assert!(stale_in(&set).is_empty());
-            set.replace_store(NodeId(1), first, None);
-            assert_eq!(stale_in(&set), stale);
-            set.replace_store(NodeId(1), second, Some(first));
-            assert!(stale_in(&set).is_empty(), "the first store has returned");
-        }
     }
 }

@@ -86,9 +86,10 @@ impl GroupCoordinator {
                 metadata.topics.insert(topic, now);
             }
         }
-        let there: BTreeSet<_> = routes.topics.values().map(|topic| topic.id).collect();
         // A topic that was made after these routes is not gone.
-        let gone = |id: &flotilla_types::TopicId| id.get() <= routes.version.get() && !there.contains(id);
+        let gone = |id: &flotilla_types::TopicId| {
+            id.get() <= routes.version.get() && routes.topics.by_id(*id).is_none()
+        };
         metadata.gone = groups.offset_topics().into_iter().filter(gone).take(TOLD_AT_ONCE).collect();
         self.local.keep_patterns(|pattern| groups.patterns().contains_key(pattern));
         let nothing = metadata.topics.is_empty() && metadata.patterns.is_empty() && metadata.gone.is_empty();
@@ -216,7 +217,7 @@ mod tests {
             created_at: 0,
             partitions: Vec::new(),
         };
-        let topics = (0..PATTERN_TOPICS_MAX + 5).map(|number| (name(number), Arc::new(route(number))));
+        let topics = (0..PATTERN_TOPICS_MAX + 5).map(|number| Arc::new(route(number)));
         let routes = Routes { topics: topics.collect(), ..Routes::default() };
         let matches = Local::default().matches("t.*", &routes).unwrap();
         let last = name(PATTERN_TOPICS_MAX - 1);

@@ -110,9 +110,8 @@ impl Core {
         let subscriptions = self.notices.subscriptions.lock().values().sum();
         highest.insert(SUBSCRIPTIONS, (None, subscriptions, SUBSCRIPTIONS_MAX));
         if self.config.replicas_max > 0 {
-            let routes = self.routes();
-            let own = routes.partitions().filter(|(_, _, placed)| placed.replicas.contains(&self.info.id));
-            highest.insert(REPLICAS, (None, own.count(), self.config.replicas_max as usize));
+            let own = self.read_controller(|controller| controller.counts_on(self.info.id).replicas);
+            highest.insert(REPLICAS, (None, own.unwrap_or(0) as usize, self.config.replicas_max as usize));
         }
         let ratios = highest
             .iter()

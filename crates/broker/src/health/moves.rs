@@ -1,23 +1,17 @@
 //! The health check `moves`: draining nodes, and moves that cannot continue.
 
 use super::{Check, Kind, Status, check};
-use crate::admin::Admin;
-use crate::core::control::reports::NodeReport;
+use crate::membership::layout::Layout;
 use crate::routes::Routes;
-use flotilla_types::{NodeId, ShardId};
-use std::collections::{BTreeMap, BTreeSet};
+use flotilla_types::ShardId;
+use std::collections::BTreeSet;
 
-const MOVES: Kind = Kind {
+pub(super) const MOVES: Kind = Kind {
     name: "moves",
     remedy: "Start or add a node with free space. `flotilla cluster moves` shows what blocks each move.",
 };
 
-pub(super) fn check_moves(admin: &Admin, routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let mut layout = match admin.membership.layout() {
-        Ok(layout) => layout,
-        Err(error) => return check(MOVES, Status::Degraded, error.to_string()),
-    };
-    layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
+pub(super) fn check_moves(layout: &Layout, routes: &Routes) -> Check {
     let moving = layout.shards.values().filter(|shard| shard.reason.is_some()).count();
     let mut details = vec![format!("moving shards: {moving}")];
     details.extend(layout.leaving_nodes().into_iter().map(|node| {

@@ -4,6 +4,7 @@ use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
 use crate::core::control::reports::NodeReport;
 use crate::core::control::shard_state::Role;
+use crate::membership::layout::Layout;
 use crate::routes::TopicRoute;
 use flotilla_types::plural::counted;
 use flotilla_types::topic::warnings::TWO_REPLICAS;
@@ -11,16 +12,16 @@ use flotilla_types::{FeatureLevel, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const REDUNDANCY: Kind = Kind {
+pub(super) const REDUNDANCY: Kind = Kind {
     name: "redundancy",
     remedy: "Stop no node until the replicas vote and are in sync. `flotilla cluster moves` shows new replicas.",
 };
 
-pub(super) fn check_redundancy(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let layout = match admin.membership.layout() {
-        Ok(layout) => layout,
-        Err(error) => return check(REDUNDANCY, Status::Degraded, error.to_string()),
-    };
+pub(super) fn check_redundancy(
+    admin: &Admin,
+    layout: &Layout,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Check {
     let coordinators = layout.shards.iter().filter(|(id, _)| id.is_coordinator()).map(|(_, shard)| shard);
     let voters = coordinators.chain([&layout.controller]).map(|shard| shard.voters.len()).min().unwrap_or(0);
     // Below this level, the voters cannot change.

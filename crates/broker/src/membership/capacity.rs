@@ -1,64 +1,53 @@
-//! Refuses partitions whose replicas do not fit a node's memory.
+//! Places new partitions, and refuses replicas that do not fit the nodes.
 
 use super::MembershipManager;
-use super::placement::Candidate;
 use crate::core::control::Error;
 use crate::forward::RequestError;
-use flotilla_machine::controller::{Controller, NodeState};
+use crate::placement::{self, Excess, Nodes, Shortage, Spread};
+use flotilla_machine::controller::PlacedPartition;
 use flotilla_types::{Action, Failure, NodeId, Reason};
-use std::collections::BTreeMap;
 
 /// The nodes that a move gives a new replica.
-pub(crate) fn gained(from: &[NodeId], to: &[NodeId]) -> Vec<NodeId> {
-    to.iter().copied().filter(|node| !from.contains(node)).collect()
+pub(crate) fn gained<'a>(from: &'a [NodeId], to: &'a [NodeId]) -> impl Iterator<Item = NodeId> + 'a {
+    to.iter().copied().filter(|node| !from.contains(node))
+}
+
+/// The nodes of partitions that are added to the `existing` ones of a topic.
+pub(crate) fn place(
+    nodes: &Nodes,
+    existing: &[PlacedPartition],
+    partitions: u32,
+    wanted: u32,
+) -> Result<Vec<Vec<NodeId>>, Error> {
+    let mut topic = Spread::default();
+    for placed in existing {
+        topic.add(placed.nodes(), 1);
+    }
+    placement::place(nodes, &topic, partitions, wanted).map_err(|shortage| match shortage {
+        Shortage::Nodes(nodes) => Error::NotEnoughNodes { wanted, nodes },
+        Shortage::Online(online) => Error::NotEnoughOnline { wanted, online },
+        Shortage::Disk(node) => Error::DiskFull(node.get()),
+        Shortage::Memory(excess) => exceeds_limit(excess),
+    })
+}
+
+/// `added` has a node once for each of its new replicas.
+pub(crate) fn check_memory(nodes: &Nodes, added: impl IntoIterator<Item = NodeId>) -> Result<(), Error> {
+    placement::check_memory(nodes, added).map_err(exceeds_limit)
+}
+
+fn exceeds_limit(Excess { node, replicas, added, limit }: Excess) -> Error {
+    let message = format!(
+        "node {node} has {replicas} replicas, and {added} more would exceed its limit of {limit}, which follows \
+         from its memory; use fewer partitions, add nodes or memory, or set broker.replicas_max"
+    );
+    Error::remote(Failure::new(Reason::QuotaExceeded, message).action(Action::Fail))
 }
 
 impl MembershipManager {
-    /// Where new replicas can go: the active nodes.
-    pub(crate) fn candidates(&self, state: &Controller) -> Vec<Candidate> {
-        let mut loads: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
-        for topic in state.topics().values() {
-            for placed in &topic.partitions {
-                for (place, node) in placed.nodes().enumerate() {
-                    let load = loads.entry(node).or_default();
-                    load.0 += 1;
-                    load.1 += u32::from(place == 0);
-                }
-            }
-        }
-        let usable = state.nodes().iter().filter(|(id, _)| state.node_state(**id) == Some(NodeState::Active));
-        let candidate = |(id, node): (&NodeId, &flotilla_machine::controller::Node)| {
-            let (replicas, leaders) = loads.get(id).copied().unwrap_or_default();
-            Candidate {
-                node: *id,
-                rack: node.rack.clone().unwrap_or_default(),
-                replicas,
-                leaders,
-                is_online: self.core.is_online(*id),
-            }
-        };
-        usable.map(candidate).collect()
-    }
-
-    /// `placement` has the nodes that get a new replica, for each partition. A node that has not reported its limit is
-    /// assumed to have this node's.
-    pub(crate) fn check_capacity(
-        &self,
-        candidates: &[Candidate],
-        placement: &[Vec<NodeId>],
-    ) -> Result<(), Error> {
-        let limits = self.core.replica_limits.lock();
-        for Candidate { node, replicas, .. } in candidates {
-            let limit = limits.get(node).copied().unwrap_or(self.core.config.replicas_max);
-            let added = placement.iter().filter(|nodes| nodes.contains(node)).count() as u32;
-            if limit > 0 && added > 0 && replicas + added > limit {
-                let message = format!(
-                    "node {node} has {replicas} replicas, and {added} more would exceed its limit of {limit}, which follows \
-                     from its memory; use fewer partitions, add nodes or memory, or set broker.replicas_max"
-                );
-                return Err(Error::remote(Failure::new(Reason::QuotaExceeded, message).action(Action::Fail)));
-            }
-        }
-        Ok(())
+    /// The replication factor that a request for `factor` gets.
+    pub(crate) fn rounded_factor(&self, nodes: &Nodes, factor: u32) -> u32 {
+        let rounds_up = self.core.config.round_up_replication && placement::active_count(nodes) >= 3;
+        if factor == 2 && rounds_up { 3 } else { factor }
     }
 }

@@ -22,8 +22,7 @@ impl MembershipManager {
         let Ok(serving) = self.core.serving() else { return };
         loop {
             tokio::time::sleep(OBSERVE_INTERVAL).await;
-            let active = serving.host.shards().into_iter().filter(|shard| !shard.is_quiesced());
-            for shard in active {
+            for shard in serving.host.active_shards() {
                 self.core.lags.note(shard.id(), &shard.replicas(), self.core.clock.monotonic());
             }
             self.core.lags.retain(|shard| self.core.led(shard).is_some());

@@ -3,51 +3,40 @@
 mod balance;
 mod choose;
 mod drain;
+#[cfg(any(test, feature = "testing"))]
+pub mod model;
 #[cfg(test)]
 mod tests;
 mod voters;
 
+pub(crate) use crate::placement::{NodeLayout, REPLACE_AFTER};
 pub(crate) use balance::{DiskReport, Policy, Usage};
 
-use flotilla_machine::controller::{Controller, MoveReason, NodeState, PlannedMove, ReplicaSet};
-use flotilla_types::{NodeId, ShardId};
+use crate::placement::{self, Nodes, Spread};
+use flotilla_machine::controller::{Controller, MoveReason, NodeCounts, PlannedMove, ReplicaSet};
+use flotilla_types::{NodeId, ShardId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// Replicas of a coordinator, or all nodes if they are fewer.
 pub(crate) const COORDINATOR_REPLICAS: usize = 3;
-/// After this time, another node takes over an unreachable node's vote in the controller, and its unfinished replicas.
-pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     /// The members.
-    pub nodes: BTreeMap<NodeId, NodeLayout>,
+    pub nodes: Nodes,
     /// The coordinators and partitions.
     pub shards: BTreeMap<ShardId, ShardLayout>,
+    /// The spread of each topic, and of the coordinators, once all running moves have completed.
+    topics: BTreeMap<Option<TopicId>, Spread>,
     pub controller: ShardLayout,
     /// The replicas that each coordinator should have.
     pub coordinator_replicas: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct NodeLayout {
-    /// Empty if it has none.
-    pub rack: String,
-    pub state: NodeState,
-    /// How long it has been unreachable; `None` while it is online.
-    pub silence: Option<Duration>,
-    /// Whether its disk accepts new replicas.
-    pub has_room: bool,
-    /// Its disk report is missing, so `has_room` is an assumption. It is then the last choice for a new replica, but
-    /// keeps its running moves, whose progress would be lost.
-    pub is_unreported: bool,
-    /// Its replicas once all running moves have completed.
-    pub replicas: u32,
-}
-
-#[derive(Clone, Debug)]
 pub(crate) struct ShardLayout {
+    /// `None` unless it is a partition.
+    pub topic: Option<TopicId>,
     /// The placement, with the preferred leader first.
     pub target: Vec<NodeId>,
     /// The nodes with a replica in any state.
@@ -63,31 +52,13 @@ pub(crate) struct ShardLayout {
     pub is_pinned: bool,
 }
 
-impl NodeLayout {
-    pub fn is_active(&self) -> bool {
-        self.state == NodeState::Active
-    }
-
-    pub fn is_online(&self) -> bool {
-        self.silence.is_none()
-    }
-
-    /// Whether a new replica can start and catch up there now.
-    pub fn is_available(&self) -> bool {
-        self.is_active() && self.is_online() && self.has_room
-    }
-
-    pub fn is_silent_for(&self, time: Duration) -> bool {
-        self.silence.is_some_and(|silence| silence >= time)
-    }
-}
-
 impl ShardLayout {
     /// A shard that has never moved.
     pub fn new(target: Vec<NodeId>) -> Self {
         let hosts: BTreeSet<NodeId> = target.iter().copied().collect();
         let quorum = target.len() / 2 + 1;
         Self {
+            topic: None,
             target,
             voters: hosts.clone(),
             hosts,
@@ -111,46 +82,72 @@ impl ShardLayout {
 }
 
 impl Layout {
-    /// All nodes have room until [`Layout::set_room`] is called.
-    pub fn new(controller: &Controller, silence: impl Fn(NodeId) -> Option<Duration>) -> Self {
-        let members = controller.nodes().iter().filter(|(_, node)| !node.retired);
-        let nodes = members.map(|(id, node)| {
-            let (rack, state) =
-                (node.rack.clone().unwrap_or_default(), controller.node_state(*id).unwrap_or_default());
-            (
-                *id,
-                NodeLayout {
-                    rack,
-                    state,
-                    silence: silence(*id),
-                    has_room: true,
-                    is_unreported: false,
-                    replicas: 0,
-                },
-            )
+    /// A layout without shards.
+    pub fn empty(mut nodes: Nodes, controller: ShardLayout) -> Self {
+        for node in nodes.values_mut() {
+            (node.partitions, node.coordinators) = Default::default();
+        }
+        Self {
+            nodes,
+            shards: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            controller,
+            coordinator_replicas: COORDINATOR_REPLICAS,
+        }
+    }
+
+    pub fn new(controller: &Controller, nodes: Nodes) -> Self {
+        let set = controller.controller_set();
+        let voters = set.target().into_iter().map(|id| id.node).collect();
+        let mut layout = Self::empty(nodes, ShardLayout::of(voters, &set));
+        let coordinators =
+            controller.coordinators().iter().map(|placed| (None, placed.shard, &placed.replicas));
+        let partitions = controller.topics().values().flat_map(|topic| {
+            topic.partitions.iter().map(|placed| (Some(topic.id), placed.shard, &placed.replicas))
         });
-        let mut nodes: BTreeMap<NodeId, NodeLayout> = nodes.collect();
-        let mut shards = BTreeMap::new();
-        for (id, replicas) in controller.placements() {
+        for (topic, id, replicas) in coordinators.chain(partitions) {
             let target: Vec<NodeId> = replicas.iter().map(|replica| replica.node).collect();
-            for node in &target {
-                nodes.entry(*node).and_modify(|node| node.replicas += 1);
-            }
             let shard = match controller.replica_sets().get(&id) {
                 Some(set) => ShardLayout::of(target, set),
                 None => ShardLayout::new(target),
             };
             let reason = controller.running_move(id).map(|running| running.reason);
-            shards.insert(id, ShardLayout { reason, is_pinned: controller.is_pinned(id), ..shard });
+            layout.insert(id, ShardLayout { topic, reason, is_pinned: controller.is_pinned(id), ..shard });
         }
-        let set = controller.controller_set();
-        let voters = set.target().into_iter().map(|id| id.node).collect();
-        Self {
-            nodes,
-            shards,
-            controller: ShardLayout::of(voters, &set),
-            coordinator_replicas: COORDINATOR_REPLICAS,
+        layout
+    }
+
+    /// Adds a shard that the layout does not have.
+    pub fn insert(&mut self, id: ShardId, shard: ShardLayout) {
+        self.count(id, shard.topic, &shard.target, 1);
+        self.shards.insert(id, shard);
+    }
+
+    fn count(&mut self, id: ShardId, topic: Option<TopicId>, target: &[NodeId], change: i32) {
+        self.topics.entry(topic).or_default().add(target.iter().copied(), change);
+        for (position, node) in target.iter().enumerate() {
+            if let Some(node) = self.nodes.get_mut(node) {
+                let counts = if id.is_partition() { &mut node.partitions } else { &mut node.coordinators };
+                counts.add(position == 0, change);
+            }
         }
+    }
+
+    /// A node's part of a topic, or of the coordinators.
+    pub fn share(&self, topic: Option<TopicId>, node: NodeId) -> NodeCounts {
+        self.topics.get(&topic).map(|spread| spread.of(node)).unwrap_or_default()
+    }
+
+    /// The number of shards that each rack's loss would leave without a majority. Shards with fewer than three replicas
+    /// do not count, because they do not survive the loss of a node either.
+    pub fn rack_dependencies(&self) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        for shard in self.shards.values().chain([&self.controller]).filter(|shard| shard.target.len() >= 3) {
+            for rack in placement::critical_racks(&self.nodes, shard.voters.iter(), shard.quorum) {
+                *counts.entry(rack).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.
@@ -163,6 +160,15 @@ impl Layout {
 
     pub fn active_nodes(&self) -> usize {
         self.nodes.values().filter(|node| node.is_active()).count()
+    }
+
+    /// The further partition replicas that fit the active nodes. `None` if one has no limit.
+    pub fn free_replicas(&self) -> Option<u64> {
+        let free = |node: &NodeLayout| {
+            (node.replicas_max > 0)
+                .then(|| u64::from(node.replicas_max.saturating_sub(node.partitions.replicas)))
+        };
+        self.nodes.values().filter(|node| node.is_active()).map(free).sum()
     }
 
     pub fn is_online(&self, node: NodeId) -> bool {
@@ -191,9 +197,9 @@ impl Layout {
         let from = std::mem::replace(&mut shard.target, to.clone());
         shard.hosts.extend(&to);
         (shard.is_moving, shard.reason) = (true, Some(reason));
-        for (id, node) in &mut self.nodes {
-            node.replicas = node.replicas + u32::from(to.contains(id)) - u32::from(from.contains(id));
-        }
+        let topic = shard.topic;
+        self.count(id, topic, &from, -1);
+        self.count(id, topic, &to, 1);
         Some(PlannedMove { shard: id, from, to, reason })
     }
 }

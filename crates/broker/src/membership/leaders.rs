@@ -33,7 +33,7 @@ impl MembershipManager {
         let replicas = shard.replicas();
         let fit = replicas.iter().filter(|r| r.voter && r.node != own && self.core.is_online(r.node));
         let best = match to {
-            None => fit.max_by_key(|r| r.matched).map(|r| r.node),
+            None => self.core.successor(&shard, |node| self.core.is_online(node)),
             Some(node) => fit.map(|r| r.node).find(|fit| *fit == node),
         };
         let Some(best) = best else {

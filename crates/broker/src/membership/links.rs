@@ -5,15 +5,12 @@
 
 use super::MembershipManager;
 use crate::core::control::reports::NodeReport;
-use flotilla_raft::Shard;
 use flotilla_types::{Monotonic, NodeId};
-use futures::stream::{self, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-const TRANSFERS_AT_ONCE: usize = 64;
 
 impl MembershipManager {
     pub(crate) async fn run_link_checks(self: Arc<Self>) {
@@ -65,28 +62,11 @@ impl MembershipManager {
         else {
             return;
         };
-        let transfers: Vec<_> =
-            serving.host.shards().into_iter().filter_map(|shard| hand_over(shard, &targets)).collect();
-        stream::iter(transfers).for_each_concurrent(TRANSFERS_AT_ONCE, std::convert::identity).await;
+        serving.host.hand_over(&|node| targets.contains(&node)).await;
     }
 }
 
 /// Older nodes do not report what they can reach.
 fn reaches(report: &NodeReport, node: NodeId) -> bool {
     report.unreachable.as_ref().is_some_and(|unreachable| !unreachable.contains(&node))
-}
-
-/// `None` unless this node leads the shard and one of `targets` is a voter.
-fn hand_over(shard: Arc<Shard>, targets: &BTreeSet<NodeId>) -> Option<impl Future<Output = ()> + use<>> {
-    let mut voters = shard.replicas();
-    voters.retain(|replica| replica.voter && targets.contains(&replica.node));
-    // Spreads the shards over the voters that are equally far.
-    let least = voters.iter().map(|replica| replica.lag).min()?;
-    voters.retain(|replica| replica.lag == least);
-    let to = voters[shard.id().get() as usize % voters.len()].node;
-    Some(async move {
-        if let Err(error) = shard.transfer_leadership(to).await {
-            tracing::debug!(shard = %shard.id(), %to, %error, "cannot hand over a leadership yet");
-        }
-    })
 }

@@ -29,7 +29,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A shard whose action failed, or whose copy is queued, is skipped for this long, so that it cannot starve the others.
 const BACKOFF: Duration = Duration::from_millis(400);
-/// While steps are in flight, reports are collected for this long: each command makes every node rebuild its routes.
+/// While steps are in flight, reports are collected for this long: each command makes every node publish new routes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the leader of a moving shard does next.
@@ -218,14 +218,16 @@ async fn execute(
     membership: &Membership,
     step: &Step,
 ) -> Outcome {
-    if !chunks::may_execute(manager, shard, membership, step).await {
+    let Some(step) = &chunks::executable(manager, shard, membership, step).await else {
         tracing::debug!(shard = %shard.id(), %step, "replica change is waiting for chunks to be copied");
         return Outcome::Failed;
-    }
+    };
     let executed = async {
         match step {
             Step::Change(change) => shard.change_membership(membership, change).await,
-            Step::TransferLeadership(node) => shard.transfer_leadership(*node).await,
+            Step::TransferLeadership(nodes) => {
+                shard.transfer_leadership(manager.core.successors(&[(shard.id(), nodes.clone())])[0]).await
+            }
         }
     };
     let id = shard.id();

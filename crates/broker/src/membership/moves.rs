@@ -1,6 +1,8 @@
 //! Requests to the controller that start a move and record its progress.
 
 use super::MembershipManager;
+use super::capacity::{check_memory, gained};
+use super::layout::NodeLayout;
 use super::nodes::unknown_node;
 use crate::context::Context;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
@@ -109,7 +111,7 @@ impl MembershipManager {
     }
 
     async fn move_partition_here(&self, request: MovePartition) -> Result<Version, Error> {
-        let MovePartition { topic, partition, to, unpin, validate_only, any_factor } = request;
+        let MovePartition { topic, partition, mut to, unpin, validate_only, any_factor } = request;
         let _decision = self.placement_decision.lock().await;
         let placed = read_state(&*self.core.confirmed_controller().await?, |controller| {
             let partitions = &controller.topics().get(&topic)?.partitions;
@@ -120,6 +122,19 @@ impl MembershipManager {
             .ok_or_else(|| Error::NotFound { what: "partition", name: format!("{topic}/{partition}") })?;
         let (shard, from) = (placed.shard, placed.nodes().collect::<Vec<_>>());
         let is_move = !(unpin && to.is_empty());
+        if any_factor && to.len() == 2 && self.core.config.round_up_replication {
+            let layout = self.layout()?;
+            let factor = self.rounded_factor(&layout.nodes, 2) as usize;
+            // The partition keeps one of its replicas, so that a tool that corrects the factor moves no data.
+            if factor > 2 {
+                let is_kept = |node: &&NodeId| {
+                    !to.contains(node) && layout.nodes.get(node).is_some_and(NodeLayout::is_active)
+                };
+                let kept = from.iter().find(is_kept).copied();
+                to.extend(kept);
+                to = layout.resized(shard, to.clone(), factor).unwrap_or(to);
+            }
+        }
         if is_move {
             self.check_destinations(shard, &from, &to, any_factor).await?;
         }
@@ -163,8 +178,8 @@ impl MembershipManager {
             }
         }
         self.check_disks(&mut layout).await;
-        let candidates = self.core.read_controller(|controller| self.candidates(controller))?;
-        self.check_capacity(&candidates, &[super::capacity::gained(from, to)])?;
+        let nodes = self.core.read_controller(|controller| self.core.node_layouts(controller))?;
+        check_memory(&nodes, gained(from, to))?;
         layout.plan(shard, to.to_vec(), MoveReason::Manual);
         layout
             .blocker(shard)
@@ -179,8 +194,7 @@ impl MembershipManager {
         }
         let mut moves = Vec::new();
         for placed in &topic.partitions {
-            let to =
-                layout.shards.get(&placed.shard).and_then(|shard| layout.resized(shard, factor as usize));
+            let to = layout.resized(placed.shard, placed.nodes().collect(), factor as usize);
             let to = to.filter(|_| factor as usize <= layout.active_nodes().max(placed.replicas.len()));
             let to = to.ok_or_else(|| {
                 let expected =

@@ -155,6 +155,15 @@ impl MembershipManager {
             let total = if count > 1 { format!(" ({count} shards are affected)") } else { String::new() };
             return Err(Error::Refused(format!("cannot {request}: {name} cannot move: {blocker}{total}")));
         }
+        let added = layout.shards_on(&leaving).filter(|(id, _)| id.is_partition());
+        let needed =
+            added.flat_map(|(_, shard)| &shard.target).filter(|node| leaving.contains(node)).count() as u64;
+        if let Some(free) = layout.free_replicas().filter(|free| *free < needed) {
+            return Err(Error::Refused(format!(
+                "cannot {request}: {needed} replicas must move, but the memory of the other nodes has room for {free}; \
+                 add nodes or memory, or raise broker.replicas_max"
+            )));
+        }
         let shards = || layout.shards_on(&request.nodes);
         let shrinks = shards().any(|(id, shard)| !id.is_partition() && shard.target.len() > active);
         let warning = format!(
@@ -173,16 +182,16 @@ impl MembershipManager {
         })?
     }
 
-    /// The nodes and replicas according to this node's replica of the controller.
+    /// The nodes and replicas according to this node's replica of the controller. All nodes have room until
+    /// [`Layout::set_room`] is called.
     pub(crate) fn layout(&self) -> Result<Layout, Error> {
         self.core.serving().map_err(Error::quarantined)?;
-        let silences = self.core.silences();
-        // The routing table, and therefore `silences`, may not list a node that has just joined.
-        let silence =
-            |node| (!self.core.is_online(node)).then(|| silences.get(&node).copied().unwrap_or_default());
-        let coordinator_replicas = self.core.config.groups.replication_factor as usize;
-        self.core
-            .read_controller(|controller| Layout { coordinator_replicas, ..Layout::new(controller, silence) })
+        let mut layout = self
+            .core
+            .read_controller(|controller| Layout::new(controller, self.core.node_layouts(controller)))?;
+        layout.coordinator_replicas = self.core.config.groups.replication_factor as usize;
+        layout.set_room(|_| Some(true));
+        Ok(layout)
     }
 
     /// Marks the nodes that report no room for further replicas.

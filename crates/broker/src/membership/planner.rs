@@ -2,20 +2,17 @@
 
 mod balance;
 mod nodes;
+mod racks;
 mod replicas;
 
 use super::MembershipManager;
 use super::balancer::Observed;
-use super::leaders::TransferLeadership;
-use super::placement::{self, Candidate};
-use crate::core::control::reports::NodeReport;
-use crate::core::control::shard_state::Role;
-use crate::forward::Component;
-use crate::routes::PartitionRoute;
-use balance::{Led, NodeView};
+use crate::placement::{self, NodeLayout, Spread};
+use balance::LeaderBalancer;
 use flotilla_machine::controller::Command;
 use flotilla_types::{Monotonic, NodeId, ShardId};
 use nodes::Fingerprint;
+use racks::RackMonitor;
 use replicas::ReplicaPlanner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +27,8 @@ struct Memory {
     online_since: BTreeMap<NodeId, Monotonic>,
     idle: Option<Fingerprint>,
     replicas: ReplicaPlanner,
+    leaders: LeaderBalancer,
+    racks: RackMonitor,
 }
 
 pub(crate) async fn run_planner(manager: Arc<MembershipManager>) {
@@ -44,6 +43,7 @@ pub(crate) async fn run_planner(manager: Arc<MembershipManager>) {
             // This node may become the leader, and then needs to know for how long others have been unreachable.
             manager.core.silences();
             nodes::record(&manager, None);
+            manager.core.metrics.rack_dependent_shards.show([]);
         } else if routes.cluster.is_none() {
             set_up(&manager).await;
         } else {
@@ -80,22 +80,16 @@ async fn initialize_level(manager: &MembershipManager) -> bool {
 
 /// Creates the coordinators, once per cluster. They are placed on all initial nodes, including unreachable ones.
 async fn place_coordinators(manager: &MembershipManager) {
-    let candidates = manager
-        .core
-        .routes()
+    let routes = manager.core.routes();
+    let nodes = routes
         .nodes
         .iter()
-        .map(|(id, node)| Candidate {
-            node: *id,
-            rack: node.rack.clone(),
-            replicas: 0,
-            leaders: 0,
-            is_online: true,
-        })
-        .collect::<Vec<_>>();
-    let replication = manager.core.config.groups.replication_factor.min(candidates.len() as u32);
+        .map(|(id, node)| (*id, NodeLayout { rack: node.rack.clone(), ..NodeLayout::default() }));
+    let replication = manager.core.config.groups.replication_factor.min(routes.nodes.len() as u32);
     let count = manager.core.config.groups.coordinators;
-    let Some(placement) = placement::place(&candidates, count, replication) else { return };
+    let Ok(placement) = placement::place(&nodes.collect(), &Spread::default(), count, replication) else {
+        return;
+    };
     match manager.core.command(Command::PlaceCoordinators { placement, now: manager.core.clock.wall() }).await
     {
         Ok(_) => tracing::info!(count, replication, "coordinators assigned to nodes"),
@@ -104,7 +98,7 @@ async fn place_coordinators(manager: &MembershipManager) {
 }
 
 async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
-    let Memory { online_since, idle, replicas } = memory;
+    let Memory { online_since, idle, replicas, leaders, racks } = memory;
     let now = manager.core.clock.monotonic();
     let routes = manager.core.routes();
     let Ok(serving) = manager.core.serving() else { return };
@@ -122,67 +116,19 @@ async fn plan_once(manager: &MembershipManager, memory: &mut Memory) {
             tracing::debug!(node = %id, "node cannot be reached");
         }
     }
+    // These reports omit the partitions. They also keep the capacities current for the placement of new topics.
+    let reports = manager.core.reports(online_since.keys().copied(), Some(&BTreeSet::new())).await;
     if let Err(error) = nodes::plan_nodes(manager, idle).await {
         tracing::warn!(%error, "cannot apply changes of the nodes yet");
     }
     let settled =
         online_since.iter().filter(|(_, since)| now.since(**since) >= manager.core.config.balance_delay);
     let settled: BTreeSet<NodeId> = settled.map(|(node, _)| *node).collect();
-    if let Err(error) = replicas.plan(manager, settled).await {
+    if let Err(error) = replicas.plan(manager, settled.clone()).await {
         tracing::warn!(%error, "cannot balance the replicas yet");
     }
-    if manager.core.config.balance_moves > 0 {
-        balance(manager, now, online_since).await;
-    }
-}
-
-/// Moves a limited number of leaders to their preferred replicas, and away from nodes without capacity.
-async fn balance(manager: &MembershipManager, now: Monotonic, online_since: &BTreeMap<NodeId, Monotonic>) {
-    let routes = manager.core.routes();
-    // The first reports omit the partitions, because there may be very many and usually none has to move.
-    let nodes = manager.core.reports(online_since.keys().copied(), Some(&BTreeSet::new())).await;
-    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
-    let is_off = |placed: &PartitionRoute| {
-        placed.leader.is_some_and(|(node, _)| Some(&node) != placed.replicas.first() || is_full(&node))
-    };
-    if !routes.placed().any(is_off) {
-        return;
-    }
-    let reports = manager.core.reports(online_since.keys().copied(), None).await;
-    let views = online_since.iter().map(|(node, since)| {
-        let settled = now.since(*since) >= manager.core.config.balance_delay;
-        (*node, NodeView { settled, room: reports.get(node).is_some_and(NodeReport::has_room) })
-    });
-    let views: BTreeMap<NodeId, NodeView> = views.collect();
-    let placed: BTreeMap<ShardId, _> = routes.placed().map(|p| (p.shard, p)).collect();
-    let led = reports.values().flat_map(|report| report.led.iter().map(move |state| (report.node, state)));
-    let led: Vec<Led> = led
-        .filter_map(|(leader, state)| {
-            let wanted = placed.get(&state.shard)?.replicas.clone();
-            let is_damaged = |node: &NodeId| {
-                reports.get(node).is_some_and(|report| {
-                    report.suspect.contains_key(&state.shard) || report.incomplete.contains(&state.shard)
-                })
-            };
-            let caught_up = state
-                .replicas
-                .iter()
-                .filter(|r| r.role != Role::Learner && r.lag_entries <= balance::CAUGHT_UP);
-            let caught_up = caught_up.map(|replica| replica.node).filter(|node| !is_damaged(node)).collect();
-            Some(Led { shard: state.shard, leader, wanted, caught_up })
-        })
-        .collect();
-    for (shard, from, to) in balance::moves(&led, &views, manager.core.config.balance_moves as usize) {
-        let moved = manager.send(from, TransferLeadership { shard, to: Some(to) }).await;
-        let shard = shard.get();
-        match moved {
-            Ok(_) => {
-                manager.core.metrics.leaders_moved.inc();
-                tracing::info!(shard, %from, %to, "leadership transferred for load balancing");
-            }
-            Err(error) => tracing::warn!(shard, %from, %to, %error, "leadership transfer failed"),
-        }
-    }
+    racks.update(manager);
+    leaders.balance(manager, &reports, &settled).await;
 }
 
 #[cfg(test)]

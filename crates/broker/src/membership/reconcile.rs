@@ -1,5 +1,5 @@
-//! Starts and removes this node's replicas to match the desired state. It runs in a loop, so a missed notification only
-//! causes a delay.
+//! Starts and removes this node's replicas to match the desired state. A round visits the shards that the controller has
+//! changed. It visits all of them while anything is unfinished, and once a minute.
 //!
 //! A shard that the controller has never listed is reported but not removed, so that a controller that has lost its state
 //! cannot cause the deletion of data.
@@ -18,7 +18,9 @@ use flotilla_machine::partitions::{Partition, Settings};
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Error, Host, Shard};
 use flotilla_store::ReplicaRecord;
-use flotilla_types::{Generation, Monotonic, Mutant, NodeId, ReplicaId, ShardId, StoreId, TopicId, planted};
+use flotilla_types::{
+    Generation, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, StoreId, TopicId, planted,
+};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +66,14 @@ pub(crate) struct Stored {
     shards: BTreeSet<ShardId>,
 }
 
+/// The desired state as of the last round.
+#[derive(Debug, Default)]
+pub(crate) struct Desired {
+    replicas: BTreeMap<ShardId, Wanted>,
+    /// The controller's version, unless the round left work unfinished.
+    settled_at: Option<LogIndex>,
+}
+
 /// Reconciles this node's shards with the desired state.
 pub(crate) struct Reconciler {
     pub core: Arc<Core>,
@@ -71,6 +81,7 @@ pub(crate) struct Reconciler {
     pub tail: Arc<Tail>,
     pub groups: Arc<groups::Local>,
     pub stored: Mutex<Stored>,
+    pub desired: Mutex<Desired>,
 }
 
 impl Reconciler {
@@ -87,32 +98,64 @@ impl Reconciler {
     pub async fn reconcile_once(&self) {
         let Ok(serving) = self.core.serving().cloned() else { return };
         let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
-        let own = self.core.info.id;
+        let (host, own) = (&serving.host, self.core.info.id);
+        let Desired { replicas: mut wanted, settled_at } = std::mem::take(&mut *self.desired.lock());
+        let is_listed_anew = self.list_stored().await;
         let known = controller.read(|s| {
-            s.controller()
-                .filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))
-                .map(|c| (wanted(c, own), restored_replicas(c, own)))
+            let state = s.controller().filter(|c| c.cluster_id().is_some() && self.core.owns_replicas(c))?;
+            let changed =
+                settled_at.filter(|_| !is_listed_anew).and_then(|version| state.changed_since(version));
+            let changed = changed.filter(|changed| !changed.has_nodes).map(|changed| changed.shards);
+            match &changed {
+                Some(shards) => {
+                    for shard in shards {
+                        match wanted_replica(state, *shard, own) {
+                            Some(replica) => wanted.insert(*shard, replica),
+                            None => wanted.remove(shard),
+                        };
+                    }
+                }
+                None => {
+                    let replica = |(shard, _)| Some((shard, wanted_replica(state, shard, own)?));
+                    wanted = state.placements().filter_map(replica).collect();
+                }
+            }
+            Some((state.version(), changed, restored_replicas(state, own)))
         });
-        let Some((mut wanted, unseeded)) = known else { return };
-        for shard in unseeded.keys().filter(|shard| serving.host.shard(**shard).is_none()) {
+        let Some((version, changed, unseeded)) = known else { return };
+        let expected = wanted.len() + 1;
+        for shard in unseeded.keys().filter(|shard| host.shard(**shard).is_none()) {
             if self.core.notices.seeds.lock().get(shard) != Some(&Seeding::Complete) {
                 wanted.remove(shard);
             }
         }
-        self.start_missing(&serving.host, &wanted).await;
-        self.remove_unwanted(&serving.host, &controller, &wanted).await;
-        self.configure_led(&serving.host, &wanted);
+        self.start_missing(host, &wanted, changed.as_ref()).await;
+        let is_clean = self.remove_unwanted(host, &controller, &wanted, changed.as_ref()).await;
+        self.configure_led(host, changed.is_none());
+        self.core.metrics.shards.set(host.shard_count() as i64);
+        // The count includes the controller, and also reveals a replica that something else has stopped.
+        let is_settled = is_clean && host.shard_count() == expected;
+        *self.desired.lock() = Desired { replicas: wanted, settled_at: is_settled.then_some(version) };
         self.introduce_itself(&controller).await;
         self.manager.register_kafka_address().await;
-        self.core.metrics.shards.set(serving.host.shards().len() as i64);
     }
 
-    async fn start_missing(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
+    /// `changed` restricts the work to some shards.
+    async fn start_missing(
+        &self,
+        host: &Arc<Host>,
+        wanted: &BTreeMap<ShardId, Wanted>,
+        changed: Option<&BTreeSet<ShardId>>,
+    ) {
         let limit = match self.core.config.replicas_max as usize {
             0 => usize::MAX,
             limit => limit * STARTED_PER_LIMIT + self.core.routes().coordinators.len(),
         };
-        let missing = wanted.iter().take(limit).filter(|(shard, _)| host.shard(**shard).is_none());
+        let mut missing: Vec<(&ShardId, &Wanted)> = match changed.filter(|_| wanted.len() <= limit) {
+            Some(shards) => shards.iter().filter_map(|shard| wanted.get_key_value(shard)).collect(),
+            None => wanted.iter().take(limit).collect(),
+        };
+        missing.retain(|(shard, _)| host.shard(**shard).is_none());
         stream::iter(missing)
             .for_each_concurrent(STARTS_AT_ONCE, |(shard, wanted)| async move {
                 let Some(kind) = Kind::of(*shard) else {
@@ -131,17 +174,27 @@ impl Reconciler {
             .await;
     }
 
-    /// Removes shards of deleted topics, and replicas whose removal the controller has recorded.
+    /// Removes shards of deleted topics, and replicas whose removal the controller has recorded. Returns whether no
+    /// work is left.
     async fn remove_unwanted(
         &self,
         host: &Arc<Host>,
         controller: &Shard,
         wanted: &BTreeMap<ShardId, Wanted>,
-    ) {
-        let mut here: BTreeSet<ShardId> = host.shards().iter().map(|shard| shard.id()).collect();
-        self.list_stored().await;
-        here.extend(&self.stored.lock().shards);
-        let mut orphans = Vec::new();
+        changed: Option<&BTreeSet<ShardId>>,
+    ) -> bool {
+        let is_here =
+            |shard: &ShardId| host.shard(*shard).is_some() || self.stored.lock().shards.contains(shard);
+        let here: BTreeSet<ShardId> = match changed {
+            Some(shards) => shards.iter().copied().filter(is_here).collect(),
+            None => host
+                .shards()
+                .iter()
+                .map(|shard| shard.id())
+                .chain(self.stored.lock().shards.clone())
+                .collect(),
+        };
+        let (mut orphans, mut unfinished) = (Vec::new(), 0);
         let mut took = Duration::ZERO;
         for shard in here {
             let running = host.shard(shard).map(|shard| shard.replica_id().generation);
@@ -149,6 +202,7 @@ impl Reconciler {
             if is_wanted || shard == ShardId::CONTROLLER {
                 continue;
             }
+            unfinished += 1;
             let fate = controller.read(|s| s.controller().map_or(ShardFate::Unknown, |c| c.fate(shard)));
             let tombstone = match fate {
                 _ if self.core.notices.seeds.lock().get(&shard) == Some(&Seeding::Running) => continue,
@@ -161,6 +215,7 @@ impl Reconciler {
                 },
                 ShardFate::Unknown => {
                     orphans.push(shard);
+                    unfinished -= 1;
                     continue;
                 }
             };
@@ -169,6 +224,7 @@ impl Reconciler {
                 let is_removed = self.remove(host, shard, tombstone).await;
                 took += self.core.clock.monotonic().since(begun);
                 if !is_removed || !wanted.contains_key(&shard) {
+                    unfinished -= usize::from(is_removed);
                     continue;
                 }
             }
@@ -176,7 +232,7 @@ impl Reconciler {
             self.core.intent_changed.notify_one();
         }
         let mut known = self.core.orphans.lock();
-        if *known != orphans {
+        if changed.is_none() && *known != orphans {
             if !orphans.is_empty() {
                 let first = comma_separated(orphans.iter().take(ORPHANS_LOGGED));
                 let count = orphans.len();
@@ -185,16 +241,17 @@ impl Reconciler {
             self.core.metrics.orphan_shards.set(orphans.len() as i64);
             *known = orphans;
         }
+        unfinished == 0
     }
 
-    /// Lists the shards on disk, if the last list is old.
-    async fn list_stored(&self) {
+    /// Lists the shards on disk, if the last list is old. Returns whether it was.
+    async fn list_stored(&self) -> bool {
         let now = self.core.clock.monotonic();
         let listed_at = self.stored.lock().listed_at;
         if listed_at.is_some_and(|listed_at| now.since(listed_at) < LIST_EVERY) {
-            return;
+            return false;
         }
-        let Ok(serving) = self.core.serving() else { return };
+        let Ok(serving) = self.core.serving() else { return false };
         let store = serving.store.clone();
         match self.core.pool.run(move || store.shards()).await {
             Ok(Ok(shards)) => {
@@ -203,6 +260,7 @@ impl Reconciler {
             Ok(Err(error)) => tracing::error!(%error, "cannot list the shards on disk"),
             Err(_) => {}
         }
+        true
     }
 
     /// Deletes a replica's data. Returns whether that succeeded.
@@ -246,8 +304,8 @@ impl Reconciler {
         set.has_removed(ReplicaId { node: self.core.info.id, generation }).then_some(generation)
     }
 
-    /// Sets the limits of the partitions that this node leads.
-    fn configure_led(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
+    /// Sets the limits of the partitions that this node leads. Unless `visits_all`, it skips those that have been idle.
+    fn configure_led(&self, host: &Arc<Host>, visits_all: bool) {
         let (config, now) = (&self.core.config, self.core.clock.wall());
         let settings = |partition: &Partition| {
             // Keeps half of the places free for new producers. Those above the limit are evicted once they are idle.
@@ -260,9 +318,14 @@ impl Reconciler {
                 ..Settings::default()
             }
         };
-        for shard in
-            wanted.keys().filter_map(|id| host.shard(*id)).filter(|shard| shard.leadership().is_leader)
-        {
+        let mut shards = if visits_all { host.shards() } else { host.active_shards() };
+        let elected = std::mem::take(&mut *self.core.notices.elected.lock());
+        if !visits_all {
+            shards.extend(
+                elected.into_iter().filter_map(|id| host.shard(id)).filter(|shard| shard.is_quiesced()),
+            );
+        }
+        for shard in shards.into_iter().filter(|shard| shard.leadership().is_leader) {
             let changed = shard.read(|state| {
                 state.partition().and_then(|of| Some(settings(of)).filter(|wanted| wanted != of.settings()))
             });
@@ -295,20 +358,17 @@ impl Reconciler {
     }
 }
 
-/// The replicas that a node must run, including those that are leaving.
-fn wanted(controller: &Controller, node: NodeId) -> BTreeMap<ShardId, Wanted> {
-    let wanted = controller.placements().filter_map(|(shard, replicas)| {
-        let nodes = || replicas.iter().map(|replica| replica.node);
-        let (generation, founders) = match controller.replica_sets().get(&shard) {
-            Some(set) if !planted(Mutant::MovedReplicaInitializes) => {
-                (set.member_on(node)?.id.generation, set.founders.clone())
-            }
-            Some(set) => (set.member_on(node)?.id.generation, nodes().collect()),
-            None => (nodes().find(|other| *other == node).map(|_| Generation::FIRST)?, nodes().collect()),
-        };
-        Some((shard, Wanted { generation, founders }))
-    });
-    wanted.collect()
+/// The replica that a node must run, even if it is leaving.
+fn wanted_replica(controller: &Controller, shard: ShardId, node: NodeId) -> Option<Wanted> {
+    let nodes = controller.placement(shard)?;
+    let (generation, founders) = match controller.replica_sets().get(&shard) {
+        Some(set) if !planted(Mutant::MovedReplicaInitializes) => {
+            (set.member_on(node)?.id.generation, set.founders.clone())
+        }
+        Some(set) => (set.member_on(node)?.id.generation, nodes),
+        None => (nodes.contains(&node).then_some(Generation::FIRST)?, nodes),
+    };
+    Some(Wanted { generation, founders })
 }
 
 /// The first replicas of restored topics that a node must run, with their topic and partition number. They start from the
@@ -325,11 +385,12 @@ pub(crate) fn restored_replicas(
     {
         return replicas;
     }
-    let wanted = wanted(controller, node);
     for topic in controller.topics().values() {
         if controller.settings().contains_key(&topic_restore_setting(topic.id)) {
             for (number, placed) in topic.partitions.iter().enumerate() {
-                if wanted.get(&placed.shard).is_some_and(|wanted| wanted.generation == Generation::FIRST) {
+                if wanted_replica(controller, placed.shard, node)
+                    .is_some_and(|wanted| wanted.generation == Generation::FIRST)
+                {
                     replicas.insert(placed.shard, (topic.id, number));
                 }
             }

@@ -15,7 +15,8 @@ const REASONS_MAX: usize = 20;
 /// Whether a set of nodes can stop without making a shard unavailable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StopCheck {
-    /// The number of shards that would have no caught-up majority. The nodes can stop if it is 0.
+    /// The number of shards that would have no caught-up majority, and of nodes that could not start again. The nodes
+    /// can stop if it is 0.
     pub shards: u64,
     /// Describes the first of them.
     pub reasons: Vec<String>,
@@ -34,7 +35,7 @@ impl MembershipManager {
         let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
         self.check_known(nodes)?;
         let mut reports =
-            self.core.reports(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
+            self.core.summaries(members.into_iter().filter(|node| layout.is_online(*node)).collect()).await;
         self.core.await_transfers(&mut reports).await;
         let led: BTreeMap<ShardId, &StateDto> =
             reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
@@ -80,11 +81,11 @@ impl MembershipManager {
             problems.extend(problem.map(|problem| (id, problem)));
         }
         let routes = self.core.visible(context, &self.core.routes());
-        let reasons = problems
-            .iter()
-            .take(REASONS_MAX)
-            .map(|(id, problem)| format!("{} {problem}", routes.shard_name(*id)));
-        Ok(StopCheck { shards: problems.len() as u64, reasons: reasons.collect() })
+        let restarts: Vec<String> =
+            nodes.iter().filter_map(|node| reports.get(node)?.restart_problem()).collect();
+        let shards = (problems.len() + restarts.len()) as u64;
+        let reasons = problems.iter().map(|(id, problem)| format!("{} {problem}", routes.shard_name(*id)));
+        Ok(StopCheck { shards, reasons: restarts.into_iter().chain(reasons).take(REASONS_MAX).collect() })
     }
 }
 

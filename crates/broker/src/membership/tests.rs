@@ -4,6 +4,7 @@ mod balancer;
 mod drains;
 mod nodes;
 mod operations;
+mod placement;
 mod refusals;
 
 use super::RegisterStore;

@@ -125,7 +125,7 @@ impl Monitor {
         groups.extend(all.queue_lags(&routes, &times, now));
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         let is_partial = all.coordinators.len() < routes.coordinators.len()
-            || all.partitions.len() < routes.partitions().count();
+            || all.partitions.len() < routes.partition_count();
         GroupLags { groups, is_partial, missing }
     }
 

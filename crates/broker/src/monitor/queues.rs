@@ -79,7 +79,7 @@ impl Monitor {
     pub async fn letter_counts(&self) -> LetterCounts {
         let (QueueReport { partitions, sources, letters }, missing) = self.load_queues(None).await;
         let routes = self.routes();
-        let is_partial = partitions < routes.partitions().count();
+        let is_partial = partitions < routes.partition_count();
         // Dead letters outlive their group and their source topic.
         let mut stores: BTreeMap<(GroupId, TopicName), TopicName> = routes
             .topics
@@ -125,7 +125,7 @@ impl Monitor {
             .iter()
             .all(|placed| placed.leader.is_some_and(|(node, _)| !missing.contains_key(&node)));
         let is_truncated =
-            report.sources.len() >= SOURCES_MAX && report.partitions < routes.partitions().count();
+            report.sources.len() >= SOURCES_MAX && report.partitions < routes.partition_count();
         if leaders_responded && !is_truncated {
             return Ok(None);
         }

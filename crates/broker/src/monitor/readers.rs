@@ -53,7 +53,7 @@ impl Monitor {
         missing.extend(without_queues);
         let coordinators: BTreeMap<_, _> =
             reports.into_values().flat_map(|report| report.coordinators).collect();
-        let is_partial = coordinators.len() < shards.len() || queues.partitions < routes.partitions().count();
+        let is_partial = coordinators.len() < shards.len() || queues.partitions < routes.partition_count();
         let mut topics: BTreeMap<TopicName, BTreeMap<GroupId, ReaderType>> = BTreeMap::new();
         for (group, topic, stored_in) in queues.sources {
             topics.entry(topic).or_default().insert(group, ReaderType::Queue(stored_in));

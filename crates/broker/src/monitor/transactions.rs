@@ -56,7 +56,7 @@ impl Monitor {
         let request = GetTransactionReport { id: only.cloned() };
         let (reports, missing) = self.gather_all(self, NODE_TIMEOUT, request).await.partial();
         let shards: usize = reports.values().map(|report| report.shards).sum();
-        let is_partial = shards < routes.coordinators.len() + routes.partitions().count();
+        let is_partial = shards < routes.coordinators.len() + routes.partition_count();
         let mut open = OpenTransactions { is_partial, missing, ..OpenTransactions::default() };
         for report in reports.into_values() {
             open.transactions.extend(report.transactions.into_iter().map(|found| (found.id.clone(), found)));

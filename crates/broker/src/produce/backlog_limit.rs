@@ -130,7 +130,8 @@ impl BacklogLimiter {
     /// The partitions with a limit that have a replica on this node.
     fn limited_partitions<'a>(&self, routes: &'a Routes) -> Vec<(&'a TopicRoute, PartitionId, ShardId)> {
         let mut local = Vec::new();
-        for topic in routes.topics.values().filter(|topic| topic.resolved.max_backlog.is_some()) {
+        let limited = routes.topics.values().filter(|topic| topic.resolved.max_backlog.is_some());
+        for topic in limited.take(routes.topics.totals().limited_topics) {
             for (number, placed) in (0..).zip(&topic.partitions) {
                 // During a move, the leader may not be among the desired replicas.
                 if placed.replicas.contains(&self.groups.info.id) || self.groups.shard(placed.shard).is_some()

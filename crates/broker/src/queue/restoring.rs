@@ -19,7 +19,7 @@ impl QueueManager {
     pub(super) async fn run_restore_wakeups(&self) {
         let mut routes = self.watch_routes();
         loop {
-            let has_restore = routes.borrow_and_update().topics.values().any(|topic| topic.is_restoring);
+            let has_restore = routes.borrow_and_update().topics.totals().restoring_topics > 0;
             if routes.changed().await.is_err() {
                 return;
             }

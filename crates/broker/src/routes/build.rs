@@ -1,102 +1,191 @@
-//! Makes the table anew whenever intent or a leader changes, sharing what stayed the same.
+//! Derives the next table from the previous one, and from what has changed in the controller and among the leaders.
 
 use super::{
     DEFAULT_PREFIX, Healing, KafkaConfigs, Node, PartitionRoute, RESTORED_BELOW, Routes, TopicRoute,
 };
 use flotilla_machine::controller::{
-    Controller, Member, MemberState, NodeState, ReplicaSet, TOPIC_RESTORE_PREFIX, Topic,
+    Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Topic, topic_restore_setting,
 };
-use flotilla_raft::KnownLeaders;
-use flotilla_types::{LogIndex, NodeId, ShardId, TopicName};
+use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What a table is made of besides intent.
+/// What a table is derived from besides the controller.
 pub(crate) struct Source<'a> {
-    /// The leaders, as nodes tell.
-    pub leaders: &'a KnownLeaders,
+    /// The newest known leader of a shard.
+    pub leader: &'a dyn Fn(ShardId) -> Option<(NodeId, Term)>,
+    /// The shards whose leader may have changed since the previous table. With `None`, everything is derived again.
+    pub changed_leaders: Option<&'a BTreeSet<ShardId>>,
     /// Whether a node is reachable.
     pub online: &'a dyn Fn(NodeId) -> bool,
 }
 
 impl Routes {
     /// The next table.
-    pub(crate) fn build(before: &Self, controller: &Controller, source: &Source<'_>) -> Self {
-        let nodes: BTreeMap<_, _> = controller
-            .nodes()
-            .iter()
-            .filter(|(_, node)| !node.retired)
-            .map(|(id, node)| {
-                let node = Node {
-                    client: node.client.clone(),
-                    peer: node.peer.clone(),
-                    rack: node.rack.clone().unwrap_or_default(),
-                    online: (source.online)(*id),
-                    is_draining: controller.node_state(*id) != Some(NodeState::Active),
-                };
-                (*id, node)
-            })
+    pub(crate) fn updated(&self, controller: &Controller, source: &Source<'_>) -> Self {
+        let mut routes = self.clone();
+        let nodes = nodes(controller, source);
+        if nodes != *self.nodes {
+            routes.nodes = Arc::new(nodes);
+        }
+        routes.controller = (source.leader)(ShardId::CONTROLLER);
+        let coordinators = controller.coordinators().iter();
+        routes.coordinators = coordinators
+            .map(|placed| partition(placed.shard, &placed.replicas, controller, source))
             .collect();
-        let nodes = if nodes == *before.nodes { before.nodes.clone() } else { Arc::new(nodes) };
-        let settings = controller.settings().iter();
-        let topic_defaults: BTreeMap<_, _> = settings
+        (routes.cluster, routes.version) = (controller.cluster_id(), controller.version());
+        routes.next_shard = controller.next_shard_id();
+
+        let changed = controller.changed_since(self.version);
+        if changed
+            .as_ref()
+            .is_none_or(|changed| changed.has_others || changed.has_nodes || changed.has_settings)
+        {
+            routes.update_cluster(controller);
+        }
+        // Settings apply to all topics.
+        match changed.filter(|changed| !changed.has_settings).zip(source.changed_leaders) {
+            Some((changed, leaders)) => routes.update_changed(controller, source, &changed, leaders),
+            None => routes.update_all(controller, source),
+        }
+        routes
+    }
+
+    fn update_cluster(&mut self, controller: &Controller) {
+        let defaults = controller.settings().iter();
+        self.topic_defaults = defaults
             .filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT_PREFIX)?.to_owned(), value.clone())))
             .collect();
-        let restored_below =
-            controller.settings().get(RESTORED_BELOW).and_then(|index| index.parse().ok()).unwrap_or(0);
-        let restoring =
-            controller.settings().keys().filter_map(|name| name.strip_prefix(TOPIC_RESTORE_PREFIX));
-        let restoring: BTreeSet<u64> = restoring.filter_map(|id| id.parse().ok()).collect();
-        let topics = controller.topics().iter().map(|(name, topic)| {
-            let is_restoring = topic.id.get() < restored_below || restoring.contains(&topic.id.get());
-            let new = TopicRoute { is_restoring, ..route(name, topic, source.leaders, &topic_defaults) };
-            let old = before.topics.get(name).filter(|old| ***old == new);
-            (name.clone(), old.cloned().unwrap_or_else(|| Arc::new(new)))
-        });
-        // A change of them is a new version, like all others.
-        let is_same = controller.version() == before.version || *before.access == *controller.access();
-        let access = if is_same { before.access.clone() } else { Arc::new(controller.access().clone()) };
-        Self {
-            cluster: controller.cluster_id(),
-            controller: source.leaders.get(&ShardId::CONTROLLER).copied(),
-            nodes,
-            kafka_addresses: controller.kafka_addresses().clone(),
-            topics: topics.collect(),
-            topic_defaults,
-            coordinators: controller
-                .coordinators()
-                .iter()
-                .map(|placed| PartitionRoute {
-                    shard: placed.shard,
-                    leader: source.leaders.get(&placed.shard).copied(),
-                    replicas: placed.replicas.iter().map(|replica| replica.node).collect(),
-                })
-                .collect(),
-            version: controller.version(),
-            next_shard: controller.next_shard_id(),
-            level: controller.level(),
-            access,
-            schemas: Arc::clone(controller.schemas()),
-            healing: controller
-                .replica_sets()
-                .iter()
-                .filter_map(|(shard, set)| Some((*shard, healing(set)?)))
-                .collect(),
-            declared_lost: controller
-                .nodes()
-                .keys()
-                .copied()
-                .filter(|id| controller.is_declared_lost(*id))
-                .collect(),
-            removals: controller.removals(),
-            stores: controller
-                .nodes()
-                .iter()
-                .filter_map(|(id, node)| Some((*id, (node.store?, controller.store_epoch(*id)))))
-                .filter(|(_, (_, epoch))| *epoch > LogIndex(0))
-                .collect(),
+        self.kafka_addresses = controller.kafka_addresses().clone();
+        self.level = controller.level();
+        if *self.access != *controller.access() {
+            self.access = Arc::new(controller.access().clone());
+        }
+        self.schemas = Arc::clone(controller.schemas());
+        let ids = || controller.nodes().keys().copied();
+        self.declared_lost = ids().filter(|id| controller.is_declared_lost(*id)).collect();
+        self.removals = controller.removals();
+        self.stores = (controller.nodes().iter())
+            .filter_map(|(id, node)| Some((*id, (node.store?, controller.store_epoch(*id)))))
+            .filter(|(_, (_, epoch))| *epoch > LogIndex(0))
+            .collect();
+    }
+
+    fn update_all(&mut self, controller: &Controller, source: &Source<'_>) {
+        let is_gone = |topic: &&Arc<TopicRoute>| controller.topic_by_id(topic.id).is_none();
+        let gone: Vec<TopicName> =
+            self.topics.values().filter(is_gone).map(|topic| topic.name.clone()).collect();
+        for name in &gone {
+            self.topics.remove(name);
+        }
+        for (name, topic) in controller.topics() {
+            self.update_topic(name, topic, controller, source);
+        }
+        let sets = controller.replica_sets().iter();
+        self.healing = sets.filter_map(|(shard, set)| Some((*shard, healing(set)?))).collect();
+    }
+
+    fn update_changed(
+        &mut self,
+        controller: &Controller,
+        source: &Source<'_>,
+        changed: &Changed,
+        leaders: &BTreeSet<ShardId>,
+    ) {
+        // Ids ascend, so a deleted topic is removed before a new one takes its name.
+        for id in &changed.topics {
+            if let Some((name, topic)) = controller.topic_by_id(*id) {
+                self.update_topic(name, topic, controller, source);
+            } else if let Some(name) = self.topics.by_id(*id).map(|topic| topic.name.clone()) {
+                self.topics.remove(&name);
+            }
+        }
+        // The set is ordered, so added partitions are appended in the order of their numbers.
+        let mut edited: BTreeMap<&TopicName, TopicRoute> = BTreeMap::new();
+        for shard in changed.shards.union(leaders).copied() {
+            let Some((name, number, placed)) = controller.partition_of(shard) else { continue };
+            let Some(topic) = self.topics.get(name) else { continue };
+            let (number, new) =
+                (number.get() as usize, partition(shard, &placed.replicas, controller, source));
+            if topic.partitions.get(number) != Some(&new) {
+                let partitions =
+                    &mut edited.entry(name).or_insert_with(|| TopicRoute::clone(topic)).partitions;
+                match partitions.get_mut(number) {
+                    Some(old) => *old = new,
+                    None => partitions.push(new),
+                }
+            }
+        }
+        for topic in edited.into_values() {
+            self.topics.insert(Arc::new(topic));
+        }
+        for shard in &changed.shards {
+            match controller.replica_sets().get(shard).and_then(healing) {
+                Some(healing) => self.healing.insert(*shard, healing),
+                None => self.healing.remove(shard),
+            };
         }
     }
+
+    fn update_topic(
+        &mut self,
+        name: &TopicName,
+        topic: &Topic,
+        controller: &Controller,
+        source: &Source<'_>,
+    ) {
+        let settings = controller.settings();
+        let restored_below = settings.get(RESTORED_BELOW).and_then(|index| index.parse().ok()).unwrap_or(0);
+        let kafka = KafkaConfigs::new(&topic.config, &topic.labels, &self.topic_defaults);
+        let partitions = topic.partitions.iter();
+        self.topics.insert(Arc::new(TopicRoute {
+            name: name.clone(),
+            id: topic.id,
+            config: topic.config.clone(),
+            resolved: kafka.effective(&topic.config).resolved(),
+            kafka,
+            labels: topic.labels.clone(),
+            created_at: topic.created_at,
+            is_restoring: topic.id.get() < restored_below
+                || settings.contains_key(&topic_restore_setting(topic.id)),
+            partitions: partitions
+                .map(|placed| partition(placed.shard, &placed.replicas, controller, source))
+                .collect(),
+        }));
+    }
+}
+
+fn nodes(controller: &Controller, source: &Source<'_>) -> BTreeMap<NodeId, Node> {
+    let members = controller.nodes().iter().filter(|(_, node)| !node.retired);
+    let nodes = members.map(|(id, node)| {
+        let node = Node {
+            client: node.client.clone(),
+            peer: node.peer.clone(),
+            rack: node.rack.clone().unwrap_or_default(),
+            online: (source.online)(*id),
+            is_draining: controller.node_state(*id) != Some(NodeState::Active),
+        };
+        (*id, node)
+    });
+    nodes.collect()
+}
+
+fn partition(
+    shard: ShardId,
+    replicas: &[Replica],
+    controller: &Controller,
+    source: &Source<'_>,
+) -> PartitionRoute {
+    let set = controller.replica_sets().get(&shard);
+    let leader = (source.leader)(shard).filter(|(node, _)| set.is_none_or(|set| !is_stale(set, *node)));
+    PartitionRoute { shard, leader, replicas: replicas.iter().map(|replica| replica.node).collect() }
+}
+
+/// Whether a leader cannot serve since a store was replaced. Only an election would replace it, and its node is online.
+pub(super) fn is_stale(set: &ReplicaSet, leader: NodeId) -> bool {
+    let is_lost =
+        set.members.iter().any(|member| member.id.node == leader && member.is_voter && member.is_lost());
+    is_lost || set.has_lost_majority()
 }
 
 fn healing(set: &ReplicaSet) -> Option<Healing> {
@@ -110,29 +199,4 @@ fn healing(set: &ReplicaSet) -> Option<Healing> {
         lost,
         is_lost: set.has_lost_majority(),
     })
-}
-
-fn route(
-    name: &TopicName,
-    topic: &Topic,
-    leaders: &KnownLeaders,
-    defaults: &BTreeMap<String, String>,
-) -> TopicRoute {
-    let kafka = KafkaConfigs::new(&topic.config, &topic.labels, defaults);
-    let partitions = topic.partitions.iter().map(|placed| PartitionRoute {
-        shard: placed.shard,
-        leader: leaders.get(&placed.shard).copied(),
-        replicas: placed.nodes().collect(),
-    });
-    TopicRoute {
-        name: name.clone(),
-        id: topic.id,
-        config: topic.config.clone(),
-        resolved: kafka.effective(&topic.config).resolved(),
-        kafka,
-        labels: topic.labels.clone(),
-        created_at: topic.created_at,
-        is_restoring: false,
-        partitions: partitions.collect(),
-    }
 }

@@ -1,9 +1,8 @@
 //! The table itself: the topics, each partition's shard, and its leader.
 //!
-//! A table never changes. A new one shares whatever did not change with the one before, so that comparing
-//! two of them costs a pointer per topic.
+//! A table never changes. A new one shares whatever did not change with the one before.
 
-use crate::routes::{KafkaConfigs, RouteError};
+use crate::routes::{KafkaConfigs, RouteError, Topics};
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_machine::controller::{Access, ApplicableAcls};
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
@@ -28,7 +27,7 @@ pub struct Routes {
     /// The cluster-wide defaults of Kafka's topic configs, by label.
     pub topic_defaults: BTreeMap<String, String>,
     /// Every topic.
-    pub topics: BTreeMap<TopicName, Arc<TopicRoute>>,
+    pub topics: Topics,
     /// The coordinators, by number; empty until they are placed.
     pub coordinators: Vec<PartitionRoute>,
     /// The controller's log index of the last change that is in here. Never goes back on a node.
@@ -129,24 +128,6 @@ pub struct PartitionRoute {
     pub replicas: Vec<NodeId>,
 }
 
-/// What differs between two tables.
-#[derive(Clone, Debug, Default)]
-pub struct Changes {
-    /// New or changed, in their new form.
-    pub topics: Vec<Arc<TopicRoute>>,
-    /// Gone, in their last form. A topic made again is in both lists' order: gone, then new.
-    pub deleted: Vec<Arc<TopicRoute>>,
-    /// Nodes, the cluster or the controller's leader changed.
-    pub nodes: bool,
-}
-
-impl Changes {
-    /// Whether nothing differs.
-    pub fn is_empty(&self) -> bool {
-        self.topics.is_empty() && self.deleted.is_empty() && !self.nodes
-    }
-}
-
 impl Routes {
     /// The ACLs that apply to a principal.
     pub(crate) fn acls_of(&self, principal: &str) -> ApplicableAcls<'_> {
@@ -178,22 +159,12 @@ impl Routes {
         Some(LeaderHint { node, endpoint, term })
     }
 
-    /// What a watcher of `before` has to hear.
-    pub fn changes_since(&self, before: &Self) -> Changes {
-        let same = |name: &TopicName, route: &Arc<TopicRoute>| {
-            before.topics.get(name).is_some_and(|old| Arc::ptr_eq(old, route) || old == route)
-        };
-        let topics = self.topics.iter().filter(|(name, route)| !same(name, route));
-        let gone = before.topics.iter().filter(|(name, old)| {
-            self.topics.get(*name).is_none_or(|new| !Arc::ptr_eq(new, old) && new.id != old.id)
-        });
-        Changes {
-            topics: topics.map(|(_, route)| route.clone()).collect(),
-            deleted: gone.map(|(_, route)| route.clone()).collect(),
-            nodes: self.nodes != before.nodes
-                || self.controller != before.controller
-                || self.cluster != before.cluster,
-        }
+    /// Whether this table equals `before`, from which it was updated. The other fields change only with the version.
+    pub(crate) fn is_unchanged_since(&self, before: &Self) -> bool {
+        (self.version, self.cluster, self.controller) == (before.version, before.cluster, before.controller)
+            && self.topics.is_same_version(&before.topics)
+            && self.nodes == before.nodes
+            && self.coordinators == before.coordinators
     }
 
     /// Every partition, in order of topic and number.
@@ -234,14 +205,23 @@ impl Routes {
 
     /// Fails while the topic of a shard is read-only.
     pub(crate) fn check_writable(&self, shard: ShardId) -> Result<(), Failure> {
-        let mut restoring = self.topics.values().filter(|topic| topic.is_restoring);
-        let topic = restoring.find(|topic| topic.partitions.iter().any(|placed| placed.shard == shard));
-        topic.map_or(Ok(()), |topic| topic.check_writable())
+        self.of_shard(shard).map_or(Ok(()), |(topic, ..)| topic.check_writable())
     }
 
     /// The partition that a shard carries.
     pub fn of_shard(&self, shard: ShardId) -> Option<(&Arc<TopicRoute>, PartitionId, &PartitionRoute)> {
-        self.partitions().find(|(_, _, partition)| partition.shard == shard)
+        self.topics.of_shard(shard)
+    }
+
+    /// The route of a partition or a coordinator.
+    pub fn route_of(&self, shard: ShardId) -> Option<&PartitionRoute> {
+        let coordinator = || self.coordinators.iter().find(|placed| placed.shard == shard);
+        self.of_shard(shard).map(|(_, _, placed)| placed).or_else(coordinator)
+    }
+
+    /// The number of partitions in all topics.
+    pub fn partition_count(&self) -> usize {
+        self.topics.totals().partitions
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Readers<'a> {
 impl<'a> Readers<'a> {
     pub fn new(routes: &'a Routes) -> Self {
         let (mut by_name, mut by_prefix) = (Topics::new(), Topics::new());
-        for (name, topic) in &routes.topics {
+        for (name, topic) in routes.topics.iter() {
             if let Some(subject) = &topic.config.schema_subject {
                 by_name.entry(subject.as_str()).or_default().push(name);
             }

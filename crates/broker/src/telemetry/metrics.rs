@@ -42,11 +42,25 @@ pub struct LimitLabel {
     pub limit: &'static str,
 }
 
+/// A rack.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct RackLabel {
+    /// The `rack` of its nodes.
+    pub rack: String,
+}
+
 /// Label of the omitted series.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct MetricLabel {
     /// The name of the capped metric.
     pub metric: &'static str,
+}
+
+/// Label of the redirects of readers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct RoleLabel {
+    /// The target: `follower` or `leader`.
+    pub role: &'static str,
 }
 
 /// Label of the reads.
@@ -191,6 +205,10 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_fetch_age", "Time from the append of a batch to its delivery, observed once per delivery", Unit::Seconds);
     fetch_records: Counter = register("flotilla_fetch_records", "Records fetched");
     fetch_waits: Counter = register("flotilla_fetch_waits", "Fetches that had to wait");
+    fetch_follower_bytes: Counter =
+        register_with_unit("flotilla_fetch_follower", "Fetched bytes that this node served as a follower", Unit::Bytes);
+    fetch_redirects: Family<RoleLabel, Counter> =
+        register("flotilla_fetch_redirects", "Readers with a rack that were redirected to a follower, or back to the leader");
     subscriptions: Gauge = register("flotilla_subscriptions", "Open Subscribe streams; a node accepts 4096");
     fetch_waiting: Gauge = register("flotilla_fetch_waiting", "Fetches currently waiting");
     fetch_reads: Family<SourceLabel, Counter> =
@@ -227,6 +245,10 @@ flotilla_types::metrics! {
         register("flotilla_moving_shards", "Partitions and coordinators that are moving to other nodes; reported by the controller's leader");
     blocked_moves: Gauge =
         register("flotilla_blocked_moves", "Partitions and coordinators that must move but cannot; reported by the controller's leader");
+    rack_dependent_shards: Newest<RackLabel, Gauge> =
+        register("flotilla_rack_dependent_shards", "Shards that would lose their majority with a rack; reported by the controller's leader");
+    restart_blocked: Gauge =
+        register("flotilla_restart_blocked", "1 if this node could not start with its current files");
     moves_started: Family<ReasonLabel, Counter> =
         register("flotilla_moves_started", "Moves that this node has started as the controller's leader, by reason");
     balancer_enabled: Gauge =

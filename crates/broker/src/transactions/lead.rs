@@ -295,7 +295,7 @@ pub(crate) fn show(
     id: &TransactionalId,
     found: &rules::Transaction,
 ) -> Transaction {
-    let name = |topic: TopicId| routes.topics.values().find(|route| route.id == topic);
+    let name = |topic: TopicId| routes.topics.by_id(topic);
     let partitions = found.partitions().values().filter_map(|(topic, partition)| {
         // One of a topic that is gone has no name any more.
         name(*topic).map(|route| (route.name.clone(), *partition))

@@ -199,6 +199,7 @@ fn hear_leaders(shared: &Shared, assignment: &v1::Assignment) {
     let mut unknown = false;
     for entry in &assignment.entries {
         let partition = PartitionId(u32::try_from(entry.partition).unwrap_or(0));
+        metadata.track(&entry.topic);
         unknown |= routes.leadership(&entry.topic, partition).is_none();
         let leader = entry.leader.as_ref().and_then(leader_from_wire);
         metadata.hint(&entry.topic, partition, leader.as_ref());

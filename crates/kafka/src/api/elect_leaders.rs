@@ -58,14 +58,13 @@ impl Handler for ElectLeadersRequest {
 /// `kafka:alter` covers all topics, and the native `alter` those that the caller may describe.
 fn all_partitions(call: &Call<'_>) -> Vec<(TopicName, Vec<i32>)> {
     let broker = &call.service.broker;
-    let routes = if broker.may(&call.context, Permission::AlterAccess, &Resource::CLUSTER) {
-        broker.routes()
+    let topics = if broker.may(&call.context, Permission::AlterAccess, &Resource::CLUSTER) {
+        broker.routes().topics.values().cloned().collect()
     } else {
-        broker.metadata(&call.context, &Default::default()).unwrap_or_default()
+        broker.metadata(&call.context, &Default::default(), None).map(|all| all.topics).unwrap_or_default()
     };
-    routes
-        .topics
-        .values()
+    topics
+        .iter()
         .map(|topic| (ids::topic_name(&topic.name), (0..topic.partitions.len() as i32).collect()))
         .collect()
 }

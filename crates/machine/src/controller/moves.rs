@@ -28,7 +28,7 @@ impl Controller {
         self.moves.running(shard)
     }
 
-    /// Whether an operator has chosen the shard's nodes. Only a drain moves it then.
+    /// Whether an operator has chosen the shard's nodes. Only a drain or the loss of a node moves it then.
     pub fn is_pinned(&self, shard: ShardId) -> bool {
         self.moves.is_pinned(shard)
     }

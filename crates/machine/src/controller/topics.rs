@@ -54,12 +54,45 @@ struct StoredPartition {
 
 fields!(StoredPartition { topic, partition, replicas });
 
+/// The partitions that are placed on a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeCounts {
+    pub replicas: u32,
+    /// Those of which it is the preferred leader.
+    pub leaders: u32,
+}
+
+impl NodeCounts {
+    /// Counts a replica. A `change` of -1 removes it.
+    pub fn add(&mut self, is_leader: bool, change: i32) {
+        self.replicas = self.replicas.saturating_add_signed(change);
+        self.leaders = self.leaders.saturating_add_signed(if is_leader { change } else { 0 });
+    }
+}
+
+/// The counts of the nodes that have a replica.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Counts(BTreeMap<NodeId, NodeCounts>);
+
+impl Counts {
+    fn add(&mut self, replicas: &[Replica], change: i32) {
+        for (position, replica) in replicas.iter().enumerate() {
+            let counts = self.0.entry(replica.node).or_default();
+            counts.add(position == 0, change);
+            if counts.replicas == 0 {
+                self.0.remove(&replica.node);
+            }
+        }
+    }
+}
+
 /// All topics, found by name, by id and by a partition's shard.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Topics {
     by_name: BTreeMap<TopicName, Topic>,
     names: BTreeMap<TopicId, TopicName>,
     shards: BTreeMap<ShardId, (TopicId, PartitionId)>,
+    counts: Counts,
     /// Partitions read before their topic, while loading.
     loading: BTreeMap<(TopicId, PartitionId), PlacedPartition>,
 }
@@ -93,10 +126,8 @@ impl Topics {
         self.shards.len()
     }
 
-    /// Number of replicas on a node.
-    pub fn replicas_on(&self, node: NodeId) -> usize {
-        let partitions = self.by_name.values().flat_map(|topic| &topic.partitions);
-        partitions.filter(|partition| partition.nodes().any(|other| other == node)).count()
+    pub fn counts_on(&self, node: NodeId) -> NodeCounts {
+        self.counts.0.get(&node).copied().unwrap_or_default()
     }
 
     pub fn create(
@@ -189,7 +220,8 @@ impl Topics {
         let Some(topic) = topic else { return Ok(Outcome::TopicDeleted { topic: id, shards: Vec::new() }) };
         row::delete(changes, RowKind::Topic, &id.get().to_be_bytes());
         let shards: Vec<ShardId> = topic.partitions.iter().map(|partition| partition.shard).collect();
-        for shard in &shards {
+        for PlacedPartition { shard, replicas } in &topic.partitions {
+            self.counts.add(replicas, -1);
             self.shards.remove(shard);
             row::delete(changes, RowKind::PlacedPartition, &shard.get().to_be_bytes());
         }
@@ -219,8 +251,10 @@ impl Topics {
         let Some((topic, partition)) = self.shards.get(&shard).copied() else { return Err(unknown) };
         let stored = StoredPartition { topic, partition, replicas: places.clone() };
         row::put(changes, RowKind::PlacedPartition, &shard.get().to_be_bytes(), &stored);
+        self.counts.add(&places, 1);
         if let Some(placed) = self.placed_mut(topic, partition) {
-            placed.replicas = places;
+            let before = std::mem::replace(&mut placed.replicas, places);
+            self.counts.add(&before, -1);
         }
         Ok(Outcome::ReplicasPlaced { shard })
     }
@@ -275,6 +309,7 @@ impl Topics {
             *next_shard = ShardId(shard.get().saturating_add(1));
             let stored = StoredPartition { topic: id, partition, replicas: replicas.clone() };
             row::put(changes, RowKind::PlacedPartition, &shard.get().to_be_bytes(), &stored);
+            self.counts.add(&replicas, 1);
             topic.partitions.push(PlacedPartition { shard, replicas });
             self.shards.insert(shard, (id, partition));
             shards.push(shard);
@@ -329,6 +364,7 @@ impl Topics {
             if topic.partitions.len() != partition.get() as usize {
                 return Err(Broken::new(format!("topic {id} lacks a partition before {partition}")));
             }
+            self.counts.add(&placed.replicas, 1);
             topic.partitions.push(placed);
             loaded += 1;
         }

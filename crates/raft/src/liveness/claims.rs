@@ -7,7 +7,7 @@
 use crate::status::KnownLeaders;
 use crate::wire::liveness::{LeaderClaim, Liveness};
 use flotilla_types::{NodeId, ShardId, Term};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most table entries in one frame; the others follow in the next.
 const FRAME_MAX_ENTRIES: usize = 4096;
@@ -25,7 +25,8 @@ pub(crate) struct Claims {
     ended: BTreeMap<u64, ShardId>,
     peers: BTreeMap<NodeId, Peer>,
     known: KnownLeaders,
-    known_changed: bool,
+    /// The shards whose entry in `known` has changed since it was last published.
+    unpublished: BTreeSet<ShardId>,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +64,7 @@ impl Claims {
             ended: BTreeMap::new(),
             peers: BTreeMap::new(),
             known: KnownLeaders::new(),
-            known_changed: false,
+            unpublished: BTreeSet::new(),
         }
     }
 
@@ -107,17 +108,18 @@ impl Claims {
         if leads {
             if known.is_none_or(|(_, known)| known < term) {
                 self.known.insert(shard, (leader, term));
-                self.known_changed = true;
+                self.unpublished.insert(shard);
             }
         } else if known == Some((leader, term)) {
             self.known.remove(&shard);
-            self.known_changed = true;
+            self.unpublished.insert(shard);
         }
     }
 
-    /// All known leaders, if they changed since the last call.
-    pub fn take_known(&mut self) -> Option<KnownLeaders> {
-        std::mem::take(&mut self.known_changed).then(|| self.known.clone())
+    /// The leaders that have changed since the last call.
+    pub fn take_changes(&mut self) -> Vec<(ShardId, Option<(NodeId, Term)>)> {
+        let shards = std::mem::take(&mut self.unpublished);
+        shards.into_iter().map(|shard| (shard, self.known.get(&shard).copied())).collect()
     }
 
     /// The next frame for `peer`. With `news_only`, it has only the changes that were not sent yet.
@@ -229,7 +231,7 @@ mod tests {
         a.lead(led(6, 1, false));
         let (_, news) = exchange(&mut a, &mut b);
         assert_eq!(news.led, [led(5, 1, false), led(6, 1, false)]);
-        assert_eq!(b.take_known().unwrap().get(&ShardId(5)), Some(&(A, Term(1))));
+        assert_eq!(b.known.get(&ShardId(5)), Some(&(A, Term(1))));
         // Once confirmed, an entry is not sent again unless it changes.
         assert!(!a.lead(led(5, 1, false)));
         a.lead(led(5, 1, true));
@@ -249,8 +251,8 @@ mod tests {
         let mut a = Claims::new(A, 7);
         a.lead(led(5, 2, false));
         exchange(&mut a, &mut b);
-        assert_eq!(b.take_known().unwrap().get(&ShardId(5)), Some(&(B, Term(3))));
-        assert_eq!(a.take_known().unwrap().get(&ShardId(5)), Some(&(B, Term(3))));
+        assert_eq!(b.known.get(&ShardId(5)), Some(&(B, Term(3))));
+        assert_eq!(a.known.get(&ShardId(5)), Some(&(B, Term(3))));
     }
 
     #[test]
@@ -278,7 +280,7 @@ mod tests {
         assert_eq!(a.led.len(), 10, "not told yet");
         exchange(&mut a, &mut b);
         assert_eq!((a.led.len(), a.changes.len(), a.ended.len()), (1, 1, 0));
-        assert_eq!(b.take_known().unwrap().into_keys().collect::<Vec<_>>(), [ShardId(0)]);
+        assert_eq!(b.known.keys().copied().collect::<Vec<_>>(), [ShardId(0)]);
         a.lead(led(5, 2, false));
         assert_eq!(exchange(&mut a, &mut b).1.led, [led(5, 2, false)]);
     }
@@ -292,6 +294,6 @@ mod tests {
         let (_, first) = exchange(&mut a, &mut b);
         let (_, second) = exchange(&mut a, &mut b);
         assert_eq!((first.led.len(), second.led.len()), (FRAME_MAX_ENTRIES, 10));
-        assert_eq!(b.take_known().unwrap().len(), FRAME_MAX_ENTRIES + 10);
+        assert_eq!(b.take_changes().len(), FRAME_MAX_ENTRIES + 10);
     }
 }

@@ -5,10 +5,10 @@ use crate::grpc::call::Changes;
 use crate::grpc::moves::{self, Moves};
 use crate::grpc::{Api, archive, balancer, count, features, heal, nodes, recovery, scrub, spans};
 use crate::shutdown::Phase;
-use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
 use flotilla_broker::partitions::{Filter, ListPartitions};
 use flotilla_broker::routes::{Routes, TopicRoute};
+use flotilla_broker::{MetadataUpdate, admin};
 use flotilla_proto::convert::cluster::{Route, route_to_wire};
 use flotilla_proto::convert::{self, Invalid};
 use flotilla_proto::v1;
@@ -17,7 +17,6 @@ use flotilla_types::TopicName;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 #[flotilla_macros::service]
@@ -28,8 +27,8 @@ impl Cluster for Api {
     ) -> Result<Response<v1::Metadata>, Status> {
         const CALL: &str = "GetMetadata";
         let (context, wanted) = self.calls.accept(CALL, request, |wire| Wanted::from_wire(&wire))?;
-        let routes = self.calls.checked(CALL, &context, self.broker.metadata(&context, &wanted.topics))?;
-        Ok(Response::new(wanted.whole(&routes)))
+        let metadata = self.broker.metadata(&context, &wanted.required, wanted.selection);
+        Ok(Response::new(metadata_to_wire(&self.calls.checked(CALL, &context, metadata)?)))
     }
 
     type WatchMetadataStream = BoxStream<'static, Result<v1::Metadata, Status>>;
@@ -41,19 +40,9 @@ impl Cluster for Api {
         const CALL: &str = "WatchMetadata";
         let context = self.calls.stream_context(&request);
         let wanted = self.calls.checked(CALL, &context, Wanted::from_wire(&request.into_inner()))?;
-        let tables =
-            self.calls.checked(CALL, &context, self.broker.watch_metadata(&context, &wanted.topics))?;
-        let mut last_sent: Option<Arc<Routes>> = None;
-        let updates = tables.filter_map(move |routes| {
-            let update = match &last_sent {
-                None => Some(wanted.whole(&routes)),
-                Some(before) => wanted.changed(before, &routes),
-            };
-            if update.is_some() {
-                last_sent = Some(routes);
-            }
-            std::future::ready(update.map(Ok))
-        });
+        let updates = self.broker.watch_metadata(&context, &wanted.required, wanted.selection);
+        let updates =
+            self.calls.checked(CALL, &context, updates)?.map(|update| Ok(metadata_to_wire(&update)));
         // A draining node ends the stream, so that clients reconnect to another node.
         Ok(Response::new(updates.take_until(self.stream_end(&context, Phase::Draining)).boxed()))
     }
@@ -431,66 +420,37 @@ fn event_to_wire(event: flotilla_broker::telemetry::events::Event) -> v1::Event 
     }
 }
 
-/// Which topics a client wants to hear of.
+/// The topics of a metadata request.
 #[derive(Debug)]
 struct Wanted {
-    /// Empty = all.
-    topics: BTreeSet<TopicName>,
+    /// The request fails if one of them is denied.
+    required: BTreeSet<TopicName>,
+    /// `None` for all topics.
+    selection: Option<BTreeSet<TopicName>>,
 }
 
 impl Wanted {
     fn from_wire(wire: &v1::GetMetadataRequest) -> Result<Self, Invalid> {
-        let topics = wire.topics.iter().map(|name| convert::topic_name(name));
-        Ok(Self { topics: topics.collect::<Result<_, Invalid>>()? })
-    }
-
-    fn wants(&self, topic: &TopicName) -> bool {
-        self.topics.is_empty() || self.topics.contains(topic)
-    }
-
-    /// All there is.
-    fn whole(&self, routes: &Routes) -> v1::Metadata {
-        let topics = routes.topics.values().filter(|topic| self.wants(&topic.name));
-        v1::Metadata {
-            nodes: nodes_to_wire(routes),
-            topics: topics.map(|topic| topic_to_wire(routes, topic)).collect(),
-            ..head(routes)
-        }
-    }
-
-    /// What differs; `None` if nothing that this client wants. Where an endpoint changed, every topic
-    /// comes again, because leaders are named with theirs.
-    fn changed(&self, before: &Routes, now: &Routes) -> Option<v1::Metadata> {
-        let changes = now.changes_since(before);
-        let moved = changes.nodes && endpoints(before) != endpoints(now);
-        if moved {
-            return Some(v1::Metadata { topics: self.with_gone(&changes.deleted, now), ..self.whole(now) });
-        }
-        let gone = changes.deleted.iter().filter(|topic| self.wants(&topic.name)).map(|topic| gone(topic));
-        let fresh = changes.topics.iter().filter(|topic| self.wants(&topic.name));
-        let topics: Vec<_> = gone.chain(fresh.map(|topic| topic_to_wire(now, topic))).collect();
-        if topics.is_empty() && !changes.nodes {
-            return None;
-        }
-        Some(v1::Metadata { nodes: nodes_to_wire(now), topics, ..head(now) })
-    }
-
-    fn with_gone(&self, deleted: &[Arc<TopicRoute>], now: &Routes) -> Vec<v1::metadata::TopicRoute> {
-        let gone = deleted.iter().filter(|topic| self.wants(&topic.name)).map(|topic| gone(topic));
-        gone.chain(self.whole(now).topics).collect()
+        let names = |names: &[String]| -> Result<BTreeSet<TopicName>, Invalid> {
+            names.iter().map(|name| convert::topic_name(name)).collect()
+        };
+        let required = names(&wire.topics)?;
+        let selection = match &wire.selection {
+            Some(selection) => Some(&names(&selection.topics)? | &required),
+            None => (!required.is_empty()).then(|| required.clone()),
+        };
+        Ok(Self { required, selection })
     }
 }
 
-fn endpoints(routes: &Routes) -> Vec<(u32, &str)> {
-    routes.nodes.iter().map(|(id, node)| (id.get(), node.client.as_str())).collect()
-}
-
-fn head(routes: &Routes) -> v1::Metadata {
+fn metadata_to_wire(MetadataUpdate { routes, topics, deleted }: &MetadataUpdate) -> v1::Metadata {
+    let topics = topics.iter().map(|topic| topic_to_wire(routes, topic));
     v1::Metadata {
         cluster_id: routes.cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
         controller_node_id: routes.controller.map_or(0, |(node, _)| node.get() as i32),
         metadata_epoch: routes.version.get() as i64,
-        ..v1::Metadata::default()
+        nodes: nodes_to_wire(routes),
+        topics: deleted.iter().map(|topic| gone(topic)).chain(topics).collect(),
     }
 }
 

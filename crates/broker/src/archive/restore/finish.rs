@@ -4,6 +4,7 @@ use crate::archive::status::{RestoreStatus, restores};
 use crate::archive::{Archiver, Error, state};
 use crate::core::control::{self, ControllerLeader};
 use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::placement;
 use crate::routes::RESTORED_BELOW;
 use flotilla_machine::controller::{Controller, Topic, topic_restore_setting};
 use flotilla_types::{LogIndex, ShardId, TimestampMs, TopicId, TopicName};
@@ -139,7 +140,7 @@ impl Archiver {
     pub(in crate::archive) async fn run_replication(&self) {
         let mut routes = self.core.watch_routes();
         loop {
-            let is_restoring = routes.borrow_and_update().topics.values().any(|topic| topic.is_restoring);
+            let is_restoring = routes.borrow_and_update().topics.totals().restoring_topics > 0;
             let is_short =
                 self.core.read_controller(|of| of.settings().contains_key(SHORT_TOPICS)).unwrap_or(false);
             if !is_restoring && !is_short {
@@ -171,7 +172,7 @@ impl Archiver {
     async fn add_replicas(&self) -> Result<(), control::Error> {
         let (core, routes) = (&self.core, self.core.routes());
         let growing: Vec<(Topic, u32)> = core.read_controller(|controller| {
-            let nodes = self.membership.candidates(controller).len() as u32;
+            let nodes = placement::active_count(&core.node_layouts(controller));
             let growing = wanted_factors(controller).into_iter().filter_map(|(id, factor)| {
                 let ((name, topic), factor) = (controller.topic_by_id(id)?, factor.min(nodes));
                 let is_loaded =

@@ -14,7 +14,8 @@ use crate::core::control::{self, ControllerLeader, ShardLeader, read_state};
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
-use crate::membership::placement::place;
+use crate::membership::capacity::place;
+use crate::placement;
 use crate::recovery::amend::Amendment;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_machine::controller::{Command, Outcome, PutSchedule, Schedule, ScheduleDefinition, Topic};
@@ -187,7 +188,7 @@ fn wider_rules(routes: &Routes, original: &TopicName, name: &TopicName) -> Vec<S
     let routes = &mut routes.clone();
     if let Some(route) = routes.topics.get(original).filter(|_| !routes.topics.contains_key(name)) {
         let assumed = TopicRoute { name: name.clone(), ..TopicRoute::clone(route) };
-        routes.topics.insert(name.clone(), assumed.into());
+        routes.topics.insert(assumed.into());
     }
     let (readers, mut warnings) = (additional_readers(routes, name.as_str(), original.as_str()), Vec::new());
     if !readers.is_empty() {
@@ -293,14 +294,14 @@ impl Archiver {
         let (Topic { config, labels, partitions, .. }, pending) = found.ok_or_else(absent)?;
         let factors =
             partitions.iter().map(|placed| placed.replicas.len() as u32).chain(pending.get(&source).copied());
-        let candidates = read_state(&controller, |state| self.membership.candidates(state))?;
-        let replication_factor = factors.max().unwrap_or(1).min(candidates.len().max(1) as u32);
-        let online: Vec<_> = candidates.iter().filter(|candidate| candidate.is_online).cloned().collect();
-        let placement = place(&online, partitions.len() as u32, 1)
-            .ok_or(control::Error::NotEnoughOnline { wanted: 1, online: 0 })?;
-        if existing.is_none() {
-            self.membership.check_capacity(&candidates, &placement)?;
+        self.core.refresh_capacities().await;
+        let mut nodes = read_state(&controller, |state| self.core.node_layouts(state))?;
+        let replication_factor = factors.max().unwrap_or(1).min(placement::active_count(&nodes).max(1));
+        if existing.is_some() {
+            // A retry finds the replicas of its first attempt.
+            nodes.values_mut().for_each(|node| node.replicas_max = 0);
         }
+        let placement = place(&nodes, &[], partitions.len() as u32, 1)?;
         read_state(&controller, |state| state.schemas().check_topic(&config))?.map_err(control::refused)?;
         if dry_run {
             return Ok((None, replication_factor));

@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::broker::audit::{Fields, values};
 use crate::broker::needs::{Need, cluster, manage_cluster, topic};
 use crate::context::Context;
+use crate::core::metadata_watch::{MetadataUpdate, MetadataWatch};
 use crate::forward::RequestError;
 use crate::health::{self, HealError, Health};
 use crate::membership::{
@@ -16,7 +17,6 @@ use crate::membership::{
     MoveProgress, MoveScope, NodeDescription, NodePlan, StopCheck, UpdateBalancer,
 };
 use crate::recovery::RecoveryPlan;
-use crate::routes::Routes;
 use crate::telemetry::events::{Event, kind};
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
@@ -330,33 +330,41 @@ impl Broker {
         result.inspect_err(|error| metrics::count(&self.core.metrics.admin_errors, error.describe().reason))
     }
 
-    /// The routing table without the topics that the caller may not describe. Fails if one of the `requested` topics is
-    /// denied, so that the caller can distinguish a denial from a topic that does not exist.
-    #[gate(list, needs = requested.iter().map(|name| topic(Permission::Describe, name)))]
+    /// The nodes, and the topics of `selection` that the caller may describe. `None` selects all. Fails if one of the
+    /// `required` topics is denied, so that the caller can distinguish a denial from a topic that does not exist.
+    #[gate(list, needs = required.iter().map(|name| topic(Permission::Describe, name)))]
     pub fn metadata(
         &self,
         context: &Context,
-        requested: &BTreeSet<TopicName>,
-    ) -> Result<Arc<Routes>, Denied> {
-        Ok(self.core.visible(context, &self.core.routes()))
+        required: &BTreeSet<TopicName>,
+        selection: Option<BTreeSet<TopicName>>,
+    ) -> Result<MetadataUpdate, Denied> {
+        let first =
+            MetadataWatch::new(&self.core, context, selection).advance(&self.core, &self.core.routes());
+        first.ok_or(Denied::NotReady)
     }
 
-    /// Like [`Broker::metadata`], followed by each later table. Changes of ACLs add and remove topics too.
-    #[gate(list, needs = requested.iter().map(|name| topic(Permission::Describe, name)))]
+    /// Like [`Broker::metadata`], followed by each change. Changes of ACLs add and remove topics too.
+    #[gate(list, needs = required.iter().map(|name| topic(Permission::Describe, name)))]
     pub fn watch_metadata(
         &self,
         context: &Context,
-        requested: &BTreeSet<TopicName>,
-    ) -> Result<BoxStream<'static, Arc<Routes>>, Denied> {
-        let mut watch = self.core.watch_routes();
-        watch.mark_changed();
-        let tables = unfold(watch, |mut watch| async move {
-            watch.changed().await.ok()?;
-            let latest = Arc::clone(&watch.borrow_and_update());
-            Some((latest, watch))
+        required: &BTreeSet<TopicName>,
+        selection: Option<BTreeSet<TopicName>>,
+    ) -> Result<BoxStream<'static, MetadataUpdate>, Denied> {
+        let mut tables = self.core.watch_routes();
+        tables.mark_changed();
+        let state = (Arc::clone(&self.core), tables, MetadataWatch::new(&self.core, context, selection));
+        let updates = unfold(state, |(core, mut tables, mut watch)| async move {
+            loop {
+                tables.changed().await.ok()?;
+                let routes = Arc::clone(&tables.borrow_and_update());
+                if let Some(update) = watch.advance(&core, &routes) {
+                    return Some((update, (core, tables, watch)));
+                }
+            }
         });
-        let (core, context) = (Arc::clone(&self.core), context.clone());
-        Ok(tables.map(move |routes| core.visible(&context, &routes)).boxed())
+        Ok(updates.boxed())
     }
 
     /// Streams the events of all reachable nodes, starting with the last `recent` events of this node. `kinds` filters

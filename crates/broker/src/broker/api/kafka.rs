@@ -154,7 +154,9 @@ impl Broker {
         let has_missing = requested.unwrap_or_default().iter().any(is_missing);
         let catch_up_error = if has_missing { self.core.freshen().await.err() } else { None };
         self.await_new_topics(context, requested.unwrap_or_default()).await;
-        let routes = self.core.visible(context, &self.core.routes());
+        // Requested topics are checked one by one.
+        let routes = self.core.routes();
+        let routes = if requested.is_some() { routes } else { self.core.visible(context, &routes) };
         let find = |name: &TopicName| -> Result<Arc<TopicRoute>, Failure> {
             permit(name).map_err(|denied| denied.describe())?;
             routes.topics.get(name).cloned().ok_or_else(|| match &catch_up_error {

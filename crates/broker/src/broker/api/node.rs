@@ -84,6 +84,12 @@ impl Broker {
         *self.core.notices.auth_error.lock() = error;
     }
 
+    /// Sets or clears the reason why this node could not start with its current files, for health and `can-stop`.
+    pub fn set_restart_error(&self, error: Option<String>) {
+        self.core.metrics.restart_blocked.set(i64::from(error.is_some()));
+        *self.core.notices.restart_error.lock() = error;
+    }
+
     /// Sets how the `access` health check describes this node's authentication and TLS settings.
     pub fn set_security_summary(&self, summary: String) {
         *self.core.notices.security.lock() = Some(summary);

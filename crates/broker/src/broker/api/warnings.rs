@@ -7,6 +7,7 @@ use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::groups::ListGroups;
 use crate::monitor::NODE_TIMEOUT;
+use crate::placement;
 use crate::queue::ListedQueue;
 use crate::queue::warnings::{Facts, warnings};
 use flotilla_filter::Filter;
@@ -48,6 +49,9 @@ impl Broker {
         let mut found = text::of_settings(&settings, sets_only_cleanup);
         if topic.replication_factor == 2 && update.is_none_or(|update| update.lists("replication_factor")) {
             found.push(text::TWO_REPLICAS.to_owned());
+        }
+        if update.is_none_or(|update| update.lists("replication_factor") || update.lists("partition_count")) {
+            found.extend(self.rack_warning(&topic.name));
         }
         let is_source = |labels: &BTreeMap<String, String>| {
             dead_letter::primary_source(labels) == Some(topic.name.as_str())
@@ -132,6 +136,28 @@ impl Broker {
             Ok(found)
         };
         bounded("unsettled records", check).await
+    }
+
+    /// Names the racks that have a majority of a partition, if the cluster has others.
+    fn rack_warning(&self, name: &TopicName) -> Option<String> {
+        let warning = self.core.read_controller(|controller| {
+            let nodes = self.core.node_layouts(controller);
+            let mut racks = BTreeSet::new();
+            for placed in
+                controller.topics().get(name)?.partitions.iter().filter(|placed| placed.replicas.len() >= 3)
+            {
+                let voters = placed.replicas.iter().map(|replica| &replica.node);
+                racks.extend(placement::critical_racks(&nodes, voters, placed.replicas.len() / 2 + 1));
+            }
+            let racks: Vec<String> = racks.into_iter().map(|rack| format!("{rack:?}")).collect();
+            (!racks.is_empty() && placement::domain_count(&nodes) > 1).then(|| {
+                format!(
+                    "{name} would be unavailable after the loss of rack {}; use nodes in three racks",
+                    racks.join(" or ")
+                )
+            })
+        });
+        warning.ok().flatten().filter(|_| self.core.config.require_rack_redundancy)
     }
 
     async fn unsettled_warnings(&self, context: &Context, name: &TopicName) -> Result<Vec<String>, String> {

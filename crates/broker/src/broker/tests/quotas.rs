@@ -122,7 +122,7 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
             Some(broker.fetch(&caller, request).await.unwrap().throttle_time)
         }
         Call::Metadata => {
-            broker.metadata(caller, &BTreeSet::from([source])).unwrap();
+            broker.metadata(caller, &BTreeSet::from([source]), None).unwrap();
             None
         }
     }

@@ -192,6 +192,8 @@ impl Samples {
         let find = membership::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
         self.add("FindTrims", find, [1024]);
         self.add("InSync", control::in_sync::GetInSync, json!([[1024, [2, 3]]]));
+        let grant = control::read_leases::GrantReads { shards: of([[1024, 3, 40]]) };
+        self.add("GrantReads", grant, json!({"declined": [1025], "unused": [1026]}));
         self.add("AnnounceStop", control::stops::AnnounceStop { node: of(2) }, ());
         self.add("Transfer", membership::leaders::TransferLeadership { shard: of(1024), to: of(2) }, &done);
         for (name, change) in access_changes() {
@@ -236,6 +238,8 @@ impl Samples {
             },
             &done,
         );
+        let summary = json!({"report": report(), "in_sync": [[[1, 2, 3], [1026, 1027]]]});
+        self.add("Summary", control::summaries::GetSummary, summary);
         let mut with_version = report();
         with_version["version"] = json!("1.2.3");
         self.add("Report.Version", control::reports::GetReport { shards: None }, with_version);

@@ -222,14 +222,10 @@ impl Worker {
     async fn resign(&self, shard: &Shard) {
         let core = &self.replicator.core;
         let complete = complete_nodes(core, shard).await.unwrap_or_default();
-        let best = shard
-            .replicas()
-            .into_iter()
-            .filter(|replica| replica.voter && complete.contains(&replica.node))
-            .max_by_key(|replica| replica.matched);
+        let best = core.successor(shard, |node| complete.contains(&node));
         if let Some(best) = best.filter(|_| !complete.contains(&core.info.id)) {
-            let error = shard.transfer_leadership(best.node).await.err().map(tracing::field::display);
-            tracing::warn!(shard = %self.shard, to = %best.node, error, "transferring leadership away from a replica that lacks chunks");
+            let error = shard.transfer_leadership(best).await.err().map(tracing::field::display);
+            tracing::warn!(shard = %self.shard, to = %best, error, "transferring leadership away from a replica that lacks chunks");
         }
     }
 

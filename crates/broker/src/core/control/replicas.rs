@@ -13,9 +13,7 @@ impl Core {
 
 /// The nodes that the controller has assigned the shard to.
 pub(crate) fn placement(core: &Core, shard: ShardId) -> BTreeSet<NodeId> {
-    let routes = core.routes();
-    let placed = routes.placed().filter(|placed| placed.shard == shard);
-    placed.flat_map(|placed| placed.replicas.iter().copied()).collect()
+    core.routes().route_of(shard).map(|placed| placed.replicas.iter().copied().collect()).unwrap_or_default()
 }
 
 /// The other nodes that may have a copy of an entry or a chunk. During a move, a leaving replica may have the only one.

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A node that takes longer to report counts as unresponsive.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A shard that commits none of its waiting writes for this long has stalled.
 pub(crate) const COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -102,7 +102,7 @@ pub(crate) struct NodeReport {
     /// Whether its build is unoptimized. Absent from older nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unoptimized: bool,
-    /// Its replicas that lack a listed chunk. Only in a report on all shards.
+    /// Its replicas that lack a listed chunk, of the requested shards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<ShardId>,
     /// The free space from which it accepts writes again. Absent from older nodes, like the following fields.
@@ -140,9 +140,16 @@ pub(crate) struct NodeReport {
     /// The recent latency of its fsyncs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_latency_ms: Option<u64>,
+    /// Why it could not start with its current files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_error: Option<String>,
 }
 
 impl NodeReport {
+    pub fn restart_problem(&self) -> Option<String> {
+        Some(format!("node {} could not start again: {}", self.node, self.restart_error.as_ref()?))
+    }
+
     pub fn has_room(&self) -> bool {
         has_room(self.disk, self.quarantine.as_deref()) && self.cut_links.is_empty()
     }
@@ -175,7 +182,9 @@ impl Core {
         let past_retention = serving.flat_map(|shard| {
             self.late_past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
-        let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
+        let requested: Vec<_> = shards.into_iter().flatten().filter_map(|id| self.shard(*id)).collect();
+        let hosted = if shards.is_some() { &requested } else { &led };
+        let incomplete = hosted.iter().filter(|shard| !shard.missing_chunks().is_empty());
         let stalled = led.iter().filter(|shard| {
             shard.commit_wait().is_some_and(|wait| wait >= COMMIT_WAIT_MAX) && shard.leadership().can_serve()
         });
@@ -208,6 +217,7 @@ impl Core {
                 .map(|serving| serving.store.sync_latency().as_millis() as u64),
             past_retention: past_retention.collect(),
             unconfirmed_retention: self.notices.unconfirmed_retention.lock().clone(),
+            restart_error: self.notices.restart_error.lock().clone(),
             node: self.info.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             is_unoptimized: !flotilla_types::IS_OPTIMIZED,
@@ -310,11 +320,11 @@ impl Core {
         nodes: impl IntoIterator<Item = NodeId>,
         shards: Option<&BTreeSet<ShardId>>,
     ) -> BTreeMap<NodeId, NodeReport> {
+        let nodes: Vec<NodeId> = nodes.into_iter().collect();
         let requests: Vec<_> =
-            nodes.into_iter().map(|node| (node, GetReport { shards: shards.cloned() })).collect();
+            nodes.iter().map(|node| (*node, GetReport { shards: shards.cloned() })).collect();
         let (reports, _) = self.gather(self, REPORT_TIMEOUT, requests).await.partial();
-        let limits = reports.values().filter_map(|report| Some((report.node, report.replicas_max?)));
-        self.replica_limits.lock().extend(limits);
+        self.note_capacities(&nodes, &reports);
         reports
     }
 }

@@ -59,8 +59,7 @@ impl<C: ControlComponent> Leader<C> for ShardLeader {
     fn find(&self, component: &C) -> Result<Option<NodeId>, Error> {
         let core = component.core();
         let routes = core.routes();
-        let placed = routes.placed().find(|placed| placed.shard == self.0);
-        match placed {
+        match routes.route_of(self.0) {
             Some(placed) => Ok(core.who_leads(placed)),
             None => Err(Error::NotFound { what: "partition", name: format!("of shard {}", self.0) }),
         }

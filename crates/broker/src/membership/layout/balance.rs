@@ -1,6 +1,6 @@
 //! The balancer: plans the moves that are not required, from the layout and the nodes' reports.
 //!
-//! The criteria, in order: no replica on a node that is down, rack spread, disk usage, replica counts, bytes, and preferred
+//! The criteria, in order: no replica on a node that is down, rack spread, memory, disk usage, replica counts, bytes, and preferred
 //! leaders. Each move improves one criterion and worsens no earlier one, so the balancer converges.
 
 mod even;
@@ -8,6 +8,7 @@ mod even;
 mod tests;
 
 use super::{Layout, NodeLayout, ShardLayout};
+use crate::placement::Duty;
 use flotilla_machine::controller::{MoveReason, PlannedMove};
 use flotilla_types::{NodeId, ShardId};
 use std::cmp::Reverse;
@@ -61,15 +62,9 @@ impl Policy {
 struct Load {
     disk: DiskReport,
     bytes: u64,
-    partitions: u64,
-    coordinators: u64,
 }
 
 impl Load {
-    fn replicas_mut(&mut self, shard: ShardId) -> &mut u64 {
-        if shard.is_partition() { &mut self.partitions } else { &mut self.coordinators }
-    }
-
     fn exceeds(&self, added: u64, percent: u64) -> bool {
         let used = u128::from(self.disk.used) + u128::from(added);
         self.disk.total > 0 && used * 100 > u128::from(self.disk.total) * u128::from(percent)
@@ -82,6 +77,8 @@ struct Balancer<'a> {
     policy: Policy,
     /// The nodes that take part.
     loads: BTreeMap<NodeId, Load>,
+    /// The shards that were placed on each of them at the start of the round.
+    hosted: BTreeMap<NodeId, Vec<ShardId>>,
     /// The shards that are moving and not blocked, including the planned ones.
     moving: usize,
     moves: Vec<PlannedMove>,
@@ -93,6 +90,7 @@ impl Layout {
         let mut balancer = Balancer::new(self, usage, policy);
         balancer.replace_down_nodes();
         balancer.spread_racks();
+        balancer.relieve_memory();
         balancer.relieve_disks();
         balancer.even_counts(true);
         balancer.even_counts(false);
@@ -111,6 +109,10 @@ impl Layout {
             match usage.disks.get(id) {
             _ if !node.is_online() => Some("it is offline".to_owned()),
             _ if !node.has_room => Some("its disk is nearly full, or it is quarantined".to_owned()),
+            _ if !node.has_memory(Duty::Partition) => Some(format!(
+                "it has reached its limit of {} replicas; add memory, or raise broker.replicas_max",
+                node.replicas_max
+            )),
             None => Some("it has only just come online, or has not reported its disk usage".to_owned()),
             Some(disk) => Load { disk: *disk, ..Load::default() }.exceeds(0, limit).then(|| {
                 let percent = (u128::from(disk.used) * 100).div_ceil(u128::from(disk.total));
@@ -143,12 +145,13 @@ impl<'a> Balancer<'a> {
         let disks = usage.disks.iter().filter(|(id, _)| takes_part(id));
         let mut loads: BTreeMap<NodeId, Load> =
             disks.map(|(id, disk)| (*id, Load { disk: *disk, ..Load::default() })).collect();
+        let mut hosted: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for (id, shard) in &layout.shards {
             let size = usage.sizes.get(id).copied().unwrap_or(0);
             for node in &shard.hosts {
                 let Some(load) = loads.get_mut(node) else { continue };
                 if shard.target.contains(node) {
-                    *load.replicas_mut(*id) += 1;
+                    hosted.entry(*node).or_default().push(*id);
                     load.bytes += size;
                     load.disk.used += if shard.voters.contains(node) { 0 } else { size };
                 } else if shard.voters.contains(node) {
@@ -157,7 +160,7 @@ impl<'a> Balancer<'a> {
             }
         }
         let moving = layout.running_moves();
-        Self { layout, sizes: &usage.sizes, policy, loads, moving, moves: Vec::new() }
+        Self { layout, sizes: &usage.sizes, policy, loads, hosted, moving, moves: Vec::new() }
     }
 
     fn replace_down_nodes(&mut self) {
@@ -177,8 +180,8 @@ impl<'a> Balancer<'a> {
             };
             let is_replaced = |node: &NodeId| down.contains(node) && (!shard.is_moving || is_stuck(node));
             let Some(from) = shard.target.iter().copied().find(is_replaced) else { continue };
-            if !shard.is_pinned
-                && self.layout.has_majority(shard)
+            // A pin must not cost redundancy.
+            if self.layout.has_majority(shard)
                 && let Some(to) = self.destination(id, from, |to| self.fits(id, to, self.urgent_percent()))
             {
                 self.replace(id, from, to, MoveReason::NodeDown);
@@ -187,19 +190,30 @@ impl<'a> Balancer<'a> {
     }
 
     fn spread_racks(&mut self) {
-        // With fewer racks than replicas, every shard has two replicas in one rack, but there are few distinct placements.
-        let mut optimal: BTreeSet<&[NodeId]> = BTreeSet::new();
+        // With fewer racks than replicas, every shard has two replicas in one rack, but there are few combinations of racks.
+        let mut optimal: BTreeSet<Vec<&str>> = BTreeSet::new();
         let mut crowded = Vec::new();
         for (id, shard) in &self.layout.shards {
-            if optimal.contains(shard.target.as_slice()) {
+            let racks: Vec<&str> = shard
+                .target
+                .iter()
+                .filter_map(|node| self.layout.nodes.get(node))
+                .map(|node| node.rack.as_str())
+                .collect();
+            if optimal.contains(&racks) {
                 continue;
             }
-            let can_improve =
-                |from: &NodeId| self.loads.keys().any(|to| self.rack_gain(shard, *from, *to) > 0);
+            let can_improve = |from: &NodeId| {
+                self.layout.rack_peers(*from, &shard.target) > 0
+                    && self.loads.keys().any(|to| self.rack_gain(shard, *from, *to) > 0)
+            };
             if shard.target.iter().any(can_improve) {
                 crowded.push(*id);
             } else {
-                optimal.insert(shard.target.as_slice());
+                // The node without a rack that would improve the spread may be one of this shard's.
+                if !racks.contains(&"") {
+                    optimal.insert(racks);
+                }
             }
         }
         for id in crowded {
@@ -215,10 +229,29 @@ impl<'a> Balancer<'a> {
                     |to| self.rack_gain(shard, *from, to) > 0 && self.fits(id, to, self.urgent_percent());
                 Some((*from, self.destination(id, *from, accepts)?))
             });
-            let best = options
-                .max_by_key(|(from, to)| (self.rack_gain(shard, *from, *to), self.loads[from].partitions));
+            let best = options.max_by_key(|(from, to)| {
+                (self.rack_gain(shard, *from, *to), self.layout.nodes[from].partitions.replicas)
+            });
             if let Some((from, to)) = best {
                 self.replace(id, from, to, MoveReason::Racks);
+            }
+        }
+    }
+
+    /// A node can exceed its limit after it has lost memory.
+    fn relieve_memory(&mut self) {
+        let exceeds =
+            |node: &NodeLayout| node.replicas_max > 0 && node.partitions.replicas > node.replicas_max;
+        let full: Vec<NodeId> =
+            self.loads.keys().copied().filter(|id| exceeds(&self.layout.nodes[id])).collect();
+        for from in full {
+            for id in self.movable_on(from).into_iter().filter(|id| id.is_partition()) {
+                if !self.has_budget(1) || !exceeds(&self.layout.nodes[&from]) {
+                    break;
+                }
+                if let Some(to) = self.destination(id, from, |to| self.allows(id, from, to)) {
+                    self.replace(id, from, to, MoveReason::Balance);
+                }
             }
         }
     }
@@ -248,14 +281,13 @@ impl<'a> Balancer<'a> {
     fn destination(&self, id: ShardId, from: NodeId, accepts: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let shard = &self.layout.shards[&id];
         let candidates = self.loads.iter().filter(|(to, _)| !shard.target.contains(to) && accepts(**to));
+        let staying: Vec<NodeId> = shard.target.iter().copied().filter(|node| *node != from).collect();
+        let rank = self.layout.ranking(id, &staying);
         let best = candidates.min_by_key(|(to, load)| {
-            let replicas = if id.is_partition() { load.partitions } else { load.coordinators };
+            // The balancer also knows the bytes that are yet to arrive.
             let is_filled = load.exceeds(self.size(id), self.policy.fill_percent());
             (
-                Reverse(self.rack_gain(shard, from, **to)),
-                !shard.voters.contains(to),
-                is_filled,
-                replicas,
+                rank(**to, &NodeLayout { is_filled, ..self.layout.nodes[to].clone() }).without_leaders(),
                 load.bytes,
             )
         });
@@ -280,7 +312,8 @@ impl<'a> Balancer<'a> {
     }
 
     fn fits(&self, id: ShardId, to: NodeId, percent: u64) -> bool {
-        self.layout.nodes[&to].has_room && !self.loads[&to].exceeds(self.size(id), percent)
+        self.layout.nodes[&to].accepts(Duty::replica_of(id))
+            && !self.loads[&to].exceeds(self.size(id), percent)
     }
 
     fn urgent_percent(&self) -> u64 {
@@ -305,8 +338,8 @@ impl<'a> Balancer<'a> {
 
     /// In an order that mixes the topics, so that a prefix is a fair sample of them.
     fn movable_on(&self, node: NodeId) -> Vec<ShardId> {
-        let hosted = self.layout.shards.iter().filter(|(_, shard)| shard.target.contains(&node));
-        let mut shards: Vec<ShardId> = hosted.map(|(id, _)| *id).filter(|id| self.is_movable(*id)).collect();
+        let hosted = self.hosted.get(&node).into_iter().flatten();
+        let mut shards: Vec<ShardId> = hosted.copied().filter(|id| self.is_movable(*id)).collect();
         shards.sort_by_key(|id| id.get().wrapping_mul(0x9E37_79B9));
         shards
     }
@@ -314,12 +347,10 @@ impl<'a> Balancer<'a> {
     fn replace(&mut self, id: ShardId, from: NodeId, to: NodeId, reason: MoveReason) {
         let size = self.size(id);
         if let Some(load) = self.loads.get_mut(&from) {
-            *load.replicas_mut(id) -= 1;
             load.bytes -= size;
             load.disk.used = load.disk.used.saturating_sub(size);
         }
         if let Some(load) = self.loads.get_mut(&to) {
-            *load.replicas_mut(id) += 1;
             load.bytes += size;
             load.disk.used += size;
         }

@@ -1,61 +1,64 @@
-//! Chooses the node that gains or loses a replica of an existing shard: by rack first, then by load.
+//! Applies the ranking to choose the node that gains or loses a replica of an existing shard.
 
 use super::{Layout, NodeLayout, ShardLayout};
-use flotilla_types::NodeId;
+use crate::placement::{self, Choice, Duty, Rank};
+use flotilla_types::{NodeId, ShardId};
 use std::cmp::Reverse;
 
 impl Layout {
     /// The number of `others` in the rack of `node`. A node without a rack shares it with none.
     pub fn rack_peers(&self, node: NodeId, others: &[NodeId]) -> usize {
-        let rack =
-            |id: NodeId| self.nodes.get(&id).map(|node| node.rack.as_str()).filter(|rack| !rack.is_empty());
-        others
-            .iter()
-            .filter(|other| **other != node && rack(node).is_some() && rack(**other) == rack(node))
-            .count()
+        let rack = |id: &NodeId| self.nodes.get(id).map(|node| node.rack.as_str());
+        let Some(own) = rack(&node).filter(|rack| !rack.is_empty()) else { return 0 };
+        others.iter().filter(|other| **other != node && rack(other) == Some(own)).count()
     }
 
-    /// The best node for a further replica beside those on `staying`. A node that still has the data is preferred.
-    pub fn destination(
-        &self,
-        shard: &ShardLayout,
+    /// Ranks nodes for a replica of a shard, beside those on `staying`.
+    pub(super) fn ranking<'a>(
+        &'a self,
+        id: ShardId,
         staying: &[NodeId],
-        accepts: impl Fn(&NodeLayout) -> bool,
-    ) -> Option<NodeId> {
-        let candidates = self.nodes.iter().filter(|(id, node)| !staying.contains(id) && accepts(node));
-        let best = candidates.min_by_key(|(id, node)| {
-            let rack_peers = self.rack_peers(**id, staying);
-            (
-                !node.is_available(),
-                node.is_unreported,
-                rack_peers,
-                !shard.voters.contains(id),
-                node.replicas,
-                **id,
-            )
-        });
-        best.map(|(id, _)| *id)
+    ) -> impl Fn(NodeId, &NodeLayout) -> Rank + use<'a> {
+        let (shard, racks) = (&self.shards[&id], placement::racks(&self.nodes, staying));
+        move |node, layout| {
+            let (is_incumbent, topic) = (shard.voters.contains(&node), self.share(shard.topic, node));
+            layout.rank(Choice { duty: Duty::replica_of(id), racks: &racks, is_incumbent, topic })
+        }
     }
 
-    /// The shard's target with `factor` replicas, or `None` if there are too few active nodes.
-    pub fn resized(&self, shard: &ShardLayout, factor: usize) -> Option<Vec<NodeId>> {
-        let mut target = shard.target.clone();
+    /// The best node that accepts a further replica now.
+    pub fn destination(&self, id: ShardId, staying: &[NodeId]) -> Option<NodeId> {
+        self.best(id, staying, |node| node.accepts(Duty::replica_of(id)))
+    }
+
+    fn best(&self, id: ShardId, staying: &[NodeId], accepts: impl Fn(&NodeLayout) -> bool) -> Option<NodeId> {
+        let candidates =
+            self.nodes.iter().filter(|(node, layout)| !staying.contains(node) && accepts(layout));
+        let rank = self.ranking(id, staying);
+        candidates.min_by_key(|(node, layout)| rank(**node, layout)).map(|(node, _)| *node)
+    }
+
+    /// `target` with `factor` replicas, or `None` if there are too few active nodes.
+    pub fn resized(&self, id: ShardId, mut target: Vec<NodeId>, factor: usize) -> Option<Vec<NodeId>> {
+        let ShardLayout { voters, .. } = self.shards.get(&id)?;
         while target.len() < factor {
-            target.push(self.destination(shard, &target, NodeLayout::is_active)?);
+            target.push(self.best(id, &target, NodeLayout::is_active)?);
         }
+        let rank = self.ranking(id, &[]);
         while target.len() > factor {
-            let least_useful = target.iter().copied().max_by_key(|id| {
-                let node = self.nodes.get(id);
+            // The remaining replicas must be able to commit, whatever their rank.
+            let least_useful = target.iter().copied().max_by_key(|node| {
+                let layout = self.nodes.get(node);
                 (
-                    !self.is_online(*id),
-                    !shard.voters.contains(id),
-                    !node.is_some_and(NodeLayout::is_active),
-                    self.rack_peers(*id, &target),
-                    node.map(|node| node.replicas),
-                    Reverse(Some(id) == target.first()),
+                    !self.is_online(*node),
+                    !voters.contains(node),
+                    !layout.is_some_and(NodeLayout::is_active),
+                    self.rack_peers(*node, &target),
+                    layout.map(|layout| rank(*node, layout).without_leaders()),
+                    Reverse(Some(node) == target.first()),
                 )
             })?;
-            target.retain(|id| *id != least_useful);
+            target.retain(|node| *node != least_useful);
         }
         Some(target)
     }

@@ -1,6 +1,7 @@
 //! The moves that follow from the set of nodes: replicas leave draining nodes, and coordinators grow with the cluster.
 
 use super::{Layout, NodeLayout, REPLACE_AFTER, ShardLayout};
+use crate::placement::Duty;
 use flotilla_machine::controller::{MoveReason, NodeState, PlannedMove};
 use flotilla_types::{Mutant, NodeId, ShardId, planted};
 use std::collections::BTreeSet;
@@ -31,8 +32,8 @@ impl fmt::Display for Blocker {
             ),
             Self::NoDestination(nodes) => write!(
                 f,
-                "every node that could take a replica is offline or has a full disk ({}); start or add a node, or free \
-                 disk space",
+                "every node that could take a replica is offline or has a full disk or memory ({}); start or add a node, \
+                 free disk space, or raise broker.replicas_max",
                 list(nodes)
             ),
             Self::NoMajority(nodes) if nodes.is_empty() => {
@@ -86,7 +87,7 @@ impl Layout {
     fn required_target(&self, id: ShardId, shard: &ShardLayout) -> Option<(Vec<NodeId>, MoveReason)> {
         let drained = self.drained(id, shard).ok().filter(|target| *target != shard.target);
         let drained = drained.map(|target| (target, MoveReason::Drain));
-        drained.or_else(|| self.redirected(shard)).or_else(|| self.grown(id, shard))
+        drained.or_else(|| self.redirected(id, shard)).or_else(|| self.grown(id, shard))
     }
 
     /// The target without the nodes that are leaving. A coordinator shrinks if too few nodes remain.
@@ -105,14 +106,27 @@ impl Layout {
             }
             let others =
                 || self.nodes.keys().copied().filter(|node| is_active(node) && !staying.contains(node));
-            let destination = self.destination(shard, &staying, NodeLayout::is_available);
-            target.insert(position, destination.ok_or_else(|| Blocker::NoDestination(others().collect()))?);
+            let destination =
+                self.destination(id, &staying).ok_or_else(|| Blocker::NoDestination(others().collect()))?;
+            // A node that is only restarting must not cost the shard a rack.
+            let peers = self.rack_peers(destination, &staying);
+            let is_better = |node: &NodeId| {
+                let layout = &self.nodes[node];
+                !layout.is_online()
+                    && !layout.is_silent_for(REPLACE_AFTER)
+                    && layout.has_memory(Duty::replica_of(id))
+                    && self.rack_peers(*node, &staying) < peers
+            };
+            if peers > 0 && others().any(|node| is_better(&node)) {
+                return Err(Blocker::NoDestination(others().filter(is_better).collect()));
+            }
+            target.insert(position, destination);
         }
         Ok(target)
     }
 
     /// Another destination for an automatic move whose destination has failed.
-    fn redirected(&self, shard: &ShardLayout) -> Option<(Vec<NodeId>, MoveReason)> {
+    fn redirected(&self, id: ShardId, shard: &ShardLayout) -> Option<(Vec<NodeId>, MoveReason)> {
         let reason =
             shard.reason.filter(|reason| !matches!(reason, MoveReason::Manual | MoveReason::Cancel))?;
         let has_failed = |id: &NodeId| {
@@ -122,7 +136,7 @@ impl Layout {
         let mut target = shard.target.clone();
         let position = target.iter().position(has_failed)?;
         target.remove(position);
-        let destination = self.destination(shard, &target, NodeLayout::is_available)?;
+        let destination = self.destination(id, &target)?;
         target.insert(position, destination);
         Some((target, reason))
     }
@@ -134,7 +148,7 @@ impl Layout {
         }
         let mut target = shard.target.clone();
         while target.len() < self.coordinator_replicas
-            && let Some(node) = self.destination(shard, &target, NodeLayout::is_available)
+            && let Some(node) = self.destination(id, &target)
         {
             target.push(node);
         }

@@ -26,19 +26,15 @@ fn node(word: &str) -> NodeLayout {
     let silence =
         word.contains('X').then_some(REPLACE_AFTER).or(word.contains('O').then_some(Duration::ZERO));
     let rack = word.chars().filter(char::is_ascii_lowercase).collect();
-    NodeLayout { rack, state, silence, has_room: !word.contains('F'), is_unreported: false, replicas: 0 }
+    NodeLayout { rack, state, silence, has_room: !word.contains('F'), ..NodeLayout::default() }
 }
 
 /// One word for each node, from node 1 on. Node 1 is the controller's only voter.
 fn build(nodes: &str, shards: &[(ShardId, &str)]) -> Layout {
-    let mut layout = Layout {
-        nodes: (1..).map(NodeId).zip(nodes.split(' ').map(node)).collect(),
-        shards: shards.iter().map(|(id, target)| (*id, ShardLayout::new(ids(target)))).collect(),
-        controller: ShardLayout::new(ids("1")),
-        coordinator_replicas: 3,
-    };
-    for id in shards.iter().flat_map(|(_, target)| ids(target)) {
-        layout.nodes.get_mut(&id).unwrap().replicas += 1;
+    let nodes = (1..).map(NodeId).zip(nodes.split(' ').map(node)).collect();
+    let mut layout = Layout::empty(nodes, ShardLayout::new(ids("1")));
+    for (id, target) in shards {
+        layout.insert(*id, ShardLayout::new(ids(target)));
     }
     layout
 }
@@ -50,6 +46,8 @@ fn a_shard_leaves_draining_nodes_or_has_a_blocker() {
         (PARTITION, "R - - -", "123", "423", None),
         (PARTITION, "- D D - -", "123", "145", None),
         (PARTITION, "a b cD a c", "123", "125", None),
+        (PARTITION, "a b cD a cO", "123", "123", Some(Blocker::NoDestination(ids("5")))),
+        (PARTITION, "a b cD a cX", "123", "124", None),
         (PARTITION, "- - D O -", "123", "125", None),
         (PARTITION, "- - D F -", "123", "125", None),
         (PARTITION, "- - RX -", "123", "124", None),
@@ -143,7 +141,7 @@ fn a_new_replication_factor_keeps_the_most_useful_replicas() {
         ("a a b", "123", 2, Some("13")),
     ] {
         let layout = build(nodes, &[(PARTITION, before)]);
-        assert_eq!(layout.resized(&layout.shards[&PARTITION], factor), after.map(ids), "{before} on {nodes}");
+        assert_eq!(layout.resized(PARTITION, ids(before), factor), after.map(ids), "{before} on {nodes}");
     }
 }
 
@@ -180,6 +178,8 @@ fn the_controller_has_up_to_three_voters_or_five() {
         ("- - D", "123", 1, Some("12")),
         ("R - - -", "123", 1, Some("234")),
         ("a a b c", "123", 1, Some("134")),
+        ("a a a b c", "123", 1, Some("145")),
+        ("a a b b c", "123", 1, Some("12345")),
         ("- O - - D", "12345", 1, Some("134")),
         ("- - - - X", "12345", 1, None),
         ("- - - - X -", "12345", 1, Some("12346")),
@@ -244,7 +244,11 @@ fn plans_are_valid_spread_over_racks_and_final() {
         }
         for (id, node) in &layout.nodes {
             let replicas = layout.shards.values().filter(|shard| shard.target.contains(id)).count();
-            assert_eq!(node.replicas as usize, replicas, "seed {seed}");
+            assert_eq!(
+                (node.partitions.replicas + node.coordinators.replicas) as usize,
+                replicas,
+                "seed {seed}"
+            );
         }
     }
 }

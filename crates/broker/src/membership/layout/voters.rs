@@ -1,6 +1,8 @@
 //! Selects the controller's voters: up to three, or five from five nodes on, spread over racks.
 
-use super::{Layout, REPLACE_AFTER};
+use super::Layout;
+use crate::placement::{self, Choice, Duty};
+use flotilla_machine::controller::NodeCounts;
 use flotilla_types::NodeId;
 
 const VOTERS_FEW: usize = 3;
@@ -24,12 +26,19 @@ impl Layout {
         }
         let mut voters = Vec::with_capacity(count);
         while voters.len() < count {
+            let racks = placement::racks(&self.nodes, &voters);
             let (best, _) = candidates.iter().enumerate().min_by_key(|(_, (id, node))| {
-                let (has_failed, rack_peers) =
-                    (node.is_silent_for(REPLACE_AFTER), self.rack_peers(**id, &voters));
-                (has_failed, rack_peers, !current.contains(id), !node.is_online(), **id != leader, **id)
+                let (is_incumbent, topic) = (current.contains(id), NodeCounts::default());
+                (node.rank(Choice { duty: Duty::Voter, racks: &racks, is_incumbent, topic }), **id != leader)
             })?;
             voters.push(*candidates.remove(best).0);
+        }
+        // Three voters in three racks survive the loss of a rack, and five in uneven racks may not.
+        let survives = |voters: &[NodeId]| {
+            placement::critical_racks(&self.nodes, voters.iter(), voters.len() / 2 + 1).is_empty()
+        };
+        if count == VOTERS_MANY && !survives(&voters) && survives(&voters[..VOTERS_FEW]) {
+            voters.truncate(VOTERS_FEW);
         }
         voters.sort_unstable();
         let is_unchanged = voters.len() == current.len() && voters.iter().all(|node| current.contains(node));

@@ -8,29 +8,33 @@ use flotilla_raft::{Membership, MembershipChange, Shard};
 use flotilla_types::{NodeId, ReplicaId};
 use std::collections::BTreeSet;
 
-/// A new leader, each new voter and a majority of all voters must be complete.
-pub(super) async fn may_execute(
+/// A new leader, each new voter and a majority of all voters must be complete. Returns the step with only the complete
+/// successors, or `None` if it must wait.
+pub(super) async fn executable(
     manager: &MembershipManager,
     shard: &Shard,
     membership: &Membership,
     step: &Step,
-) -> bool {
+) -> Option<Step> {
     match step {
-        Step::TransferLeadership(node) => {
-            complete_nodes(&manager.core, shard).await.is_none_or(|complete| complete.contains(node))
+        Step::TransferLeadership(nodes) => {
+            let (mut nodes, complete) = (nodes.clone(), complete_nodes(&manager.core, shard).await);
+            nodes.retain(|node| complete.as_ref().is_none_or(|complete| complete.contains(node)));
+            (!nodes.is_empty()).then_some(Step::TransferLeadership(nodes))
         }
         Step::Change(MembershipChange::SetVoters(voters)) => {
-            complete_nodes(&manager.core, shard).await.is_none_or(|complete| {
+            let is_complete = complete_nodes(&manager.core, shard).await.is_none_or(|complete| {
                 has_majority(voters, &complete)
                     && voters.difference(&membership.voters).all(|voter| complete.contains(&voter.node))
-            })
+            });
+            is_complete.then(|| step.clone())
         }
-        Step::Change(_) => true,
+        Step::Change(_) => Some(step.clone()),
     }
 }
 
 /// A report deletes the replicas that have left. They may have the only copies of a chunk that was sealed between
-/// [`may_execute`] and its step, so the voters are checked again.
+/// [`executable`] and its step, so the voters are checked again.
 pub(super) async fn may_report(
     manager: &MembershipManager,
     shard: &Shard,

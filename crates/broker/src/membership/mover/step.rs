@@ -10,15 +10,18 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Change(MembershipChange),
-    /// The leader is leaving, and this node's voter stays.
-    TransferLeadership(NodeId),
+    /// The leader is leaving, and the voters on these nodes stay. There is at least one.
+    TransferLeadership(Vec<NodeId>),
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change(change) => change.fmt(f),
-            Self::TransferLeadership(node) => write!(f, "transfer leadership to node {node}"),
+            Self::TransferLeadership(nodes) => {
+                let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+                write!(f, "transfer leadership to node {}", nodes.join(" or "))
+            }
         }
     }
 }
@@ -85,8 +88,7 @@ fn step_in_order(
         if others.contains(&leader) {
             return Some(Step::Change(MembershipChange::SetVoters(others)));
         }
-        let successor = others.intersection(caught_up).next().filter(|_| !is_lost(&leader));
-        return successor.map(|id| Step::TransferLeadership(id.node));
+        return transfer(&others, caught_up).filter(|_| !is_lost(&leader));
     }
     if voters.iter().any(is_lost) {
         return None;
@@ -107,11 +109,13 @@ fn step_in_order(
         return None;
     }
     // Without a voter that stays, the leader steps down after the change.
-    let successor = staying.intersection(caught_up).next().filter(|_| !next.contains(&leader));
-    Some(
-        successor
-            .map_or(Step::Change(MembershipChange::SetVoters(next)), |id| Step::TransferLeadership(id.node)),
-    )
+    let transfer = transfer(&staying, caught_up).filter(|_| !next.contains(&leader));
+    Some(transfer.unwrap_or(Step::Change(MembershipChange::SetVoters(next))))
+}
+
+fn transfer(voters: &BTreeSet<ReplicaId>, caught_up: &BTreeSet<ReplicaId>) -> Option<Step> {
+    let nodes: Vec<NodeId> = voters.intersection(caught_up).map(|id| id.node).collect();
+    (!nodes.is_empty()).then_some(Step::TransferLeadership(nodes))
 }
 
 #[cfg(test)]
@@ -221,7 +225,7 @@ mod tests {
             (&[1, 2, 4], ["1,2,3", "4#1", "1,2,4#1", "set voters to 1,2,4#1"]),
             (&[1, 2, 4], ["1,2,4#1", "", "1,2,4#1", "add learners 3"]),
             (&[1, 2, 4], ["1,2,4#1", "3", "1,2,3,4#1", "wait"]),
-            (&[2, 3, 4], ["1,2,3", "4#1", "1,2,3,4#1", "transfer leadership to node 2"]),
+            (&[2, 3, 4], ["1,2,3", "4#1", "1,2,3,4#1", "transfer leadership to node 2 or 3"]),
             (&[1], ["1,2,3", "4#1", "1,2,3,4#1", "set voters to 1"]),
         ];
         for (selected, [voters, learners, caught_up, expected]) in cases {
@@ -244,7 +248,7 @@ mod tests {
             (2, ["1,3", "", "1,3", "add learners 2#1"]),
             (2, ["1,3", "2#1", "1,3,2#1", "set voters to 1,2#1,3"]),
             (1, ["1,2,3", "", "1,3", "wait"]),
-            (1, ["1,2,3", "", "1,2,3", "transfer leadership to node 2"]),
+            (1, ["1,2,3", "", "1,2,3", "transfer leadership to node 2 or 3"]),
         ] {
             let mut set = moved(&[]);
             set.rebuild(ReplicaId::first(NodeId(damaged)));

@@ -30,6 +30,21 @@ impl Fingerprint {
             silent: silent.collect(),
         }
     }
+
+    /// Whether `earlier` differs only by topics that were created, updated or deleted. Their placement follows the same
+    /// rules as a plan, so that they need none.
+    pub fn follows(&self, earlier: &Self, manager: &MembershipManager) -> bool {
+        let changed =
+            || manager.core.read_controller(|state| state.changed_since(earlier.version)).ok().flatten();
+        // A topic may have been placed on a node just before its drain began, or while it was down.
+        let is_stable =
+            || self.silent.is_empty() && manager.core.routes().nodes.values().all(|node| !node.is_draining);
+        self == earlier
+            || ((self.members, &self.silent) == (earlier.members, &earlier.silent)
+                && is_stable()
+                && changed()
+                    .is_some_and(|changed| !(changed.has_moves || changed.has_nodes || changed.has_settings)))
+    }
 }
 
 /// `idle` is the cluster as of the last round, if that round had no work.
@@ -38,7 +53,11 @@ pub(super) async fn plan_nodes(
     idle: &mut Option<Fingerprint>,
 ) -> Result<(), Error> {
     let fingerprint = Fingerprint::of(manager);
-    if manager.core.require_level(FeatureLevel::NODES).is_err() || idle.as_ref() == Some(&fingerprint) {
+    if manager.core.require_level(FeatureLevel::NODES).is_err() {
+        return Ok(());
+    }
+    if idle.as_ref().is_some_and(|idle| fingerprint.follows(idle, manager)) {
+        *idle = Some(fingerprint);
         return Ok(());
     }
     *idle = None;

@@ -37,7 +37,9 @@ impl ReplicaPlanner {
         let state = (Fingerprint::of(manager), settled, status.is_active());
         let is_due = self.is_unfinished
             || self.measured_at.is_none_or(|at| now.since(at) >= manager.core.config.balancer.interval);
-        let is_changed = self.balanced.as_ref() != Some(&state);
+        let is_changed = self.balanced.as_ref().is_none_or(|(cluster, settled, is_active)| {
+            (settled, *is_active) != (&state.1, state.2) || !state.0.follows(cluster, manager)
+        });
         if is_due || (is_changed && may_have_work(manager, &state.1, status)?) {
             self.balanced = None;
             self.is_unfinished = self.balance(manager).await?;

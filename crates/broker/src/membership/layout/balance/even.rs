@@ -1,11 +1,12 @@
 //! Evens out the replica counts, the bytes and the preferred leaders of the nodes. Partitions and coordinators are counted
 //! separately, because their load is not comparable.
 
-use super::{Balancer, Load};
-use flotilla_machine::controller::MoveReason;
+use super::Balancer;
+use crate::placement::{Choice, Duty};
+use flotilla_machine::controller::{MoveReason, NodeCounts};
 use flotilla_types::{Mutant, NodeId, ShardId, planted};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// Two nodes are uneven if they differ by more than this share of the mean.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -15,6 +16,9 @@ const BYTES_GAP_MIN: u64 = 1 << 30;
 const BYTES_SHIFT_MIN: u64 = 16 << 20;
 /// The maximum number of preferred leaders that one round changes, for partitions and for coordinators.
 const LEADER_CHANGES_MAX: usize = 1024;
+
+/// Shards by their surplus when it was last computed, and then in a fixed order.
+type Queue = BinaryHeap<(i64, Reverse<usize>, ShardId)>;
 
 /// A move between two nodes whose counts differ by one would only exchange them.
 fn count_gap_min() -> u64 {
@@ -31,11 +35,11 @@ impl Balancer<'_> {
     /// The most uneven pair of nodes that is not `exhausted`, the more loaded one first.
     fn uneven_pair(
         &self,
-        value: impl Fn(&Load) -> u64,
+        value: impl Fn(NodeId) -> u64,
         gap_min: u64,
         exhausted: &BTreeSet<(NodeId, NodeId)>,
     ) -> Option<(NodeId, NodeId)> {
-        let mut nodes: Vec<(u64, NodeId)> = self.loads.iter().map(|(id, load)| (value(load), *id)).collect();
+        let mut nodes: Vec<(u64, NodeId)> = self.loads.keys().map(|id| (value(*id), *id)).collect();
         nodes.sort_unstable();
         let gap = threshold(&nodes.iter().map(|(value, _)| *value).collect::<Vec<_>>(), gap_min);
         nodes.iter().find_map(|&(low, to)| {
@@ -44,28 +48,80 @@ impl Balancer<'_> {
         })
     }
 
+    fn counts(&self, node: NodeId, of_partitions: bool) -> NodeCounts {
+        let node = &self.layout.nodes[&node];
+        if of_partitions { node.partitions } else { node.coordinators }
+    }
+
     pub(super) fn even_counts(&mut self, of_partitions: bool) {
-        let count = |load: &Load| if of_partitions { load.partitions } else { load.coordinators };
-        let mut shards: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
-        // How many shards of the source were tried for each pair.
-        let mut tried: BTreeMap<(NodeId, NodeId), usize> = BTreeMap::new();
+        let duty = if of_partitions { Duty::Partition } else { Duty::Coordinator };
+        // The shards of a node that can move to a rack without worsening their spread.
+        let mut eligible: BTreeMap<(NodeId, String), Vec<ShardId>> = BTreeMap::new();
+        // The same for a pair of nodes, by how much more of the shard's topic the source has.
+        let mut queues: BTreeMap<(NodeId, NodeId), Queue> = BTreeMap::new();
         let mut exhausted = BTreeSet::new();
         while self.has_budget(1)
-            && let Some((from, to)) = self.uneven_pair(count, count_gap_min(), &exhausted)
+            && let Some((from, to)) = self.uneven_pair(
+                |node| self.counts(node, of_partitions).replicas.into(),
+                count_gap_min(),
+                &exhausted,
+            )
         {
-            let hosted = shards.entry(from).or_insert_with(|| self.movable_on(from));
-            let start = tried.entry((from, to)).or_default();
-            let is_fit = |id: &ShardId| id.is_partition() == of_partitions && self.allows(*id, from, to);
-            match hosted[*start..].iter().position(is_fit) {
-                Some(skipped) => {
-                    *start += skipped + 1;
-                    self.replace(hosted[*start - 1], from, to, MoveReason::Balance);
-                }
-                None => {
-                    exhausted.insert((from, to));
-                }
+            let destination = &self.layout.nodes[&to];
+            if !destination.accepts(duty) || self.loads[&to].exceeds(0, self.policy.fill_percent()) {
+                exhausted.extend(self.loads.keys().map(|source| (*source, to)));
+                continue;
+            }
+            let rack = &destination.rack;
+            let shards = eligible.entry((from, rack.clone())).or_insert_with(|| {
+                let mut shards = self.movable_on(from);
+                shards.retain(|id| id.is_partition() == of_partitions && self.keeps_spread(*id, from, rack));
+                shards
+            });
+            if shards.is_empty() {
+                let same_rack = self.loads.keys().filter(|node| self.layout.nodes[node].rack == *rack);
+                exhausted.extend(same_rack.map(|node| (from, *node)));
+                continue;
+            }
+            let queue = queues.entry((from, to)).or_insert_with(|| {
+                shards
+                    .iter()
+                    .enumerate()
+                    .map(|(order, id)| (self.surplus(*id, from, to), Reverse(order), *id))
+                    .collect()
+            });
+            match self.most_uneven(queue, from, to) {
+                Some(id) => self.replace(id, from, to, MoveReason::Balance),
+                None => exhausted.extend([(from, to)]),
             }
         }
+    }
+
+    fn keeps_spread(&self, id: ShardId, from: NodeId, rack: &str) -> bool {
+        let target = &self.layout.shards[&id].target;
+        let peers = target
+            .iter()
+            .filter(|node| **node != from && !rack.is_empty() && self.layout.nodes[node].rack == rack);
+        peers.count() <= self.layout.rack_peers(from, target)
+    }
+
+    /// How many more replicas of the shard's topic `from` has than `to`.
+    fn surplus(&self, id: ShardId, from: NodeId, to: NodeId) -> i64 {
+        let share = |node| i64::from(self.layout.share(self.layout.shards[&id].topic, node).replicas);
+        share(from) - share(to)
+    }
+
+    /// Takes the shard whose move improves the spread of its topic most.
+    fn most_uneven(&self, queue: &mut Queue, from: NodeId, to: NodeId) -> Option<ShardId> {
+        while let Some((recorded, order, id)) = queue.pop() {
+            let surplus = self.surplus(id, from, to);
+            if surplus < recorded {
+                queue.push((surplus, order, id));
+            } else if self.allows(id, from, to) {
+                return Some(id);
+            }
+        }
+        None
     }
 
     pub(super) fn even_bytes(&mut self) {
@@ -77,7 +133,8 @@ impl Balancer<'_> {
         let mut by_size: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         let mut exhausted = BTreeSet::new();
         while self.has_budget(1)
-            && let Some((from, to)) = self.uneven_pair(|load| load.bytes, BYTES_GAP_MIN, &exhausted)
+            && let Some((from, to)) =
+                self.uneven_pair(|node| self.loads[&node].bytes, BYTES_GAP_MIN, &exhausted)
         {
             for node in [from, to] {
                 by_size.entry(node).or_insert_with(|| {
@@ -109,7 +166,7 @@ impl Balancer<'_> {
         by_size: &BTreeMap<NodeId, Vec<ShardId>>,
     ) -> Option<(ShardId, Option<ShardId>)> {
         let (source, destination) = (self.loads[&from], self.loads[&to]);
-        let small = if source.partitions > destination.partitions {
+        let small = if self.counts(from, true).replicas > self.counts(to, true).replicas {
             None
         } else if self.has_budget(2) {
             Some(by_size[&to].iter().copied().find(|id| self.allows(*id, to, from))?)
@@ -126,29 +183,30 @@ impl Balancer<'_> {
         Some((worthwhile.find(|id| self.allows(*id, from, to))?, small))
     }
 
-    /// Reorders placements, which moves no data. The planner then transfers the leadership.
+    /// Evens out the preferred leaders of each topic, and then of all topics. That only reorders placements. The planner
+    /// then transfers the leadership.
     pub(super) fn spread_leaders(&mut self, of_partitions: bool) {
         let shards = self.layout.shards.keys().copied();
         let shards: Vec<ShardId> = shards.filter(|id| id.is_partition() == of_partitions).collect();
-        let mut leaders: BTreeMap<NodeId, u64> = self.loads.keys().map(|node| (*node, 0)).collect();
-        for first in shards.iter().filter_map(|id| self.layout.shards[id].target.first()) {
-            leaders.entry(*first).and_modify(|count| *count += 1);
-        }
-        let gap = threshold(&leaders.values().copied().collect::<Vec<_>>(), 2);
-        let end = self.moves.len() + LEADER_CHANGES_MAX;
+        let leaders: Vec<u64> =
+            self.loads.keys().map(|node| self.counts(*node, of_partitions).leaders.into()).collect();
+        let (gap, end) = (threshold(&leaders, 2), self.moves.len() + LEADER_CHANGES_MAX);
         for id in shards {
             if self.moves.len() >= end || !self.is_movable(id) {
                 continue;
             }
-            let mut target = self.layout.shards[&id].target.clone();
-            let candidates = target.iter().copied().filter(|node| self.layout.nodes[node].has_room);
-            let (Some(best), Some(&first)) = (candidates.min_by_key(|node| leaders[node]), target.first())
-            else {
-                continue;
-            };
-            if leaders[&first] >= leaders[&best] + gap {
-                leaders.entry(first).and_modify(|count| *count -= 1);
-                leaders.entry(best).and_modify(|count| *count += 1);
+            let shard = &self.layout.shards[&id];
+            let share = |node: NodeId| self.layout.share(shard.topic, node);
+            let candidates = shard.target.iter().copied().filter(|node| self.layout.nodes[node].has_room);
+            let best = candidates
+                .min_by_key(|node| self.layout.nodes[node].rank(Choice::leader(false, share(*node))));
+            let (Some(best), Some(&first)) = (best, shard.target.first()) else { continue };
+            let total = |node| u64::from(self.counts(node, of_partitions).leaders);
+            let (led, led_by_best) = (u64::from(share(first).leaders), u64::from(share(best).leaders));
+            if led >= led_by_best + threshold(&[led, led_by_best], 2)
+                || (led > led_by_best && total(first) >= total(best) + gap)
+            {
+                let mut target = shard.target.clone();
                 target.sort_by_key(|node| Reverse(*node == best));
                 self.moves.extend(self.layout.plan(id, target, MoveReason::Balance));
             }

@@ -36,8 +36,7 @@ impl Model {
     /// without a report, `D` draining and `F` without room. The disk is 85 % full with `H`, and 78 % with `W`; `S` is stale.
     fn new(nodes: &str) -> Self {
         let controller = ShardLayout::new(ids("1"));
-        let mut layout =
-            Layout { nodes: BTreeMap::new(), shards: BTreeMap::new(), controller, coordinator_replicas: 3 };
+        let mut layout = Layout::empty(BTreeMap::new(), controller);
         let mut usage = Usage::default();
         for (id, word) in (1..).map(NodeId).zip(nodes.split(' ')) {
             let has = |flag: char| word.contains(flag);
@@ -53,7 +52,7 @@ impl Model {
                     silence,
                     has_room: !has('F'),
                     is_unreported: has('N'),
-                    replicas: 0,
+                    ..NodeLayout::default()
                 },
             );
             let percent = if has('H') { 85 } else { 78 * u64::from(has('W')) };
@@ -77,11 +76,9 @@ impl Model {
 
     fn add(&mut self, target: Vec<NodeId>, size: u64) -> &mut ShardLayout {
         let id = ShardId(FIRST.get() + self.layout.shards.len() as u32);
-        for node in &target {
-            self.layout.nodes.get_mut(node).unwrap().replicas += 1;
-        }
         self.usage.sizes.insert(id, size);
-        self.layout.shards.entry(id).or_insert(ShardLayout::new(target))
+        self.layout.insert(id, ShardLayout::new(target));
+        self.layout.shards.get_mut(&id).unwrap()
     }
 
     fn round(&mut self, policy: Policy) -> Vec<PlannedMove> {
@@ -96,7 +93,7 @@ impl Model {
 
     fn complete(&mut self, selects: impl Fn() -> bool) {
         for shard in self.layout.shards.values_mut().filter(|shard| shard.is_moving && selects()) {
-            *shard = ShardLayout::new(shard.target.clone());
+            *shard = ShardLayout { is_pinned: shard.is_pinned, ..ShardLayout::new(shard.target.clone()) };
         }
     }
 
@@ -114,7 +111,7 @@ impl Model {
     }
 
     fn replicas(&self) -> Vec<u32> {
-        self.layout.nodes.values().map(|node| node.replicas).collect()
+        self.layout.nodes.values().map(|node| node.partitions.replicas).collect()
     }
 
     fn leaders(&self) -> Vec<usize> {
@@ -168,8 +165,11 @@ fn each_criterion_moves_a_shard_only_to_a_fit_node() {
             model.add(ids(before), GIB).is_pinned = is_pinned;
             let planned: Vec<_> =
                 model.round(POLICY).into_iter().map(|planned| (planned.to, planned.reason)).collect();
-            let expected: Vec<_> =
-                after.iter().filter(|_| !is_pinned).map(|(to, why)| (ids(to), *why)).collect();
+            let expected: Vec<_> = after
+                .iter()
+                .filter(|(_, why)| !is_pinned || *why == NodeDown)
+                .map(|(to, why)| (ids(to), *why))
+                .collect();
             assert_eq!(planned, expected, "{before} on {nodes}, pinned: {is_pinned}");
         }
     }
@@ -302,7 +302,7 @@ fn random_clusters_converge_and_no_move_worsens_the_racks() {
                 let (old, new) = (model.crowding(&from), model.crowding(&to));
                 assert!(reason == NodeDown || new < old || (new == old && reason != Racks), "seed {seed}");
                 assert_eq!(to.iter().collect::<BTreeSet<_>>().len(), from.len(), "seed {seed}");
-                assert!(!before.shards[&shard].is_pinned, "seed {seed}");
+                assert!(reason == NodeDown || !before.shards[&shard].is_pinned, "seed {seed}");
                 let is_fit =
                     |node: &NodeId| model.usage.disks.contains_key(node) && before.nodes[node].has_room;
                 assert!(to.iter().all(|node| from.contains(node) || is_fit(node)), "seed {seed}");
@@ -337,4 +337,19 @@ fn each_active_node_that_receives_no_replicas_is_explained() {
     ];
     let expected = expected.map(|(node, reason)| format!("node {node} receives no replicas: {reason}"));
     assert_eq!(model.layout.excluded_nodes(&model.usage, POLICY), expected);
+}
+
+#[test]
+fn a_small_node_gets_and_keeps_only_what_fits_its_memory() {
+    let mut model = Model::grown(80, "-");
+    for (limit, expected) in [(10, 10), (4, 4), (0, 58)] {
+        model.layout.nodes.get_mut(&NodeId(4)).unwrap().replicas_max = limit;
+        model.converge(POLICY);
+        let found = model.replicas()[3];
+        assert!(
+            found == expected || (limit == 0 && found.abs_diff(expected) <= 3),
+            "{limit}: {:?}",
+            model.replicas()
+        );
+    }
 }

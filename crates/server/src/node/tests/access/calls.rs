@@ -175,7 +175,7 @@ fn admin() -> Vec<Row> {
 
 fn cluster() -> Vec<Row> {
     let trace = v1::get_trace_request::Of::TraceId("4bf92f3577b34da6a3ce929d0e0e4736".to_owned());
-    let metadata = || v1::GetMetadataRequest { topics: vec![t()] };
+    let metadata = || v1::GetMetadataRequest { topics: vec![t()], selection: None };
     let transfer = v1::TransferLeadershipRequest { topic: no(), ..Default::default() };
     let action = v1::update_features_request::Action::Finalize.into();
     let finalize = v1::UpdateFeaturesRequest { action, without_node_ids: vec![9] };
