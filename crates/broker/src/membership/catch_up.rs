@@ -15,6 +15,11 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// A shard that elects no leader within this time has another fault, which health reports.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const OBSERVE_INTERVAL: Duration = Duration::from_secs(1);
+/// A report on all shards of a large node could exceed its timeout every time.
+const SHARDS_PER_REPORT: usize = 1024;
+
+/// The end of each leader's log when it first responded. `None` once the replica has reached it and is in sync.
+type Goals = BTreeMap<ShardId, Option<LogIndex>>;
 
 impl MembershipManager {
     /// Keeps the lag in time accurate between reports.
@@ -30,8 +35,7 @@ impl MembershipManager {
     }
 
     pub(crate) async fn await_catch_up(self: Arc<Self>) {
-        // The end of each leader's log when it first responded. `None` once the replica has reached it and is in sync.
-        let mut goals: BTreeMap<ShardId, Option<LogIndex>> = BTreeMap::new();
+        let mut goals = Goals::new();
         let mut ready_at = None;
         loop {
             if self.core.is_ready() {
@@ -40,30 +44,37 @@ impl MembershipManager {
                 let electing = if awaits_elections { self.electing_shards() } else { 0 };
                 let mut waiting = self.followed_shards();
                 waiting.retain(|shard, _| goals.get(shard) != Some(&None));
-                let (shards, leaders): (BTreeSet<ShardId>, BTreeSet<NodeId>) = waiting.into_iter().unzip();
-                let reports = self.core.reports(leaders, Some(&shards)).await;
-                for state in reports.values().flat_map(|report| report.controller.iter().chain(&report.led)) {
-                    let Some(own) = state.replicas.iter().find(|replica| replica.node == self.core.info.id)
-                    else {
-                        goals.insert(state.shard, None);
-                        continue;
-                    };
-                    let goal = goals
-                        .entry(state.shard)
-                        .or_insert(Some(LogIndex(own.matched.get() + own.lag_entries)));
-                    goal.take_if(|goal| own.is_in_sync() && (own.lag_entries == 0 || own.matched >= *goal));
+                let waiting: Vec<(ShardId, NodeId)> = waiting.into_iter().collect();
+                for shards in waiting.chunks(SHARDS_PER_REPORT) {
+                    self.update_goals(shards, &mut goals).await;
                 }
-                if reports.values().any(|report| report.replicas_max.is_none()) {
-                    // Older nodes do not report the controller.
-                    goals.insert(ShardId::CONTROLLER, None);
-                }
-                let behind = electing + shards.iter().filter(|shard| goals.get(shard) != Some(&None)).count();
+                let is_behind = |(shard, _): &&(ShardId, NodeId)| goals.get(shard) != Some(&None);
+                let behind = electing + waiting.iter().filter(is_behind).count();
                 *self.core.notices.catching_up.lock() = Some(behind);
                 if behind == 0 {
                     return;
                 }
             }
             tokio::time::sleep(CATCH_UP_INTERVAL).await;
+        }
+    }
+
+    /// Asks the leaders of these shards how far this node's replicas are.
+    async fn update_goals(&self, shards: &[(ShardId, NodeId)], goals: &mut Goals) {
+        let (shards, leaders): (BTreeSet<ShardId>, BTreeSet<NodeId>) = shards.iter().copied().unzip();
+        let reports = self.core.reports(leaders, Some(&shards)).await;
+        for state in reports.values().flat_map(|report| report.controller.iter().chain(&report.led)) {
+            let Some(own) = state.replicas.iter().find(|replica| replica.node == self.core.info.id) else {
+                goals.insert(state.shard, None);
+                continue;
+            };
+            let goal =
+                goals.entry(state.shard).or_insert(Some(LogIndex(own.matched.get() + own.lag_entries)));
+            goal.take_if(|goal| own.is_in_sync() && (own.lag_entries == 0 || own.matched >= *goal));
+        }
+        if reports.values().any(|report| report.replicas_max.is_none()) {
+            // Older nodes do not report the controller.
+            goals.insert(ShardId::CONTROLLER, None);
         }
     }
 
