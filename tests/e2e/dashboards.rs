@@ -2,7 +2,7 @@
 //! happened.
 
 use flotilla_proto::v1::{self, TopicConfig};
-use flotilla_tests::cluster::Cluster;
+use flotilla_tests::cluster::{Cluster, Place};
 use flotilla_tests::command;
 use flotilla_tests::metric_names::{in_documentation, in_query, labels_in_query, labels_on_page, on_page};
 use flotilla_tests::node::Node;
@@ -58,7 +58,9 @@ fn queries() -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
-    let mut cluster = Cluster::start(3, SETTINGS).await;
+    let place = |id| Place { rack: format!("rack-{id}"), ..Place::default() };
+    let mut cluster = Cluster::with_places(3, SETTINGS, place);
+    cluster.start_all().await;
     let mut wire = Wire::to(&cluster.nodes[0].client());
     wire.create_topic(TOPIC, 1, 3, TopicConfig::default()).await;
     let leader = cluster.leader(TOPIC, 0).await;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 const PARTITIONS: usize = 20;
 /// The rejected requests in each case.
 const REJECTIONS: usize = 4 * PARTITIONS;
-/// The watch and the data connection each start with a metadata request.
-const HANDSHAKES: usize = 2;
+/// The watch and the data connection each start with a metadata request, and so does the first use of a topic.
+const HANDSHAKES: usize = 3;
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 fn overloaded() -> Failure {

@@ -438,6 +438,9 @@ impl Metrics {
         for cause in DROP_CAUSES {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));
         }
+        for role in ["follower", "leader"] {
+            drop(self.fetch_redirects.get_or_create(&RoleLabel { role }));
+        }
         self.0.register(registry);
     }
 

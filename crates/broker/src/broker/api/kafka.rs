@@ -7,7 +7,7 @@ use crate::broker::audit::Audit;
 use crate::broker::needs::topic;
 use crate::context::Context;
 use crate::produce::{KafkaRequest, KafkaSession, Pending, Permit};
-use crate::routes::{PartitionRoute, RouteError, Routes, TopicRoute};
+use crate::routes::{PartitionRoute, RouteError, Routes, TopicRoute, Topics};
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, FeatureLevel, GroupId, NodeId, Permission, Principal, ProducerId, Reason, Resource,
@@ -20,8 +20,8 @@ use std::time::Duration;
 /// The result of [`Broker::kafka_metadata`].
 #[derive(Clone, Debug)]
 pub struct KafkaMetadata {
-    /// The routing table without the topics that the caller may not describe.
-    pub routes: Arc<Routes>,
+    /// The routing table without any topics, because the caller may not describe all of them.
+    pub routes: Routes,
     /// The requested topics, in request order.
     pub topics: Vec<Result<Arc<TopicRoute>, Failure>>,
     /// The unreachable nodes, each with the duration of its outage.
@@ -154,9 +154,7 @@ impl Broker {
         let has_missing = requested.unwrap_or_default().iter().any(is_missing);
         let catch_up_error = if has_missing { self.core.freshen().await.err() } else { None };
         self.await_new_topics(context, requested.unwrap_or_default()).await;
-        // Requested topics are checked one by one.
         let routes = self.core.routes();
-        let routes = if requested.is_some() { routes } else { self.core.visible(context, &routes) };
         let find = |name: &TopicName| -> Result<Arc<TopicRoute>, Failure> {
             permit(name).map_err(|denied| denied.describe())?;
             routes.topics.get(name).cloned().ok_or_else(|| match &catch_up_error {
@@ -168,10 +166,10 @@ impl Broker {
         };
         let topics = match requested {
             Some(names) => names.iter().map(find).collect(),
-            None => routes.topics.values().cloned().map(Ok).collect(),
+            None => self.core.visible(context, &routes).topics.values().cloned().map(Ok).collect(),
         };
         Ok(KafkaMetadata {
-            routes,
+            routes: Routes { topics: Topics::default(), ..Routes::clone(&routes) },
             topics,
             silences: self.core.silences(),
             stopped: self.core.stopped_nodes(),

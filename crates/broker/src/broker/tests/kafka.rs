@@ -68,7 +68,7 @@ async fn each_topic_and_key_is_authorized_separately() {
     ] {
         let metadata = node.broker.kafka_metadata(&caller, requested).await.unwrap();
         let reasons: Vec<_> = metadata.topics.into_iter().map(|topic| Some(topic.err()?.reason)).collect();
-        assert_eq!((reasons, metadata.routes.topics.len()), (expected, 1));
+        assert_eq!((reasons, metadata.routes.topics.len()), (expected, 0));
     }
     for key in [CoordinatorKey::Group(""), CoordinatorKey::Transaction("")] {
         assert_eq!(node.broker.find_coordinator(&caller, key).unwrap_err().reason, Reason::PermissionDenied);

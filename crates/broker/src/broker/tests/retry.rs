@@ -201,6 +201,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<membership::load::GetLoad>(membership).await;
     table.one_node::<membership::leaders::TransferLeadership>(membership).await;
     table.one_node::<control::reports::GetReport>(core).await;
+    table.one_node::<control::summaries::GetSummary>(core).await;
     table.one_node::<control::in_sync::GetInSync>(core).await;
     table.one_node::<control::read_leases::GrantReads>(core).await;
     table.one_node::<control::stops::AnnounceStop>(core).await;

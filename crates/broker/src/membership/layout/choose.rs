@@ -35,7 +35,9 @@ impl Layout {
         let candidates =
             self.nodes.iter().filter(|(node, layout)| !staying.contains(node) && accepts(layout));
         let rank = self.ranking(id, staying);
-        candidates.min_by_key(|(node, layout)| rank(**node, layout)).map(|(node, _)| *node)
+        candidates
+            .min_by_key(|(node, layout)| (rank(**node, layout), layout.coordinators.replicas))
+            .map(|(node, _)| *node)
     }
 
     /// `target` with `factor` replicas, or `None` if there are too few active nodes.

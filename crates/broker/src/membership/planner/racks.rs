@@ -4,6 +4,7 @@ use crate::membership::MembershipManager;
 use crate::placement;
 use crate::telemetry::metrics::RackLabel;
 use flotilla_types::{LogIndex, Monotonic};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Counting visits all shards.
@@ -26,7 +27,12 @@ impl RackMonitor {
         let layout =
             (has_racks && core.config.require_rack_redundancy).then(|| manager.layout().ok()).flatten();
         let layout = layout.filter(|layout| placement::domain_count(&layout.nodes) > 1);
-        let counts = layout.iter().flat_map(|layout| layout.rack_dependencies());
+        let counts = layout.iter().flat_map(|layout| {
+            let racks = placement::racks(&layout.nodes, layout.nodes.keys());
+            let mut counts: BTreeMap<&str, usize> = racks.into_iter().map(|rack| (rack, 0)).collect();
+            counts.extend(layout.rack_dependencies());
+            counts
+        });
         core.metrics
             .rack_dependent_shards
             .show(counts.map(|(rack, count)| (RackLabel { rack: rack.to_owned() }, count as i64)));

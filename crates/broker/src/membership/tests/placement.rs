@@ -5,19 +5,25 @@ use crate::config::Config;
 use crate::health::Status;
 use crate::membership::MovePartition;
 use crate::telemetry::metrics::RackLabel;
-use crate::testing::{Cluster, context, create};
+use crate::testing::{self, Cluster, context, create};
 use flotilla_store::DiskUsage;
 use flotilla_types::{LevelRange, NodeId, PartitionId, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+fn config() -> Config {
+    let mut config = testing::config();
+    (config.plan_interval, config.balance_delay) = (Duration::from_millis(200), Duration::from_secs(2));
+    // The tests set the disk usage.
+    config.disk.interval = Duration::from_secs(3600);
+    config.groups.coordinators = 1;
+    config
+}
+
 async fn start(nodes: u32, change: impl Fn(&mut Config)) -> Cluster {
-    Cluster::start(nodes, |config| {
-        (config.plan_interval, config.balance_delay) = (Duration::from_millis(200), Duration::from_secs(2));
-        // The tests set the disk usage.
-        config.disk.interval = Duration::from_secs(3600);
-        config.groups.coordinators = 1;
-        change(config);
+    Cluster::start(nodes, |settings| {
+        *settings = config();
+        change(settings);
     })
     .await
 }
@@ -95,7 +101,10 @@ async fn new_partitions_are_spread_after_a_join_and_avoid_full_disks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pin_does_not_keep_a_replica_on_a_node_that_is_down() {
-    let mut cluster = start(3, |config| config.balancer.node_down_after = Duration::from_secs(5)).await;
+    let mut cluster = start(3, |config| {
+        (config.balancer.enabled, config.balancer.node_down_after) = (true, Duration::from_secs(5));
+    })
+    .await;
     let topic = create_topic(&cluster, "orders", 1).await;
     cluster.broker(NodeId(1)).move_partition(&context(), reassign(&topic, &[2, 1, 3])).await.unwrap();
     cluster.join(NodeId(4)).await;
@@ -129,10 +138,8 @@ async fn health_the_metric_and_a_warning_name_the_racks_that_cannot_stop() {
         (["a", "a", "b"], false, Some("a"), false),
         (["a", "a", "a"], true, Some("a"), false),
     ] {
-        let mut cluster = start(3, |config| config.require_rack_redundancy = is_required).await;
-        for (node, rack) in (1..).map(NodeId).zip(racks) {
-            cluster.restart_in_rack(node, rack).await;
-        }
+        let config = Config { require_rack_redundancy: is_required, ..config() };
+        let cluster = Cluster::start_in_racks(3, &racks, config).await;
         tokio::time::sleep(Duration::from_secs(10)).await;
         let (broker, name) = (cluster.broker(NodeId(1)), create_topic(&cluster, "orders", 3).await);
         tokio::time::sleep(Duration::from_secs(31)).await;

@@ -107,7 +107,8 @@ async fn impossible_requests_name_their_cause_and_change_nothing() {
             Change(Drain, &[3]),
             InvalidArgument,
             "cannot drain node 3: partition orders/0 cannot move: every node that could take a replica is offline or \
-             has a full disk (node 4); start or add a node, or free disk space (2 shards are affected)",
+             has a full disk or memory (node 4); start or add a node, free disk space, or raise broker.replicas_max \
+             (2 shards are affected)",
         ),
         (Move("other", 0, &[1]), NotFound, "topic other does not exist"),
         (Move("orders", 1, &[1]), NotFound, "partition orders/1 does not exist"),
