@@ -170,7 +170,7 @@ pub async fn fetch_matching(
         .await;
     match &fetched {
         Ok(FetchedPartition { preferred_replica: Some(to), .. }) => {
-            caller.redirect(topic, partition, to.node)
+            caller.redirect(topic, partition, to.node);
         }
         Ok(_) => {}
         Err(why) => caller.forget(topic, partition, why),

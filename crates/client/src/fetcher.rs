@@ -314,7 +314,9 @@ impl Fetcher {
                     Err(error) => return error,
                 },
                 Some(Reason::UnknownTopicOrPartition) => {
-                    if unknown.is_to_be_reported(clock.monotonic()) {
+                    // The coordinator assigns the partitions of a recreated topic again, even if it is down for now.
+                    let is_recreated = error.metadata().contains_key(MADE_AGAIN);
+                    if !is_recreated && unknown.is_to_be_reported(clock.monotonic()) {
                         self.tell(order, &error).await;
                     }
                 }
@@ -566,7 +568,7 @@ impl Fetcher {
             self.topic, self.partition
         );
         if self.in_group {
-            return Err(Error::retriable(Reason::UnknownTopicOrPartition, message));
+            return Err(Error::retriable(Reason::UnknownTopicOrPartition, message).with(MADE_AGAIN, now));
         }
         Err(Error::fatal(Reason::OffsetOutOfRange, message).with(MADE_AGAIN, now))
     }

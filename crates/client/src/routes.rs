@@ -63,7 +63,7 @@ impl Selection {
         let is_new = !self.contains(topic.as_str());
         match self {
             Self::Topics(topics) if is_new && topics.len() < SELECTED_MAX => {
-                Arc::make_mut(topics).extend([topic])
+                Arc::make_mut(topics).extend([topic]);
             }
             _ if is_new => *self = Self::All,
             _ => {}

@@ -108,3 +108,22 @@ async fn a_member_whose_filter_is_ignored_fails_and_leaves_the_group() {
     assert_eq!(error.reason(), Some(Reason::UnsupportedVersion), "{error}");
     assert!(mock.cluster.group.lock().members.is_empty());
 }
+
+/// The mock's coordinator keeps the old assignment, like one that is unavailable.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_waits_for_its_coordinator_after_its_topic_was_recreated() {
+    let mock = Mock::start(1, 1);
+    let client = connect(&mock).await;
+    fill(&mock, &client, 1).await;
+    let mut consumer = client.group("billing").topics([TOPIC]).auto_commit(None).start().unwrap();
+    read(&mut consumer, 1).await;
+    mock.cluster.topic_id.lock().push('0');
+    mock.cluster.changed.send_modify(|epoch| *epoch += 1);
+    let begun = Instant::now();
+    while !consumer.trouble().iter().any(|(.., error)| error.message().contains("recreated")) {
+        assert!(begun.elapsed() < PROGRESS, "{:?}", consumer.trouble());
+        consumer.poll(SOON).await.unwrap();
+    }
+    // A topic that does not exist is reported after 5 s.
+    assert!(consumer.poll(Duration::from_secs(7)).await.unwrap().is_empty());
+}

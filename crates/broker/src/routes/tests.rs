@@ -160,7 +160,7 @@ fn an_updated_table_equals_a_rebuilt_one() {
                 },
                 6 => Intent::SetKafkaAddress { node, address: Some(format!("host:{}", step + 1)) },
                 7 => {
-                    let store = StoreId::from_number(1 + random.below(3).try_into().unwrap_or(0));
+                    let store = StoreId::from_number((1 + random.below(3)).into());
                     Intent::ReplaceStore {
                         node,
                         store,

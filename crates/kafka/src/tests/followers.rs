@@ -8,7 +8,6 @@ use flotilla_broker::testing::Cluster;
 use flotilla_broker::transactions::{Holder, InitProducer};
 use flotilla_testkit::until;
 use flotilla_types::{FeatureLevel, NodeId, Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
-use tokio::time::Instant;
 
 /// Node 1 is the leader, in rack a. Node 2 is in rack b, and node 3 has no rack.
 const LEADER: u32 = 1;
@@ -228,16 +227,18 @@ async fn a_reader_with_a_rack_reads_committed_records_from_its_follower() {
         .await;
 
     // The paused clock advances only for timers, such as the one that paces the commit index of other followers.
+    let clock = &zones.services[0].clock;
     for (offset, api) in (4..).zip(APIS) {
         let write = async {
             tokio::time::sleep(Duration::from_secs(7)).await;
             zones.write(None).await;
-            Instant::now()
+            clock.monotonic()
         };
         let (outcome, written) =
             tokio::join!(zones.read(api, Read { wait: LONG, ..at(FOLLOWER, offset) }), write);
         assert_eq!(outcome, Records(vec![offset]), "{api:?}");
-        assert!(written.elapsed() < Duration::from_millis(10), "{api:?} waited {:?}", written.elapsed());
+        let waited = clock.monotonic().since(written);
+        assert!(waited < Duration::from_millis(10), "{api:?} waited {waited:?}");
     }
 
     zones.context = Context { principal: flotilla_types::Principal::Named("stranger".into()), ..context };

@@ -23,6 +23,46 @@ impl Config {
         problems.into_iter().take(PROBLEMS_MAX).map(masked).collect()
     }
 
+    /// Two listeners with one address, of which a start can bind only the first.
+    pub(crate) fn port_conflict(&self) -> Option<String> {
+        let ports = self.ports();
+        ports.iter().enumerate().find_map(|(place, (name, address))| {
+            let port = port_of(address).filter(|port| *port != 0)?;
+            let overlaps = |other: &str| {
+                let is_wildcard = listens_everywhere(other) || listens_everywhere(address);
+                let is_same_family = other.starts_with('[') == address.starts_with('[');
+                other == *address || (port_of(other) == Some(port) && is_wildcard && is_same_family)
+            };
+            let (other, _) = ports[..place].iter().find(|(_, other)| overlaps(other))?;
+            Some(format!("listen.{other} and listen.{name} both use port {port}: give each its own port"))
+        })
+    }
+
+    /// The names in `[listen]` and the addresses that a start must bind.
+    fn ports(&self) -> Vec<(&'static str, &str)> {
+        let listen = &self.listen;
+        let mut ports =
+            vec![("client", listen.client.as_str()), ("peer", &listen.peer), ("http", &listen.http)];
+        ports.extend(self.configured_web().map(|address| ("web", address.as_str())));
+        ports.extend(self.configured_kafka().map(|(_, address)| ("kafka", address)));
+        ports
+    }
+
+    /// A port that has changed since `running`, although the address that others connect to still has the old one.
+    pub(crate) fn abandoned_port(&self, running: &Self) -> Option<String> {
+        let own = self.advertised(self.listen.peer.clone(), self.listen.client.clone());
+        let ports = [
+            ("peer", &running.listen.peer, &self.listen.peer, &own.peer),
+            ("client", &running.listen.client, &self.listen.client, &own.client),
+        ];
+        let (name, _, bound, advertised) = ports.into_iter().find(|(_, before, bound, advertised)| {
+            port_of(before) == port_of(advertised) && port_of(bound) != port_of(advertised)
+        })?;
+        Some(format!(
+            "listen.{name} is {bound}, but others would still connect to {advertised}: set advertise.{name} too"
+        ))
+    }
+
     fn find_address_problems(&self) -> Vec<(bool, String)> {
         let listen = &self.listen;
         let own = self.advertised(listen.peer.clone(), listen.client.clone());
@@ -43,10 +83,8 @@ impl Config {
             );
             problems.push((false, message));
         }
-        let mut ports =
-            vec![("client", listen.client.as_str()), ("peer", &listen.peer), ("http", &listen.http)];
-        ports.extend(self.configured_web().map(|address| ("web", address.as_str())));
-        ports.extend(self.configured_kafka().map(|(_, address)| ("kafka", address)));
+        problems.extend(self.port_conflict().map(|message| (false, message)));
+        let ports = self.ports();
         for (port, address, set) in
             [("client", &own.client, &self.advertise.client), ("peer", &own.peer, &self.advertise.peer)]
         {

@@ -61,9 +61,26 @@ impl RestartCheck {
     /// Blocks.
     pub fn problem(&self) -> Option<String> {
         match (self.read)() {
-            Ok(wanted) => self.rejected_certificate(&wanted).or_else(|| wrong_identity(wanted)),
+            Ok(wanted) => self
+                .rejected_certificate(&wanted)
+                .or_else(|| wanted.port_conflict())
+                .or_else(|| wanted.abandoned_port(&self.running))
+                .or_else(|| self.missing_store(&wanted))
+                .or_else(|| wrong_identity(wanted)),
             Err(error) => Some(error.to_string()),
         }
+    }
+
+    /// A start would fail, or abandon the node's data and heal.
+    fn missing_store(&self, wanted: &Config) -> Option<String> {
+        let (current, new) = (&self.running.data_dir, &wanted.data_dir);
+        (new != current && Identity::read(new).is_none()).then(|| {
+            format!(
+                "data_dir is {}, but the node's data is in {}; restore the setting, or move the data while the node is stopped",
+                new.display(),
+                current.display()
+            )
+        })
     }
 
     /// A start would accept some files that a reload rejects, but other nodes or clients could then not connect. If the

@@ -18,6 +18,9 @@ const POLL: Duration = Duration::from_millis(300);
 /// The offset of the partitions in an assignment, after the version and one topic.
 const PARTITIONS_AT: usize = 12 + TOPIC.len();
 
+/// The slot that reads a partition, and its committed offset.
+type Reader = (Option<usize>, i64);
+
 type Owned = BTreeSet<i32>;
 
 fn put_topic(out: &mut Vec<u8>, partitions: Option<&Owned>) {
@@ -96,8 +99,7 @@ struct Instance {
     client: Client,
     slot: usize,
     name: Option<String>,
-    /// The slot that reads each partition, and its committed offset.
-    readers: Arc<Mutex<[(Option<usize>, i64); 3]>>,
+    readers: Arc<Mutex<[Reader; 3]>>,
     stops: Arc<AtomicBool>,
     owned: Owned,
 }
@@ -276,9 +278,9 @@ async fn a_classic_member_keeps_its_partitions_until_it_reports_them_or_expires(
     assert_eq!(code(client, committer(&old).request()).await, 25);
 
     // Its own session is 30 s, and that of KIP-848 members is longer.
-    let started = tokio::time::Instant::now();
+    let started = client.service.clock.monotonic();
     new.reach(client, 3).await;
-    assert_eq!(started.elapsed().as_secs() / 5, 6);
+    assert_eq!(client.service.clock.monotonic().since(started).as_secs() / 5, 6);
     assert_eq!(client.call(3, &classic_join(&old.member_id, &[0, 1].into())).await.error_code, 25);
 }
 

@@ -20,7 +20,7 @@ fn edit(file: &Path, from: &str, to: &str) {
 #[tokio::test]
 async fn every_file_that_a_start_reads_is_checked() {
     type Change = fn(&Path, &Certificates);
-    let changes: [(Change, &str); 11] = [
+    let changes: [(Change, &str); 17] = [
         (|_, _| {}, ""),
         (|_, ours| drop(ours.node("own", Require::Tls)), ""),
         (|at, _| edit(&at.join("node.toml"), "node_id = 1", "node_id = 1\nrack = 'a'"), ""),
@@ -30,6 +30,18 @@ async fn every_file_that_a_start_reads_is_checked() {
             "belongs to node 1 of cluster 7f1b",
         ),
         (|at, _| edit(&at.join("node.toml"), "7f1b", "0000"), "cluster_id is 0000"),
+        (|at, _| edit(&at.join("node.toml"), "data_dir = '", "data_dir = '/typo"), "data_dir is /typo"),
+        (|at, _| edit(&at.join("node.toml"), "'\nauth", "/token'\nauth"), "but the node's data is in"),
+        (|at, _| edit(&at.join("node.toml"), ":7003", ":7004"), ""),
+        (
+            |at, _| edit(&at.join("node.toml"), ":7003", ":7001"),
+            "listen.client and listen.http both use port 7001",
+        ),
+        (|at, _| edit(&at.join("node.toml"), "127.0.0.1:7003", "0.0.0.0:7002"), "both use port 7002"),
+        (
+            |at, _| edit(&at.join("node.toml"), "127.0.0.1:7002", "127.0.0.1:7005"),
+            "still connect to own:7002",
+        ),
         (|at, _| fs::remove_file(at.join("node.toml")).unwrap(), "node.toml: No such file"),
         (|at, _| fs::write(at.join("token"), "short").unwrap(), "auth.admin_token_file"),
         (|at, _| fs::remove_file(at.join("credentials")).unwrap(), "archive.credentials_file"),
@@ -55,6 +67,8 @@ async fn every_file_that_a_start_reads_is_checked() {
         let [root, certificate, key, ca] = [at, &tls.certificate, &tls.key, &tls.ca].map(Path::display);
         let text = format!(
             "node_id = 1\ncluster_id = '{CLUSTER}'\ndata_dir = '{root}'\nauth.admin_token_file = '{root}/token'\n\
+             listen = {{ client = '127.0.0.1:7001', peer = '127.0.0.1:7002', http = '127.0.0.1:7003' }}\n\
+             advertise.peer = 'own:7002'\n\
              tls = {{ certificate = '{certificate}', key = '{key}', ca = '{ca}' }}\n\
              archive = {{ url = 's3://bucket', endpoint = 'http://127.0.0.1:1', credentials_file = '{root}/credentials' }}"
         );

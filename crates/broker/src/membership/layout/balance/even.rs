@@ -111,9 +111,10 @@ impl Balancer<'_> {
         share(from) - share(to)
     }
 
-    /// Takes the shard whose move improves the spread of its topic most.
+    /// Takes the shard whose move improves the spread of its topic most. A move that worsens it would only trade the
+    /// load of idle topics for that of a busy one.
     fn most_uneven(&self, queue: &mut Queue, from: NodeId, to: NodeId) -> Option<ShardId> {
-        while let Some((recorded, order, id)) = queue.pop() {
+        while let Some((recorded @ 1.., order, id)) = queue.pop() {
             let surplus = self.surplus(id, from, to);
             if surplus < recorded {
                 queue.push((surplus, order, id));

@@ -125,3 +125,21 @@ fn each_topic_is_spread_over_the_nodes_that_join() {
         assert!(most.0 <= Some(4) && most.1 <= Some(2), "{topic:?}: {most:?}");
     }
 }
+
+#[test]
+fn a_topic_is_not_concentrated_to_offset_replicas_that_cannot_move() {
+    let mut model = PlacementModel::default();
+    for rack in ["a", "b", "c"] {
+        model.add_node(rack, 0, 0);
+    }
+    assert!(model.create_topic(24, 3, 0) && model.create_topic(10, 1, 0));
+    // Node 3 stays alone in its rack, and keeps all 24 replicas.
+    for rack in ["a", "b"] {
+        model.add_node(rack, 0, 0);
+    }
+    converge(&mut model, 0);
+    let single = *model.layout.topics.keys().next_back().unwrap();
+    let shares: Vec<u32> =
+        model.layout.nodes.keys().map(|node| model.layout.share(single, *node).replicas).collect();
+    assert!(shares.iter().sum::<u32>() == 10 && shares.iter().all(|share| *share <= 3), "{shares:?}");
+}
