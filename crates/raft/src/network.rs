@@ -43,13 +43,17 @@ const DISCONNECTED_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The longest backoff for a replica that does not run on its connected node.
 const NOT_RUNNING_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
+/// On a large node, both longest backoffs are this for each shard. The attempts would otherwise take the CPU time that
+/// a starting peer needs. A replica that starts ends the backoff.
+const BACKOFF_PER_SHARD: Duration = Duration::from_millis(1);
+
 /// `replica` returns the current state of the replica's node, and whether that node lacks the replica.
-fn backoffs(replica: impl Fn() -> (PeerState, bool)) -> impl Iterator<Item = Duration> {
+fn backoffs(shards: u32, replica: impl Fn() -> (PeerState, bool)) -> impl Iterator<Item = Duration> {
     std::iter::successors(Some(DISCONNECTED_BACKOFF_MIN), move |last| {
         let max = match replica() {
             (PeerState::Up, false) => DISCONNECTED_BACKOFF_MIN,
-            (PeerState::Up, true) => NOT_RUNNING_BACKOFF_MAX,
-            (PeerState::Down | PeerState::Refused, _) => DISCONNECTED_BACKOFF_MAX,
+            (PeerState::Up, true) => NOT_RUNNING_BACKOFF_MAX.max(BACKOFF_PER_SHARD * shards),
+            (PeerState::Down | PeerState::Refused, _) => DISCONNECTED_BACKOFF_MAX.max(BACKOFF_PER_SHARD * shards),
         };
         Some((*last * 2).min(max))
     })
@@ -377,8 +381,8 @@ impl RaftNetworkV2<Types> for Peer {
 
     fn backoff(&self) -> Option<Backoff> {
         let (links, without_shard) = (self.network.links.clone(), self.network.peers_without_shard.clone());
-        let to = self.to;
-        Some(Backoff::new(backoffs(move || (links.transport.state(to.node), without_shard.has(to)))))
+        let (to, shards) = (self.to, u32::try_from(links.metrics.shards.get()).unwrap_or(0));
+        Some(Backoff::new(backoffs(shards, move || (links.transport.state(to.node), without_shard.has(to)))))
     }
 
     async fn transfer_leader(
@@ -403,12 +407,15 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_away_is_tried_less_and_less_but_never_given_up() {
-        for (replica, expected) in [
-            ((PeerState::Down, false), [200, 400, 800, 1600, 3200, 5000, 5000]),
-            ((PeerState::Up, true), [200, 400, 800, 1600, 2000, 2000, 2000]),
-            ((PeerState::Up, false), [200; 7]),
+        for (shards, replica, expected) in [
+            (1000, (PeerState::Down, false), [200, 400, 800, 1600, 3200, 5000, 5000]),
+            (1000, (PeerState::Up, true), [200, 400, 800, 1600, 2000, 2000, 2000]),
+            (1000, (PeerState::Up, false), [200; 7]),
+            (10_000, (PeerState::Down, false), [200, 400, 800, 1600, 3200, 6400, 10_000]),
+            (10_000, (PeerState::Up, true), [200, 400, 800, 1600, 3200, 6400, 10_000]),
+            (10_000, (PeerState::Up, false), [200; 7]),
         ] {
-            let pauses: Vec<u128> = backoffs(|| replica).take(7).map(|pause| pause.as_millis()).collect();
+            let pauses: Vec<u128> = backoffs(shards, || replica).take(7).map(|pause| pause.as_millis()).collect();
             assert_eq!(pauses, expected, "{replica:?}");
         }
     }
