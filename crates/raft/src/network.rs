@@ -32,8 +32,10 @@ use std::time::Duration;
 /// Appends must be acknowledged within this many heartbeats: a disk may be slow, but a peer must not be
 /// silent.
 const APPEND_TTL_HEARTBEATS: u32 = 20;
-/// Pause before a vote is requested again from a node that has not started the shard yet.
+/// The first and the longest pause before a vote is requested again from a node that has not started the shard yet. That
+/// can take minutes on a large node, and every election in that time requests its vote.
 const NOT_STARTED_PAUSE: Duration = Duration::from_millis(20);
+const NOT_STARTED_PAUSE_MAX: Duration = Duration::from_millis(320);
 
 /// The first and the longest backoff for a replica whose node is not connected. Each attempt makes openraft read the log
 /// or the snapshot, and there may be thousands of shards. The backoff ends when the node connects.
@@ -53,7 +55,9 @@ fn backoffs(shards: u32, replica: impl Fn() -> (PeerState, bool)) -> impl Iterat
         let max = match replica() {
             (PeerState::Up, false) => DISCONNECTED_BACKOFF_MIN,
             (PeerState::Up, true) => NOT_RUNNING_BACKOFF_MAX.max(BACKOFF_PER_SHARD * shards),
-            (PeerState::Down | PeerState::Refused, _) => DISCONNECTED_BACKOFF_MAX.max(BACKOFF_PER_SHARD * shards),
+            (PeerState::Down | PeerState::Refused, _) => {
+                DISCONNECTED_BACKOFF_MAX.max(BACKOFF_PER_SHARD * shards)
+            }
         };
         Some((*last * 2).min(max))
     })
@@ -195,11 +199,13 @@ impl Peer {
         campaign.ask(links.spans.now());
         let frame = self.addressed(wire::vote(kind, *shard, &request));
         let ask = async {
+            let mut pause = NOT_STARTED_PAUSE;
             loop {
                 match links.ask(self.to.node, frame.clone(), links.config.call_timeout()).await {
                     // A new shard starts on its nodes at nearly the same time, not at exactly the same.
                     Err(CallError::Refused(Refusal::UnknownShard)) => {
-                        tokio::time::sleep(NOT_STARTED_PAUSE).await;
+                        tokio::time::sleep(pause).await;
+                        pause = (pause * 2).min(NOT_STARTED_PAUSE_MAX);
                     }
                     Ok(Answer::Vote(response)) => return Ok(response),
                     Ok(_) => return Err(failed(CallError::UnexpectedAnswer)),
@@ -415,7 +421,8 @@ mod tests {
             (10_000, (PeerState::Up, true), [200, 400, 800, 1600, 3200, 6400, 10_000]),
             (10_000, (PeerState::Up, false), [200; 7]),
         ] {
-            let pauses: Vec<u128> = backoffs(shards, || replica).take(7).map(|pause| pause.as_millis()).collect();
+            let pauses: Vec<u128> =
+                backoffs(shards, || replica).take(7).map(|pause| pause.as_millis()).collect();
             assert_eq!(pauses, expected, "{replica:?}");
         }
     }
