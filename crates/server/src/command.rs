@@ -259,8 +259,8 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
         Err(error) => return refused(&format!("cannot install signal handlers: {error}"), exit::FAILED),
     };
     // A directory that was made for this process is not made again.
-    let mut again =
-        Arguments { data_dir: Some(config.data_dir.clone()).filter(|_| arguments.dev), ..arguments.clone() };
+    let data_dir = if arguments.dev { Some(config.data_dir.clone()) } else { arguments.data_dir.clone() };
+    let mut again = Arguments { data_dir, ..arguments.clone() };
     if temporary.is_some() {
         let ballast = config.store.ballast_max_bytes.to_string();
         again.settings.push(("store.ballast_max_bytes".to_owned(), ballast));
