@@ -20,6 +20,9 @@ use std::time::Instant;
 /// The interval after a round is at least this many times its duration.
 const INTERVAL_PER_ROUND: u32 = 4;
 
+/// A row is at most about this much larger than its payload.
+const ROW_OVERHEAD_BYTES: u64 = 256;
+
 /// Where the retained rows of a shard start.
 #[derive(Clone, Copy, Debug)]
 struct Retained {
@@ -64,9 +67,9 @@ pub(super) fn run(
                 Err(error) => tracing::warn!(%error, "cannot measure the space of purged entries"),
             }
         }
-        // A payload that was flushed before it moved is stored twice, until further writes cause a compaction.
+        // A payload that was flushed before it moved is stored twice. Under load, RocksDB soon compacts such tables itself.
         if std::mem::replace(&mut written, reader.db().latest_sequence_number()) == written {
-            families[0].1.compact_large_rows(config.blob_min_bytes.0);
+            families[0].1.compact_large_rows(config.blob_min_bytes.0 + ROW_OVERHEAD_BYTES);
         }
         let in_blobs = blobs.reclaim(&families[0].1)?;
         let in_tables: u64 = families.iter().map(|(.., garbage)| garbage).sum();

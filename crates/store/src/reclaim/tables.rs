@@ -28,6 +28,8 @@ pub(super) struct Tables<'a> {
     /// that may not be zero.
     residues: BTreeMap<String, u64>,
     swept_at: Instant,
+    /// The tables whose large rows are assumed to be live, so that they are not rewritten again and again.
+    settled: BTreeSet<String>,
 }
 
 /// A region, and its share of some key ranges.
@@ -44,7 +46,10 @@ struct Region {
 
 impl<'a> Tables<'a> {
     pub fn new(db: &'a DB, name: &'static str, metrics: &'a Metrics) -> Self {
-        Self { db, name, metrics, residues: BTreeMap::new(), swept_at: Instant::now() }
+        let (residues, settled) = (BTreeMap::new(), BTreeSet::new());
+        let mut tables = Self { db, name, metrics, residues, swept_at: Instant::now(), settled };
+        tables.settle();
+        tables
     }
 
     /// Runs the compactions that are worthwhile, and returns the estimated garbage that remains. `purged` is sorted.
@@ -78,17 +83,26 @@ impl<'a> Tables<'a> {
         all
     }
 
-    /// Compacts the tables of level 0 whose rows have at least `row_bytes` on average, if that is cheap.
-    pub fn compact_large_rows(&self, row_bytes: u64) {
-        let files = self.files();
-        let large =
-            || files.get(&0).into_iter().flatten().filter(|file| file.bytes / file.rows.max(1) >= row_bytes);
-        let Some((first, end)) = large().next().zip(large().map(|file| &file.keys.end).max()) else { return };
-        let (keys, bytes) = ([first.keys.start.clone()..end.clone()], large().map(|file| file.bytes).sum());
+    /// Compacts the new tables whose rows have at least `row_bytes` on average, if that is cheap.
+    pub fn compact_large_rows(&mut self, row_bytes: u64) {
+        let before = self.files();
+        let names: BTreeSet<&String> = before.values().flatten().map(|file| &file.name).collect();
+        self.settled.retain(|name| names.contains(name));
+        let is_large =
+            |file: &&File| file.bytes / file.rows.max(1) >= row_bytes && !self.settled.contains(&file.name);
+        let large: Vec<&File> = before.values().flatten().filter(is_large).collect();
+        let keys = union(large.iter().map(|file| file.keys.clone()).collect());
+        let bytes = large.iter().map(|file| file.bytes).sum();
         let garbage = Garbage { bytes, live_bytes: self.measure(&keys, 0).1.saturating_sub(bytes) };
-        if self.fits(garbage.live_bytes) && garbage.is_worthwhile(Duration::ZERO) {
+        if garbage.is_worthwhile(Duration::ZERO) && self.fits(garbage.live_bytes) {
             self.compact(&keys, 0);
+            self.settle();
         }
+    }
+
+    /// Exempts the current tables below level 0 from [`Tables::compact_large_rows`].
+    fn settle(&mut self) {
+        self.settled = self.files().split_off(&1).into_values().flatten().map(|file| file.name).collect();
     }
 
     /// The size of the rows in sorted ranges, and that of the tables that [`Tables::compact`] would read.
@@ -205,6 +219,19 @@ fn input_bytes(files: &BTreeMap<i32, Vec<File>>, regions: &[Region]) -> u64 {
     inputs.iter().map(|(_, bytes)| bytes).sum()
 }
 
+/// Sorts ranges, and joins those that overlap.
+fn union(mut ranges: Vec<Keys>) -> Vec<Keys> {
+    ranges.sort_by(|a, b| a.start.cmp(&b.start));
+    ranges.dedup_by(|later, earlier| {
+        let overlaps = later.start <= earlier.end;
+        if overlaps && earlier.end < later.end {
+            earlier.end.clone_from(&later.end);
+        }
+        overlaps
+    });
+    ranges
+}
+
 fn overlap(a: &Keys, b: &Keys) -> bool {
     a.start < b.end && b.start < a.end
 }
@@ -224,6 +251,24 @@ mod tests {
     use crate::config::Config;
     use crate::database::{self, Access};
     use crate::rows::family;
+
+    #[test]
+    fn large_rows_are_compacted_once_in_any_level() {
+        let home = tempfile::tempdir().unwrap();
+        let db = database::open(home.path(), &Config::default(), Access::Create).unwrap();
+        let (rows, metrics) = (reader::family(&db, family::INDEX), Metrics::default());
+        let mut tables = Tables::new(&db, family::INDEX, &metrics);
+        (0..200).for_each(|row| db.put_cf(rows, [1, row], vec![row; 30_000]).unwrap());
+        db.compact_range_cf(rows, None::<&[u8]>, None::<&[u8]>);
+        (0..100).for_each(|row| db.put_cf(rows, [1, row], [row]).unwrap());
+        assert!(tables.bytes() > 6_000_000 && !tables.files().contains_key(&0));
+        tables.compact_large_rows(512);
+        assert!((3_000_000..3_100_000).contains(&tables.bytes()));
+        // The others are live, also after a restart.
+        tables.compact_large_rows(512);
+        Tables::new(&db, family::INDEX, &metrics).compact_large_rows(512);
+        assert_eq!(metrics.compactions.get(), 1);
+    }
 
     #[test]
     fn only_the_tables_with_garbage_are_compacted() {

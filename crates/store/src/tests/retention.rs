@@ -72,18 +72,6 @@ fn stored_bytes(path: &Path) -> u64 {
     files(path) + bytes_of(path, &["log"])
 }
 
-/// Waits until all but a backlog of the `written` payloads are in segments. The copies that a flush makes of a longer backlog
-/// can stay until further writes cause a compaction.
-fn await_mover(store: &RocksStore, path: &Path, written: u64) {
-    let backlog = config().log_memtable_bytes() as u64 / 16 + (128 << 10);
-    // Each attempt waits for a sync.
-    let has_moved = (0..100_000).any(|_| {
-        write(store, Write::Vote { shard: SHARD, vote: Bytes::new() }).unwrap();
-        bytes_of(path, &["segment"]) + backlog >= written
-    });
-    assert!(has_moved, "the payloads stay in the database");
-}
-
 /// Writes 24 MiB, deletes a part, and waits without a further write until 95 % of that part is free.
 fn check_space_returns(entry_bytes: usize, commits: Commits, restarts: bool) {
     const SHARDS: u32 = 12;
@@ -95,15 +83,10 @@ fn check_space_returns(entry_bytes: usize, commits: Commits, restarts: bool) {
         (|| (0..SHARDS).map(|number| ShardId(2000 + number)), (128 << 10) / entry_bytes as u64);
     let last = 16 * step;
     let is_moved = commits == Commits::Small && entry_bytes as u64 >= config.blob_min_bytes.0;
-    let mut written = 0;
     for end in (step..=last).step_by(step as usize) {
         for shard in shards() {
             store.submit(append(shard, end - step + 1..=end, entry_bytes), Box::new(drop));
             store.submit(apply(shard, end), Box::new(drop));
-            written += step * entry_bytes as u64;
-            if is_moved {
-                await_mover(&store, home.path(), written);
-            }
         }
         write(&store, Write::Vote { shard: SHARD, vote: Bytes::new() }).unwrap();
     }
