@@ -28,19 +28,16 @@ class Subject:
         self.cluster = Cluster(run, replace(build, settings=settings), options.conditions, "server-core")
         self.token = output_of(self.cluster.command("token", "create", PRINCIPAL, "--token-file", token_file)).strip()
         flags = {"mode": "acls", "acls": count, "principal": PRINCIPAL, "topic": "load-", "token": admin_token}
-        self.creation_seconds = float(tools.probe("kafka", self.cluster.kafka_addresses, "load-core", **flags)["secs"])
+        self.creation_seconds = float(tools.probe("kafka", self.cluster.kafka_addresses, **flags))
 
     def measure(self, driver: str, batched: bool) -> tuple[float, float]:
         """The records per second of producing to a new topic, and of fetching them."""
         addresses = self.cluster.kafka_addresses if driver == "kafka" else self.cluster.addresses
         with self.cluster.temporary_topic(self.partitions) as topic:
-            load = {"token": self.token, "topic": topic, "parts": self.partitions, "size": 100}
-            produced = tools.probe(
-                driver, addresses, "load-core", mode="tput" if batched else "sync", secs=self.seconds, **load
-            )
-            load |= {"count": produced["acked"], "fetch-bytes": 1 << 20 if batched else 1}
-            fetched = tools.probe(driver, addresses, "load-core", mode="consume", **load)
-        return produced["msg_per_s"], fetched["msg_per_s"]
+            flags = {"token": self.token, "topic": topic, "parts": self.partitions, "size": 100}
+            flags |= {"mode": "batched"} if batched else {"mode": "unbatched", "fetch_bytes": 1}
+            with tools.Load(self.cluster.run, driver, addresses, "load-core", **flags) as load:
+                return load.produce(seconds=self.seconds).rate, load.verify().rate
 
 
 def acls(options: Options) -> Figures:

@@ -46,6 +46,8 @@ class Conditions:
     fsync_delay_ms: float | None = None
     # Per node.
     idle_connections: int | None = None
+    # The peer delay varies by up to this much in both directions.
+    peer_jitter_ms: float | None = None
 
 
 class Cluster:
@@ -67,7 +69,7 @@ class Cluster:
         client, peer, kafka, self.http, self.web = ([free_address() for _ in NODES] for _ in range(5))
         proxied = tools.delayed(run, client + kafka, conditions.client_delay_ms)
         self.addresses, self.kafka_addresses = proxied[: len(NODES)], proxied[len(NODES) :]
-        self.peers = tools.delayed(run, peer, conditions.peer_delay_ms)
+        self.peers = tools.delayed(run, peer, conditions.peer_delay_ms, conditions.peer_jitter_ms)
         initial_nodes = ", ".join(
             f'{{ node_id = {n + 1}, peer = "{self.peers[n]}", client = "{self.addresses[n]}" }}' for n in NODES
         )
@@ -91,11 +93,12 @@ class Cluster:
             preloaded = f"{tools.slow_fsync_library()} {self.environment.get('LD_PRELOAD', '')}"
             self.environment |= {"LD_PRELOAD": preloaded, "SLOW_FSYNC_US": str(round(conditions.fsync_delay_ms * 1000))}
         self.processes = [self._start(n, "--init=all") for n in NODES]
-        wait_until(self._is_ready, f"the nodes of {build.name}")
+        self.await_ready()
         if conditions.fsync_delay_ms and tools.slow_fsync_library().name not in Path(f"/proc/{self.pids[0]}/maps").read_text():
             raise BenchmarkError(f"cannot delay the fsyncs of {build.name}, which is linked statically")
         if conditions.idle_connections:
-            tools.Load(run, "idle", conditions.idle_connections * len(NODES), client, "anywhere")
+            flags = tools.event_loop(dict(enumerate(client)), conditions.idle_connections * len(NODES))
+            tools.Load(run, "flotilla", client, "anywhere", **flags | {"mode": "idle"})
 
     @property
     def pids(self) -> list[int]:
@@ -111,6 +114,11 @@ class Cluster:
         if report["failed"] or report["unknown"]:
             raise BenchmarkError(f"{self.build.name} rejected or lost records: {report}")
         return report
+
+    def verify(self, topic: str, records: int) -> None:
+        """Reads a topic that `flotilla bench` has written. The command fails if a record is corrupt or out of order."""
+        if (found := self.flotilla("bench", "consume", topic)["records"]) < records:
+            raise BenchmarkError(f"{self.build.name} acknowledged {records} records, but has {found}")
 
     def create_topic(self, partitions: int) -> str:
         topic = f"load-{next(self.topic_numbers)}"
@@ -128,14 +136,20 @@ class Cluster:
     def leader_ids(self, topic: str) -> list[int]:
         return [state["leader_node_id"] for state in self.flotilla("topic", "describe", topic, "--partitions")]
 
-    def load(self, topic: str, producers: int, placement: Placement) -> tools.Load:
-        leaders = [f"{self.addresses[node_id - 1]}/{topic}" for node_id in self.leader_ids(topic)]
-        return tools.Load(self.run, "flotilla", producers, leaders, placement)
+    def load(self, topic: str, producers: int, placement: Placement, only_node_id: int | None = None) -> tools.Load:
+        """Unbatched producers for an empty topic."""
+        ids = self.leader_ids(topic)
+        leaders = {partition: self.addresses[each - 1] for partition, each in enumerate(ids) if only_node_id in (None, each)}
+        flags = tools.event_loop(leaders, producers)
+        return tools.Load(self.run, "flotilla", self.addresses, placement, topic=topic, parts=len(ids), **flags)
 
     def metric(self, name: str, label: str = "", nodes: Iterable[int] = NODES) -> float:
         """The sum over the nodes of the series that have `label`; 0 if the build lacks the metric."""
         lines = (line for n in nodes for line in self.get(n, "/metrics")[1].splitlines())
         return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")) and label in line)
+
+    def await_ready(self) -> None:
+        wait_until(self._is_ready, f"the nodes of {self.build.name}")
 
     def restart(self, n: int, graceful: bool = False) -> None:
         self.processes[n].send_signal(SIGTERM if graceful else SIGKILL)

@@ -1,7 +1,6 @@
 """Scenarios that measure what a record costs when the CPU is the limit."""
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from . import tools
@@ -46,7 +45,8 @@ def _cpu(options: Options, producers: int) -> Figures:
     schedule = Schedule.of(options, producers)
     with options.run("memory") as run:
         floor = tools.Floor(run, "server-core")
-        floor_load = tools.Load(run, "floor", producers, floor.addresses, "server-core")
+        flags = tools.event_loop(dict(enumerate(floor.addresses)), producers)
+        floor_load = tools.Load(run, "floor", floor.addresses, "server-core", **flags)
         clusters = [Cluster(run, build, options.conditions, "server-core") for build in options.builds]
         loads = [each.load(each.create_topic(options.partitions or PARTITIONS), producers, "server-core") for each in clusters]
         for load in (floor_load, *loads):
@@ -97,33 +97,6 @@ def _usage(cluster: Cluster) -> Counter[str]:
     return usage
 
 
-def nats(options: Options) -> Figures:
-    """rate of unbatched records, against NATS with sync_interval: always"""
-    for producers in options.producers or PRODUCERS:
-        nats_rate, *rates = _rates_with_nats(options, producers)
-        for build, rate in zip(options.builds, rates):
-            yield f"{producers:,} producers: rate relative to NATS", build.name, rate / nats_rate
-            yield f"{producers:,} producers: records/s", build.name, rate
-            yield f"{producers:,} producers: records/s of NATS", build.name, nats_rate
-
-
-def _rates_with_nats(options: Options, producers: int) -> Sequence[float]:
-    schedule, partitions = Schedule.of(options, producers), options.partitions or PARTITIONS
-    with options.run("disk") as run:
-        peer, leaders = tools.Peer(run, "nats", "always", "server-core"), []
-        for partition in range(partitions):
-            peer.call("topic", f"load{partition}", 1)
-            leaders.append(f"{peer.addresses[int(peer.call('leader', f'load{partition}')) - 1]}/load{partition}-0")
-        loads = [tools.Load(run, "nats", producers, leaders, "load-core")]
-        for build in options.builds:
-            cluster = Cluster(run, build, options.conditions, "server-core")
-            loads.append(cluster.load(cluster.create_topic(partitions), producers, "load-core"))
-        for load in loads:
-            load.produce(schedule.warm_up)
-        seconds = alternate(loads, schedule.slices, lambda load: load.produce(schedule.slice).seconds)
-    return [schedule.measured / sum(seconds[load]) for load in loads]
-
-
 def reads(options: Options) -> Figures:
     """CPU time to read unbatched records, against batched ones"""
     records, slices = options.size(200_000, quick=5000), options.size(6, quick=1)
@@ -132,17 +105,16 @@ def reads(options: Options) -> Figures:
         topics = []
         for build in options.builds:
             cluster = Cluster(run, build, options.conditions, "server-core")
-            unbatched, batched = cluster.create_topic(partitions), cluster.create_topic(partitions)
-            cluster.load(unbatched, (options.producers or PRODUCERS)[0], "load-core").produce(records)
-            cluster.bench("produce", batched, "--records", records, "--window", 1000, "--duration", "5m", placement="load-core")
-            topics += [(cluster, unbatched), (cluster, batched)]
+            unbatched = cluster.load(cluster.create_topic(partitions), (options.producers or PRODUCERS)[0], "load-core")
+            topic = cluster.create_topic(partitions)
+            for load in (unbatched, tools.Load(run, "flotilla", cluster.addresses, "load-core", topic=topic, parts=partitions)):
+                load.produce(records)
+                topics.append((cluster, load))
 
-        def measure(subject: tuple[Cluster, str]) -> float:
-            cluster, topic = subject
+        def measure(subject: tuple[Cluster, tools.Load]) -> float:
+            cluster, load = subject
             before = cpu_seconds(cluster.pids)
-            tools.probe(
-                "flotilla", cluster.addresses, "load-core", mode="consume", topic=topic, parts=partitions, count=records
-            )
+            load.read()
             return cpu_seconds(cluster.pids) - before
 
         alternate(topics, 1, measure)  # warm-up
@@ -174,6 +146,7 @@ def _starved(options: Options, build: Build) -> Figures:
             load = ["produce", topic, "--rate", 0, "--duration", f"{options.size(30, quick=5)}s"]
             report = cluster.flotilla("bench", *load, placement="load-core")
         control, data, elections = (after - start for after, start in zip(counts(), before))
+        cluster.verify(topic, report["records"])
     yield "records/s", build.name, report["reached_rate"]
     yield "control frames per append frame", build.name, control / data
     yield "elections", build.name, elections

@@ -61,7 +61,7 @@ def beside(options: Options) -> Figures:
 
 
 def outage(options: Options) -> Figures:
-    """the highest produce latency when a node is killed, and when it goes silent"""
+    """the highest produce latency when a node is killed, and when it goes silent, with the Rust client"""
 
     def measure(subject: tuple[Cluster, Signals]) -> float:
         cluster, signal = subject
@@ -73,6 +73,7 @@ def outage(options: Options) -> Figures:
             cluster.processes[node].send_signal(signal)
             report = load.result()
             cluster.restart(node)
+            cluster.verify(topic, report["records"])
         return float(report["latency_us"]["max"]) / 1000
 
     titles = {SIGKILL: "killed", SIGSTOP: "silent"}

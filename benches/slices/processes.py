@@ -2,8 +2,11 @@
 
 import itertools
 import os
+import resource
+import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -11,10 +14,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from signal import SIGCONT, SIGSTOP
 from typing import Literal
 
-WORK = Path(os.environ.get("PEERS_WORK") or Path.home() / ".cache/peers")
+ROOT = Path(__file__).resolve().parents[2]
+BINARIES = Path(os.environ.get("FLOTILLA_BIN") or ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release")
+WORK = Path(os.environ.get("PEERS_WORK") or Path.home() / ".cache/peers").resolve()
 STORAGE = {"memory": Path("/dev/shm"), "disk": WORK / "data"}
 TIMEOUT_SECONDS = 300
 
@@ -22,11 +26,15 @@ TIMEOUT_SECONDS = 300
 Placement = Literal["server-core", "load-core", "anywhere"]
 
 # Below the ephemeral range, so that no outgoing connection takes a port before its listener starts.
-_ports = itertools.cycle(range(21000, 32000))
+# Concurrent runs start at different ones.
+_ports = itertools.islice(itertools.cycle(range(21000, 32000)), os.getpid() % 11 * 1000, None)
 
 
 class BenchmarkError(Exception):
     """A run could not be completed."""
+
+
+FAILURES = (BenchmarkError, OSError, subprocess.SubprocessError)
 
 
 class Run(ExitStack):
@@ -53,6 +61,24 @@ class Run(ExitStack):
         self.enter_context(process)
         self.callback(process.kill)
         return process
+
+
+def run_program(name: str, main: Callable[[], None]) -> None:
+    _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files_max, open_files_max))
+    # Unwinds the stack, which stops the nodes and deletes their data.
+    for each in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, signal.default_int_handler)
+    try:
+        main()
+    except FAILURES as error:
+        sys.exit(f"{name}: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
+
+
+def say(text: object) -> None:
+    print(text, file=sys.stderr, flush=True)
 
 
 def without_settings() -> dict[str, str]:
@@ -86,12 +112,12 @@ def free_address() -> str:
     raise BenchmarkError("no free port on loopback")
 
 
-def wait_until(condition: Callable[[], bool], what: str) -> None:
+def wait_until(condition: Callable[[], bool], what: str, interval: float = 0.05) -> None:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
             raise BenchmarkError(f"timed out after {TIMEOUT_SECONDS} s while waiting for {what}")
-        time.sleep(0.05)
+        time.sleep(interval)
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:
@@ -101,16 +127,25 @@ def cpu_seconds(pids: Iterable[int]) -> float:
 
 def bytes_read(pids: Iterable[int]) -> int:
     """The sum of `rchar`, which includes reads from the page cache."""
-    return sum(int(Path(f"/proc/{pid}/io").read_text().split()[1]) for pid in pids)
+    return proc_field(pids, "io", "rchar")
+
+
+def proc_field(pids: Iterable[int], file: str, name: str) -> int:
+    """The sum of a field in /proc/PID/`file`."""
+    lines = (line.split() for pid in pids for line in Path(f"/proc/{pid}/{file}").read_text().splitlines())
+    return sum(int(words[1]) for words in lines if words[0] == f"{name}:")
+
+
+def threads(pids: Iterable[int]) -> Iterator[Path]:
+    return (thread for pid in pids for thread in Path(f"/proc/{pid}/task").iterdir())
 
 
 def thread_nanoseconds(pids: Iterable[int]) -> Counter[str]:
     """The CPU time of the running threads, by name."""
     used: Counter[str] = Counter()
-    for pid in pids:
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(FileNotFoundError, ProcessLookupError):
-                used[(thread / "comm").read_text().strip()] += int((thread / "schedstat").read_text().split()[0])
+    for thread in threads(pids):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            used[(thread / "comm").read_text().strip()] += int((thread / "schedstat").read_text().split()[0])
     return used
 
 
@@ -127,9 +162,9 @@ def running_half_the_time(processes: Sequence[subprocess.Popen[str]]) -> Iterato
 
     def throttle() -> None:
         while not finished.is_set():
-            for signal in (SIGSTOP, SIGCONT):
+            for each in (signal.SIGSTOP, signal.SIGCONT):
                 for process in processes:
-                    process.send_signal(signal)
+                    process.send_signal(each)
                 time.sleep(0.05)
 
     thread = threading.Thread(target=throttle)

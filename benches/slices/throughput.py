@@ -43,30 +43,27 @@ def delays(options: Options) -> Figures:
     }
     partitions, records = options.partitions or 1, options.size(200_000, quick=5000)
 
+    def open_load(driver: str, cluster: Cluster, topic: str) -> tools.Load:
+        addresses = cluster.kafka_addresses if driver == "kafka" else cluster.addresses
+        return tools.Load(cluster.run, driver, addresses, "anywhere", topic=topic, parts=partitions, window=_window(partitions))
+
     @cache
-    def filled_topic(cluster: Cluster) -> str:
-        topic = cluster.create_topic(partitions)
-        cluster.bench("produce", topic, "--records", records, "--duration", "5m")
-        return topic
+    def filled(driver: str, cluster: Cluster) -> tools.Load:
+        load = open_load(driver, cluster, cluster.create_topic(partitions))
+        load.produce(records)
+        return load
 
     def fetch(driver: str, cluster: Cluster) -> float:
-        addresses = cluster.kafka_addresses if driver == "kafka" else cluster.addresses
-        report = tools.probe(
-            driver, addresses, "anywhere", mode="consume", topic=filled_topic(cluster), parts=partitions, count=records
-        )
-        return float(report["msg_per_s"])
+        return filled(driver, cluster).read().rate
 
     def kafka_produce(cluster: Cluster) -> float:
-        with cluster.temporary_topic(partitions) as topic:
-            load = {"parts": partitions, "window": _window(partitions), "secs": _slice_ms(options) / 1000}
-            return float(
-                tools.probe("kafka", cluster.kafka_addresses, "anywhere", mode="tput", topic=topic, **load)["msg_per_s"]
-            )
+        with cluster.temporary_topic(partitions) as topic, open_load("kafka", cluster, topic) as load:
+            return load.produce(seconds=_slice_ms(options) / 1000).rate
 
     def heal(cluster: Cluster) -> float:
         started = time.monotonic()
         cluster.replace_disk(0)
-        return records / (time.monotonic() - started)
+        return 2 * records / (time.monotonic() - started)
 
     workloads: dict[str, Workload] = {
         "fetch": partial(fetch, "flotilla"),
@@ -76,7 +73,7 @@ def delays(options: Options) -> Figures:
         ),
         "Kafka produce": kafka_produce,
         "Kafka fetch": partial(fetch, "kafka"),
-        # Last, because it moves the leaders. It copies the topic that was fetched.
+        # Last, because it moves the leaders. It copies the two topics that were fetched.
         "healing": heal,
     }
     return _compare(options, variants, workloads, slices=2)
@@ -105,7 +102,9 @@ def _bench(options: Options, partitions: int, words: list[str], cluster: Cluster
     duration_ms = _slice_ms(options)
     load = ["--window", _window(partitions), "--warm-up", f"{duration_ms // 4}ms", "--duration", f"{duration_ms}ms"]
     with cluster.temporary_topic(partitions) as topic:
-        return float(cluster.bench(*words, topic, *load)["reached_rate"])
+        report = cluster.bench(*words, topic, *load)
+        cluster.verify(topic, report["records"])
+    return float(report["reached_rate"])
 
 
 def _slice_ms(options: Options) -> int:

@@ -1,38 +1,84 @@
-"""Builds and starts the programs in tools/, and those of benches/peers."""
+"""Builds and starts the probe, which is the load generator, the floor and the delaying proxy."""
 
 import functools
+import hashlib
 import json
 import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
-from .processes import WORK, BenchmarkError, Placement, Run, free_address, output_of, placed, without_settings
+from .processes import ROOT, TIMEOUT_SECONDS, WORK, BenchmarkError, Placement, Run, free_address, output_of, say
 
-HERE = Path(__file__).resolve().parent
-PEERS = HERE.parent / "peers"
+PROBE = ROOT / "benches/peers/probe"
+# Preemption signals would interrupt the raw system calls of an event loop.
+EVENT_LOOP = {"GOMAXPROCS": "1", "GODEBUG": "asyncpreemptoff=1"}
+UNLIMITED_RECORDS = 1 << 60
 
 
 @dataclass(frozen=True)
 class Slice:
+    """See `report` in the probe's load.go."""
+
+    records: int
     seconds: float
     p50_ms: float
-    # Connections that were opened again after an error, such as a leader change.
+    p99_ms: float
+    gap_ms: float
     retries: int
+
+    @property
+    def rate(self) -> float:
+        return self.records / self.seconds
 
 
 class Load:
-    """Producers with one record in flight each. `leaders` has ADDRESS/TOPIC for each partition."""
+    """A probe that stays connected between slices. It verifies its records on exit, or at the end of the run."""
 
-    def __init__(self, run: Run, protocol: str, producers: int, leaders: Sequence[str], placement: Placement) -> None:
-        self.process = _start(run, ["load", "-protocol", protocol, "-producers", producers, *leaders], placement)
+    def __init__(self, run: Run, driver: str, addresses: Sequence[str], placement: Placement, **flags: object) -> None:
+        environment = EVENT_LOOP if "leaders" in flags else {"GOGC": "400"}
+        self.process = run.start(_command(driver, addresses, flags), placement, environment)
+        self.is_readable = driver != "floor"
         _read_line(self.process)
+        run.push(self)
 
-    def produce(self, records: int) -> Slice:
-        print(records, file=self.process.stdin, flush=True)
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, error: object, *_: object) -> None:
+        if error:
+            self.is_readable = False
+        self.close()
+
+    def close(self) -> None:
+        is_readable, self.is_readable = self.is_readable, False
+        try:
+            if is_readable:
+                self.verify()
+        finally:
+            self.process.kill()
+
+    def produce(self, records: int = UNLIMITED_RECORDS, seconds: float = TIMEOUT_SECONDS) -> Slice:
+        return self._request(f"run {records} {seconds}")
+
+    def verify(self) -> Slice:
+        """Reads the records since the last call."""
+        return self._request("verify")
+
+    def read(self) -> Slice:
+        """Reads and verifies all records."""
+        return self._request("read")
+
+    def _request(self, line: str) -> Slice:
+        print(line, file=self.process.stdin, flush=True)
         return Slice(**json.loads(_read_line(self.process)))
+
+
+def event_loop(leaders: Mapping[int, str], producers: int) -> dict[str, object]:
+    """The flags of producers with one record in flight each. `leaders` has the addresses by partition."""
+    targets = ",".join(f"{partition}={address}" for partition, address in leaders.items())
+    return {"mode": "unbatched", "producers": producers, "leaders": targets}
 
 
 class Floor:
@@ -44,87 +90,64 @@ class Floor:
         processes = []
         for number, (client, peer) in enumerate(zip(self.addresses, peers)):
             options = ["-client", client, "-peer", peer, "-log", run.directory / f"floor-{number}"]
-            processes.append(_start(run, ["floor", *options, *(other for other in peers if other != peer)], placement))
+            others = (other for other in peers if other != peer)
+            processes.append(run.start([_probe(), "floor", *options, *others], placement, EVENT_LOOP))
         for process in processes:
             _read_line(process)
         self.pids = [process.pid for process in processes]
 
 
-class Peer:
-    """A cluster of another server, which its script in benches/peers runs with data on disk."""
-
-    def __init__(self, run: Run, server: str, mode: str, placement: Placement) -> None:
-        self.script, self.output = PEERS / f"{server}.sh", run.directory / f"{server}.out"
-        _install(server)
-        self.call("clean")
-        run.callback(self.call, "clean")
-        self.call("start", mode, placement=placement)
-        self.addresses = self.call("urls").split(",")
-
-    def call(self, *words: object, placement: Placement = "anywhere") -> str:
-        # Not a pipe, which the servers would keep open.
-        with self.output.open("w") as output:
-            subprocess.run(placed([self.script, *words], placement), stdout=output, check=True)
-        return self.output.read_text().strip()
-
-
-def delayed(run: Run, addresses: Sequence[str], round_trip_ms: float | None) -> list[str]:
+def delayed(run: Run, addresses: Sequence[str], round_trip_ms: float | None, jitter_ms: float | None = None) -> list[str]:
     """Returns the addresses of a proxy for `addresses`. With None, there is no proxy."""
+    if (jitter_ms or 0) > (round_trip_ms or 0):
+        raise BenchmarkError(f"a jitter of {jitter_ms} ms exceeds the delay")
     if round_trip_ms is None:
         return list(addresses)
     routes = {free_address(): address for address in addresses}
-    _read_line(_start(run, ["proxy", "-round-trip", f"{round_trip_ms}ms", *map("=".join, routes.items())], "anywhere"))
+    delays = [f"-round-trip={round_trip_ms}ms", f"-jitter={jitter_ms or 0}ms"]
+    _read_line(run.start([_probe(), "proxy", *delays, *map("=".join, routes.items())], "anywhere", EVENT_LOOP))
     return list(routes)
 
 
-def probe(driver: str, addresses: Sequence[str], placement: Placement, **flags: object) -> Mapping[str, Any]:
-    """The report of one run of benches/peers/probe."""
-    words = [f"-{name}={value}" for name, value in flags.items()]
-    report: dict[str, Any] = json.loads(
-        output_of([_probe(), "-driver", driver, "-urls", ",".join(addresses), *words], placement)
-    )
-    if report.get("errors") or report.get("unfinished") or report.get("read") != flags.get("count"):
-        raise BenchmarkError(f"the probe did not complete all records: {report}")
-    return report
+def probe(driver: str, addresses: Sequence[str], **flags: object) -> Any:
+    """The result of a mode that makes one request."""
+    return json.loads(output_of(_command(driver, addresses, flags)) or "null")
 
 
 @functools.cache
 def slow_fsync_library() -> Path:
-    library = _binaries() / "slow_fsync.so"
-    output_of(["cc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, HERE / "slow_fsync.c"])
+    library = binaries() / "slow_fsync.so"
+    output_of(["cc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_fsync.c")])
     return library
 
 
-def _start(run: Run, words: Sequence[object], placement: Placement) -> subprocess.Popen[str]:
-    # Preemption signals would interrupt the raw system calls.
-    return run.start([_tools(), *words], placement, {"GOMAXPROCS": "1", "GODEBUG": "asyncpreemptoff=1"})
+def binaries() -> Path:
+    (WORK / "bin").mkdir(parents=True, exist_ok=True)
+    return WORK / "bin"
+
+
+def install(what: str, *command: object) -> None:
+    """Unlike a measurement, an installation has no time limit."""
+    say(f"installing {what} into {WORK}")
+    subprocess.run(list(map(str, command)), stdout=2, check=True)
+
+
+def _command(driver: str, addresses: Sequence[str], flags: Mapping[str, object]) -> list[object]:
+    words = (f"-{name.replace('_', '-')}={value}" for name, value in flags.items())
+    return [_probe(), f"-driver={driver}", f"-urls={','.join(addresses)}", *words]
 
 
 def _read_line(process: subprocess.Popen[str]) -> str:
     if process.stdout and (line := process.stdout.readline()):
         return line
-    raise BenchmarkError(f"speed-tools exited with code {process.wait()}")
-
-
-def _binaries() -> Path:
-    (WORK / "bin").mkdir(parents=True, exist_ok=True)
-    return WORK / "bin"
-
-
-@functools.cache
-def _tools() -> Path:
-    binary = _binaries() / "speed-tools"
-    output_of(["go", "build", "-C", HERE / "tools", "-buildvcs=false", "-o", binary])
-    return binary
+    raise BenchmarkError(f"the probe exited with code {process.wait()}")
 
 
 @functools.cache
 def _probe() -> Path:
-    output_of(["bash", "-c", '. "$0" && build_probe', PEERS / "prepare.sh"])
-    return _binaries() / "probe"
-
-
-@functools.cache
-def _install(server: str) -> None:
-    environment = without_settings() | {"NO_OFFICIAL": "1"}
-    subprocess.run([PEERS / f"{server}.sh", "install"], env=environment, stdout=sys.stderr, check=True)
+    sources = sorted([*PROBE.glob("*.*"), PROBE / "generate", *ROOT.glob("proto/flotilla/v1/*.proto")])
+    binary = binaries() / f"probe-{hashlib.sha256(b''.join(map(Path.read_bytes, sources))).hexdigest()[:12]}"
+    if not binary.exists():
+        script = 'cd "$0" && ./generate "$1" && go vet . && go test . && go build -buildvcs=false -o "$2"'
+        install("the probe, which needs Go and protoc,", "sh", "-c", script, PROBE, binaries(), binary)
+    return binary

@@ -43,7 +43,7 @@ func newKafkaClient(options ...kgo.Opt) (*kgo.Client, error) {
 
 // createACLs sends one CreateAcls request. Its last ACL allows the principal everything on topics with the prefix -topic.
 // The others match none of those topics, and sort before them.
-func createACLs(addresses []string, out map[string]any) {
+func createACLs(addresses []string) time.Duration {
 	request := kmsg.NewPtrCreateACLsRequest()
 	for i := range *aclCount {
 		acl := kmsg.CreateACLsRequestCreation{
@@ -78,5 +78,5 @@ func createACLs(addresses []string, out map[string]any) {
 			}
 		}
 	}
-	out["secs"] = time.Since(started).Seconds()
+	return time.Since(started)
 }

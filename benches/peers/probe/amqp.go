@@ -1,234 +1,155 @@
+// The driver for RabbitMQ. Each partition is a quorum queue, and a client connects to its leader.
+
 package main
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// One quorum queue per partition: NAME-0, NAME-1, ...
-type amqpDrv struct {
-	us    []string
-	dials atomic.Int64
+const (
+	amqpPrefetch = 2000
+	// A consumer acknowledges this many records at once.
+	amqpAckRecords = 200
+)
+
+type amqpDriver struct{ addresses []string }
+
+// amqpClient has at most one connection per node, and one channel per queue.
+type amqpClient struct {
+	addresses   []string
+	mu          sync.Mutex
+	connections map[string]*amqp.Connection
+	channels    map[int]*amqp.Channel
 }
 
-func newAmqp(us []string) (Driver, error) { return &amqpDrv{us: us}, nil }
+func (d *amqpDriver) client() *amqpClient {
+	return &amqpClient{addresses: d.addresses, connections: map[string]*amqp.Connection{}, channels: map[int]*amqp.Channel{}}
+}
 
-// dial connects to the next node in turn. With one queue, it starts at the first node, which is that queue's leader.
-func (d *amqpDrv) dial() (c *amqp.Connection, err error) {
-	first := int(d.dials.Add(1)-1) % min(*parts, len(d.us))
-	for i := range d.us {
-		u := d.us[(first+i)%len(d.us)]
-		if c, err = amqp.Dial("amqp://guest:guest@" + u + "/"); err == nil {
-			return c, nil
-		}
+func (c *amqpClient) channel(part int) *amqp.Channel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var err error
+	address := c.addresses[part%len(c.addresses)]
+	if c.connections[address] == nil {
+		c.connections[address], err = amqp.Dial("amqp://guest:guest@" + address + "/?heartbeat=60")
+		die(err)
 	}
-	return nil, err
+	if c.channels[part] == nil {
+		c.channels[part], err = c.connections[address].Channel()
+		die(err)
+		die(c.channels[part].Confirm(false))
+	}
+	return c.channels[part]
 }
 
-func (d *amqpDrv) Create(topic string, parts, replicas int) error {
-	for k := 0; k < parts; k++ { // leaders spread over the nodes
-		u := d.us[k%len(d.us)]
-		c, err := amqp.Dial("amqp://guest:guest@" + u + "/")
-		if err != nil {
-			return err
-		}
-		ch, err := c.Channel()
-		if err != nil {
-			return err
-		}
-		_, err = ch.QueueDeclare(nm(topic, k), true, false, false, false,
-			amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": replicas})
-		c.Close()
-		if err != nil {
+func (c *amqpClient) deliveries(part, prefetch int) <-chan amqp.Delivery {
+	die(c.channel(part).Qos(prefetch, 0, false))
+	deliveries, err := c.channel(part).Consume(partName(part), "", false, false, false, false, nil)
+	die(err)
+	return deliveries
+}
+
+func (c *amqpClient) close() {
+	for _, connection := range c.connections {
+		connection.Close()
+	}
+}
+
+func (d *amqpDriver) Create() error {
+	client := d.client()
+	defer client.close()
+	settings := amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": replicas, "x-queue-leader-locator": "client-local"}
+	for part := range *parts {
+		if _, err := client.channel(part).QueueDeclare(partName(part), true, false, false, false, settings); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Drop deletes the queues.
-func (d *amqpDrv) Drop(topic string, parts int) error {
-	c, err := d.dial()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ch, err := c.Channel()
-	if err != nil {
-		return err
-	}
-	for k := 0; k < parts; k++ {
-		if _, err := ch.QueueDelete(nm(topic, k), false, false, false); err != nil {
+func (d *amqpDriver) Drop() error {
+	client := d.client()
+	defer client.close()
+	for part := range *parts {
+		if _, err := client.channel(part).QueueDelete(partName(part), false, false, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-type amqpProd struct {
-	c     *amqp.Connection
-	topic string
-	batch bool
-	lanes []amqpLane
-}
-type amqpLane struct {
-	mu *sync.Mutex
-	ch *amqp.Channel
-	q  chan amqpWait
-}
-type amqpWait struct {
-	d    *amqp.DeferredConfirmation
-	done func(error)
+// Leaders returns the nodes on which the queues were declared, which lead them until a failure.
+func (d *amqpDriver) Leaders() (nodes []int, _ error) {
+	for part := range *parts {
+		nodes = append(nodes, part%len(d.addresses)+1)
+	}
+	return nodes, nil
 }
 
-func (w amqpWait) wait() {
-	if w.d.Wait() {
-		w.done(nil)
-	} else {
-		w.done(fmt.Errorf("nack"))
-	}
-}
+// Producer pipelines its records, because AMQP has no batches. The server confirms several at once.
+func (d *amqpDriver) Producer(bool) (Producer, error) { return d.client(), nil }
 
-func (d *amqpDrv) Producer(topic string, parts int, batching bool) (Producer, error) {
-	c, err := d.dial()
-	if err != nil {
-		return nil, err
-	}
-	p := &amqpProd{c: c, topic: topic, batch: batching}
-	for k := 0; k < parts; k++ {
-		if !batching && k > 0 { // one channel can publish to all queues
-			p.lanes = append(p.lanes, p.lanes[0])
-			continue
-		}
-		ch, err := c.Channel()
-		if err != nil {
-			return nil, err
-		}
-		if err = ch.Confirm(false); err != nil {
-			return nil, err
-		}
-		l := amqpLane{mu: &sync.Mutex{}, ch: ch}
-		if batching {
-			l.q = make(chan amqpWait, 1<<18)
-			go func() {
-				for w := range l.q {
-					w.wait()
-				}
-			}()
-		}
-		p.lanes = append(p.lanes, l)
-	}
-	return p, nil
-}
-func (p *amqpProd) Send(k int, b []byte, done func(error)) {
-	l := p.lanes[k]
-	l.mu.Lock()
-	d, err := l.ch.PublishWithDeferredConfirm("", nm(p.topic, k), false, false,
-		amqp.Publishing{DeliveryMode: amqp.Persistent, Body: b})
-	if err == nil {
-		w := amqpWait{d, done}
-		if p.batch {
-			l.q <- w
+func (c *amqpClient) Send(part int, value []byte, done func(error)) {
+	message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: value}
+	confirmation, err := c.channel(part).PublishWithDeferredConfirm("", partName(part), false, false, message)
+	die(err)
+	go func() {
+		if confirmation.Wait() {
+			done(nil)
 		} else {
-			go w.wait()
+			done(errors.New("the server has not confirmed a record"))
 		}
-	}
-	l.mu.Unlock()
-	if err != nil {
-		done(err)
-	}
+	}()
 }
-func (p *amqpProd) Flush() {
-	for i := 0; i < 600; i++ {
-		n := 0
-		for _, l := range p.lanes {
-			n += len(l.q)
-		}
-		if n == 0 {
-			break
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	time.Sleep(200 * time.Millisecond)
-}
-func (p *amqpProd) Close() { p.c.Close() }
 
-func (d *amqpDrv) Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error {
-	c, err := d.dial()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	var wg sync.WaitGroup
-	for k := 0; k < parts; k++ {
-		ch, err := c.Channel()
-		if err != nil {
-			return err
-		}
-		ch.Qos(2000, 0, false)
-		ms, err := ch.Consume(nm(topic, k), "", false, false, false, false, nil)
-		if err != nil {
-			return err
-		}
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
-			n := 0
-			for {
+// Consume deletes the records, so it needs no positions.
+func (d *amqpDriver) Consume(ctx context.Context, _ []int64, handle Handler) error {
+	client := d.client()
+	defer client.close()
+	var consumers sync.WaitGroup
+	for part := range *parts {
+		deliveries := client.deliveries(part, amqpPrefetch)
+		consumers.Go(func() {
+			for unacknowledged, last := 0, (amqp.Delivery{}); ctx.Err() == nil; {
 				select {
 				case <-ctx.Done():
-					return
-				case m, ok := <-ms:
-					if !ok {
-						return
-					}
-					f(m.Body)
-					if n++; n%200 == 0 || fromEnd {
-						m.Ack(true)
-					}
+				case last = <-deliveries:
+					handle(part, 0, last.Body)
+					unacknowledged++
+				}
+				if unacknowledged == amqpAckRecords || unacknowledged > 0 && ctx.Err() != nil {
+					die(last.Ack(true))
+					unacknowledged = 0
+				}
+			}
+		})
+	}
+	consumers.Wait()
+	return nil
+}
+
+// Work acknowledges the records that have arrived together with one request, as Flotilla's worker does.
+func (d *amqpDriver) Work(delivered, done func([]byte)) error {
+	client := d.client()
+	for part := range *parts {
+		deliveries := client.deliveries(part, *held)
+		go func() {
+			for first := range deliveries {
+				batch := gather(first, deliveries, *held)
+				for _, delivery := range batch {
+					delivered(delivery.Body)
+				}
+				die(batch[len(batch)-1].Ack(true))
+				for _, delivery := range batch {
+					done(delivery.Body)
 				}
 			}
 		}()
-	}
-	ready()
-	wg.Wait()
-	return nil
-}
-
-// Work acknowledges each record by itself. The protocol has no answer to that.
-func (d *amqpDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
-	for w := 0; w < workers; w++ {
-		c, err := amqp.Dial("amqp://guest:guest@" + d.us[w%len(d.us)] + "/")
-		if err != nil {
-			return err
-		}
-		context.AfterFunc(ctx, func() { c.Close() })
-		for k := 0; k < parts; k++ {
-			ch, err := c.Channel()
-			if err != nil {
-				return err
-			}
-			if err = ch.Qos(held, 0, false); err != nil {
-				return err
-			}
-			ms, err := ch.Consume(nm(topic, k), "", false, false, false, false, nil)
-			if err != nil {
-				return err
-			}
-			go func() {
-				for m := range ms {
-					delivered(m.Body)
-					if m.Ack(false) == nil {
-						done(m.Body)
-					}
-				}
-			}()
-		}
 	}
 	return nil
 }

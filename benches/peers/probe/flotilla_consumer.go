@@ -15,24 +15,16 @@ const fetchWait = 500 * time.Millisecond
 
 // Consume reads each partition by long polls of its leader; the next one is on its way while the records
 // of the last are handed out.
-func (d *flotillaDrv) Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error {
-	r := d.routes(topic)
+func (d *flotillaDriver) Consume(ctx context.Context, from []int64, handle Handler) error {
+	r := d.routes(*topic)
 	defer r.close()
-	from := make([]int64, parts)
-	for p := range from {
-		var err error
-		if from[p], err = d.offset(ctx, r, topic, p, fromEnd); err != nil {
-			return err
-		}
-	}
-	ready()
 	var wg sync.WaitGroup
-	errs := make(chan error, parts)
+	errs := make(chan error, len(from))
 	for p := range from {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			if err := read(ctx, r, topic, p, from[p], f); err != nil && ctx.Err() == nil {
+			if err := read(ctx, r, *topic, p, from[p], handle); err != nil && ctx.Err() == nil {
 				errs <- err
 			}
 		}()
@@ -78,28 +70,6 @@ func (r *routes) at(ctx context.Context, part int, f func(context.Context, *grpc
 	return fmt.Errorf("partition %d: %w", part, last)
 }
 
-func (d *flotillaDrv) offset(ctx context.Context, r *routes, topic string, part int, end bool) (at int64, err error) {
-	q := &pb.ListOffsetsRequest_Query{Topic: topic, Partition: int32(part), Position: &pb.ListOffsetsRequest_Query_Earliest{Earliest: true}}
-	if end {
-		q.Position = &pb.ListOffsetsRequest_Query_Latest{Latest: true}
-	}
-	err = r.at(ctx, part, func(ctx context.Context, cc *grpc.ClientConn, _ *pb.Leader) error {
-		a, err := pb.NewLogClient(cc).ListOffsets(ctx, &pb.ListOffsetsRequest{Queries: []*pb.ListOffsetsRequest_Query{q}})
-		if err != nil {
-			return err
-		}
-		if len(a.Results) != 1 {
-			return fmt.Errorf("%d results", len(a.Results))
-		}
-		if e := a.Results[0].Error; e != nil {
-			return fmt.Errorf("%v: %s", e.Reason, e.Message)
-		}
-		at = a.Results[0].Offset
-		return nil
-	})
-	return at, err
-}
-
 // fetch returns a response with exactly one partition. The caller frees its buffer.
 func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (got *fetchResponse, err error) {
 	err = r.at(ctx, part, func(ctx context.Context, cc *grpc.ClientConn, l *pb.Leader) error {
@@ -122,7 +92,7 @@ func fetch(ctx context.Context, r *routes, topic string, part int, from int64) (
 	return got, err
 }
 
-func read(ctx context.Context, r *routes, topic string, part int, from int64, f func([]byte)) error {
+func read(ctx context.Context, r *routes, topic string, part int, from int64, handle Handler) error {
 	type page struct {
 		from int64
 		got  *fetchResponse
@@ -152,7 +122,8 @@ func read(ctx context.Context, r *routes, topic string, part int, from int64, f 
 				return p.err
 			}
 			for _, b := range p.got.Partitions[0].Batches {
-				if err := eachValue(b, max(0, p.from-b.BaseOffset), f); err != nil {
+				next := max(p.from, b.BaseOffset)
+				if err := eachValue(b, next-b.BaseOffset, func(value []byte) { next++; handle(part, next, value) }); err != nil {
 					return err
 				}
 			}

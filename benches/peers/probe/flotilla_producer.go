@@ -22,7 +22,7 @@ const (
 )
 
 // Safe against lost answers: every batch is numbered, and what is not answered is sent again as it was.
-type flotillaProd struct {
+type flotillaProducer struct {
 	r       *routes
 	lanes   []*lane
 	linger  time.Duration
@@ -31,30 +31,20 @@ type flotillaProd struct {
 	streams map[string]*stream
 }
 
-func (d *flotillaDrv) Producer(topic string, parts int, batching bool) (Producer, error) {
-	p := &flotillaProd{r: d.routes(topic), streams: map[string]*stream{}}
+func (d *flotillaDriver) Producer(batching bool) (Producer, error) {
+	p := &flotillaProducer{r: d.routes(*topic), streams: map[string]*stream{}}
 	if batching {
 		p.linger = lingerTime
 	}
-	for k := 0; k < parts; k++ {
-		l := &lane{p: p, topic: topic, part: k, id: rand.Int63(), wake: make(chan struct{}, 1), answers: make(chan answer, 64)}
+	for k := range *parts {
+		l := &lane{p: p, topic: *topic, part: k, id: rand.Int63(), wake: make(chan struct{}, 1), answers: make(chan answer, 64)}
 		p.lanes = append(p.lanes, l)
 		go l.run()
 	}
 	return p, nil
 }
 
-func (p *flotillaProd) Send(k int, b []byte, done func(error)) { p.lanes[k].send(b, done) }
-
-func (p *flotillaProd) Flush() {
-	for _, l := range p.lanes {
-		for end := time.Now().Add(30 * time.Second); l.unanswered.Load() > 0 && time.Now().Before(end); {
-			time.Sleep(time.Millisecond)
-		}
-	}
-}
-
-func (p *flotillaProd) Close() { p.r.close() }
+func (p *flotillaProducer) Send(k int, b []byte, done func(error)) { p.lanes[k].send(b, done) }
 
 // batch is what one lane sends at once. After it has its sequence it never changes.
 type batch struct {
@@ -80,14 +70,13 @@ type answer struct {
 
 // lane sends the batches of one partition, in order.
 type lane struct {
-	p          *flotillaProd
-	topic      string
-	part       int
-	id         int64
-	sequence   int64
-	wake       chan struct{}
-	answers    chan answer
-	unanswered atomic.Int64
+	p        *flotillaProducer
+	topic    string
+	part     int
+	id       int64
+	sequence int64
+	wake     chan struct{}
+	answers  chan answer
 
 	mu      sync.Mutex
 	waiting []*batch // the last one is being filled
@@ -98,7 +87,6 @@ type lane struct {
 }
 
 func (l *lane) send(value []byte, done func(error)) {
-	l.unanswered.Add(1)
 	l.mu.Lock()
 	n := len(l.waiting)
 	if n == 0 || len(l.waiting[n-1].body)+len(value)+16 > batchBytes || len(l.waiting[n-1].dones) >= batchRecords {
@@ -228,7 +216,6 @@ func (l *lane) hear(a answer) {
 		}
 		if a.err == nil || a.err.Reason == pb.ErrorReason_ERROR_REASON_UNSPECIFIED {
 			l.flying = append(l.flying[:i:i], l.flying[i+1:]...)
-			l.unanswered.Add(-int64(len(b.dones)))
 			b.end(nil)
 			return
 		}
@@ -268,7 +255,7 @@ func (l *lane) patience(wait time.Duration) {
 // stream is the one produce stream to a node.
 type stream struct {
 	endpoint string
-	p        *flotillaProd
+	p        *flotillaProducer
 	mu       sync.Mutex
 	c        grpc.BidiStreamingClient[pb.ProduceRequest, pb.ProduceResponse]
 	cancel   context.CancelFunc
@@ -276,7 +263,7 @@ type stream struct {
 	dead     atomic.Bool
 }
 
-func (p *flotillaProd) open(endpoint string) (*stream, error) {
+func (p *flotillaProducer) open(endpoint string) (*stream, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s := p.streams[endpoint]; s != nil && !s.dead.Load() {

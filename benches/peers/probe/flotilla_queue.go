@@ -12,36 +12,29 @@ import (
 
 type receiveStream = grpc.BidiStreamingClient[pb.ReceiveRequest, pb.ReceiveResponse]
 
-// Work opens one Queue.Receive stream per worker and partition. It does not follow leader changes.
-func (d *flotillaDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
-	for range workers {
-		r, member := d.routes(topic), newUUID()
-		context.AfterFunc(ctx, r.close)
-		for part := range parts {
-			open := &pb.ReceiveRequest_Open{GroupId: "workers", MemberId: member, ReportGroup: true,
-				Partitions: []*pb.TopicPartition{{Topic: topic, Partition: int32(part)}}, Credit: &pb.Credit{Records: int64(held)}}
-			var stream receiveStream
-			opening, cancel := context.WithTimeout(ctx, answerWait)
-			err := r.at(opening, part, func(_ context.Context, cc *grpc.ClientConn, _ *pb.Leader) (err error) {
-				if stream, err = pb.NewQueueClient(cc).Receive(ctx); err != nil {
-					return err
-				}
-				if err = stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Open_{Open: open}}); err != nil {
-					return err
-				}
-				_, err = stream.Recv() // the group's state
-				return err
-			})
-			cancel()
-			if err != nil {
+// Work opens one Queue.Receive stream per partition. It does not follow leader changes.
+func (d *flotillaDriver) Work(delivered, done func([]byte)) error {
+	r, member := d.routes(*topic), newUUID()
+	opening, cancel := context.WithTimeout(r.ctx, stallTimeout)
+	defer cancel()
+	for part := range *parts {
+		open := &pb.ReceiveRequest_Open{GroupId: "workers-of-" + *topic, MemberId: member, ReportGroup: true,
+			Partitions: []*pb.TopicPartition{{Topic: *topic, Partition: int32(part)}}, Credit: &pb.Credit{Records: int64(*held)}}
+		var stream receiveStream
+		err := r.at(opening, part, func(_ context.Context, cc *grpc.ClientConn, _ *pb.Leader) (err error) {
+			if stream, err = pb.NewQueueClient(cc).Receive(r.ctx); err != nil {
 				return err
 			}
-			go func() {
-				if err := acknowledgeAll(stream, held, delivered, done); ctx.Err() == nil {
-					die(err)
-				}
-			}()
+			if err = stream.Send(&pb.ReceiveRequest{Request: &pb.ReceiveRequest_Open_{Open: open}}); err != nil {
+				return err
+			}
+			_, err = stream.Recv() // the group's state
+			return err
+		})
+		if err != nil {
+			return err
 		}
+		go func() { die(acknowledgeAll(stream, *held, delivered, done)) }()
 	}
 	return nil
 }
@@ -55,7 +48,7 @@ func acknowledgeAll(stream receiveStream, held int, delivered, done func([]byte)
 		if err != nil {
 			return err
 		}
-		settle := &pb.SettleRequest{GroupId: "workers"}
+		settle := &pb.SettleRequest{GroupId: "workers-of-" + *topic}
 		for _, delivery := range response.GetDeliveries().GetDeliveries() {
 			delivered(delivery.Record.Value)
 			unconfirmed = append(unconfirmed, delivery.Record.Value)

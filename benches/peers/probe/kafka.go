@@ -1,131 +1,133 @@
+// The driver for the Kafka protocol: franz-go with idempotence and acks=all.
+
 package main
 
 import (
 	"context"
+	"crypto/rand"
+	"flag"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-type kafkaDrv struct{ us []string }
+var (
+	transactional = flag.Bool("transactional", false, "commit each record in its own transaction (kafka, unbatched)")
+	unsynced      = flag.Bool("unsynced", false, "create the topic with Kafka's default of no fsync (kafka)")
+)
 
-func newKafka(us []string) (Driver, error) { return &kafkaDrv{us}, nil }
+type kafkaDriver struct{ addresses []string }
 
-func (d *kafkaDrv) Create(topic string, parts, replicas int) error {
-	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
-	if err != nil {
-		return err
+// admin returns a client for a process that makes one request.
+func (d *kafkaDriver) admin() (*kadm.Client, context.Context) {
+	client, err := newKafkaClient(kgo.SeedBrokers(d.addresses...))
+	die(err)
+	return kadm.NewClient(client), context.Background()
+}
+
+func (d *kafkaDriver) Create() error {
+	settings := map[string]*string{}
+	if *unsynced {
+		settings["flush.messages"] = new(fmt.Sprint(math.MaxInt64))
 	}
-	defer cl.Close()
-	ctx, c := context.WithTimeout(context.Background(), 60*time.Second)
-	defer c()
-	mir := "2"
-	cfg := map[string]*string{}
-	if replicas > 2 {
-		cfg["min.insync.replicas"] = &mir
-	}
-	r, err := kadm.NewClient(cl).CreateTopic(ctx, int32(parts), int16(replicas), cfg, topic)
-	if err == nil {
-		err = r.Err
-	}
+	admin, ctx := d.admin()
+	_, err := admin.CreateTopic(ctx, int32(*parts), replicas, settings, *topic)
 	return err
 }
 
-// Drop deletes the topic.
-func (d *kafkaDrv) Drop(topic string, _ int) error {
-	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	ctx, c := context.WithTimeout(context.Background(), 60*time.Second)
-	defer c()
-	_, err = kadm.NewClient(cl).DeleteTopic(ctx, topic)
+func (d *kafkaDriver) Drop() error {
+	admin, ctx := d.admin()
+	_, err := admin.DeleteTopic(ctx, *topic)
 	return err
 }
 
-// Ready waits until n brokers are registered and a topic with n replicas can be made.
-func (d *kafkaDrv) Ready(n int, limit time.Duration) error {
-	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.DialTimeout(time.Second), kgo.RetryTimeout(time.Second))
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	end := time.Now().Add(limit)
-	for time.Now().Before(end) {
-		ctx, c := context.WithTimeout(context.Background(), 2*time.Second)
-		b, err := kadm.NewClient(cl).ListBrokers(ctx)
-		c()
-		if err == nil && len(b) >= n {
-			return nil
+// Leaders fails unless all replicas are in sync.
+func (d *kafkaDriver) Leaders() (nodes []int, err error) {
+	admin, ctx := d.admin()
+	topics, err := admin.ListTopics(ctx, *topic)
+	for _, partition := range topics[*topic].Partitions.Sorted() {
+		if len(partition.ISR) == replicas {
+			nodes = append(nodes, int(partition.Leader))
 		}
-		time.Sleep(50 * time.Millisecond)
 	}
-	return fmt.Errorf("not ready in %v", limit)
+	if err == nil && len(nodes) < *parts {
+		err = fmt.Errorf("%d of %d partitions have all replicas in sync", len(nodes), *parts)
+	}
+	return nodes, err
 }
 
-func (d *kafkaDrv) Leader(topic string) (int, error) {
-	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...))
+// stored counts the records that another producer has written.
+func (d *kafkaDriver) stored() (records int64, err error) {
+	admin, ctx := d.admin()
+	offsets, err := admin.ListEndOffsets(ctx, *topic)
 	if err != nil {
 		return 0, err
 	}
-	defer cl.Close()
-	ctx, c := context.WithTimeout(context.Background(), 10*time.Second)
-	defer c()
-	ts, err := kadm.NewClient(cl).ListTopics(ctx, topic)
-	if err != nil {
-		return 0, err
-	}
-	return int(ts[topic].Partitions[0].Leader), nil
+	offsets.Each(func(end kadm.ListedOffset) { records += end.Offset })
+	return records, offsets.Error()
 }
 
-type kafkaProd struct {
-	cl    *kgo.Client
-	topic string
-}
+type kafkaProducer struct{ client *kgo.Client }
 
-func (d *kafkaDrv) Producer(topic string, parts int, batching bool) (Producer, error) {
-	o := []kgo.Opt{kgo.SeedBrokers(d.us...), kgo.RequiredAcks(kgo.AllISRAcks()),
+func (d *kafkaDriver) Producer(batching bool) (Producer, error) {
+	options := []kgo.Opt{kgo.SeedBrokers(d.addresses...), kgo.DefaultProduceTopic(*topic), kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.MaxBufferedRecords(1 << 20), kgo.MetadataMinAge(100 * time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond })}
+		kgo.MaxBufferedRecords(1 << 20), kgo.MetadataMinAge(100 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.DisableClientMetrics(), kgo.ConnIdleTimeout(15 * time.Minute),
+		kgo.RetryBackoffFn(func(int) time.Duration { return retryBackoff })}
 	if batching {
-		o = append(o, kgo.ProducerLinger(5*time.Millisecond), kgo.ProducerBatchMaxBytes(1000000))
-	} else {
-		o = append(o, kgo.ProducerLinger(0))
+		options = append(options, kgo.ProducerLinger(lingerTime), kgo.ProducerBatchMaxBytes(1_000_000))
 	}
-	cl, err := newKafkaClient(o...)
-	return &kafkaProd{cl, topic}, err
+	if *failover {
+		options = append(options, kgo.ProduceRequestTimeout(failoverTimeout/2), kgo.RequestTimeoutOverhead(failoverTimeout/2))
+	}
+	if *transactional {
+		options = append(options, kgo.TransactionalID(rand.Text()))
+	}
+	client, err := newKafkaClient(options...)
+	return kafkaProducer{client}, err
 }
-func (p *kafkaProd) Send(k int, b []byte, done func(error)) {
-	p.cl.Produce(context.Background(), &kgo.Record{Topic: p.topic, Partition: int32(k), Value: b},
-		func(_ *kgo.Record, e error) { done(e) })
-}
-func (p *kafkaProd) Flush() {
-	ctx, c := context.WithTimeout(context.Background(), 30*time.Second)
-	defer c()
-	p.cl.Flush(ctx)
-}
-func (p *kafkaProd) Close() { p.cl.Close() }
 
-func (d *kafkaDrv) Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error {
-	off := kgo.NewOffset().AtStart()
-	if fromEnd {
-		off = kgo.NewOffset().AtEnd()
+func (p kafkaProducer) Send(part int, value []byte, done func(error)) {
+	record := &kgo.Record{Partition: int32(part), Value: value}
+	if *transactional {
+		go func() { done(p.commit(record)) }()
+	} else {
+		p.client.Produce(context.Background(), record, func(_ *kgo.Record, err error) { done(err) })
 	}
-	cl, err := newKafkaClient(kgo.SeedBrokers(d.us...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(off),
-		kgo.FetchMinBytes(1), kgo.FetchMaxPartitionBytes(int32(*fetchBytes)))
+}
+
+func (p kafkaProducer) commit(record *kgo.Record) error {
+	if err := p.client.BeginTransaction(); err != nil {
+		return err
+	}
+	if err := p.client.ProduceSync(context.Background(), record).FirstErr(); err != nil {
+		return err
+	}
+	return p.client.EndTransaction(context.Background(), kgo.TryCommit)
+}
+
+func (d *kafkaDriver) Consume(ctx context.Context, from []int64, handle Handler) error {
+	offsets := map[int32]kgo.Offset{}
+	for part, offset := range from {
+		offsets[int32(part)] = kgo.NewOffset().At(offset)
+	}
+	options := []kgo.Opt{kgo.SeedBrokers(d.addresses...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{*topic: offsets}),
+		kgo.FetchMaxPartitionBytes(int32(*fetchBytes)), kgo.FetchMaxWait(fetchWait), kgo.DisableClientMetrics(),
+		kgo.MetadataMinAge(100 * time.Millisecond)}
+	if *transactional {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	client, err := newKafkaClient(options...)
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	ready()
+	defer client.Close()
 	for ctx.Err() == nil {
-		fs := cl.PollFetches(ctx)
-		fs.EachRecord(func(r *kgo.Record) { f(r.Value) })
+		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { handle(int(r.Partition), r.Offset+1, r.Value) })
 	}
 	return nil
 }

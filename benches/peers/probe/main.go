@@ -1,84 +1,136 @@
-// probe: one open-loop load generator for several queue servers, so that every
-// peer is measured by the same code. Latency is taken from the time a record
-// was DUE to be sent (no coordinated omission), to the acknowledgement (rate,
-// sync, failover) or to its delivery to a consumer (e2e).
+// The load generator of all benchmarks, with a driver for each server. It also contains the floor and the delaying proxy.
+//
+// A load connects once, prints "ready", and responds to each line of standard input with a line of JSON:
+//
+//	run RECORDS SECONDS   sends until either limit is reached, and waits for all acknowledgements
+//	verify                reads what was sent since the last verify, and fails if a record is missing or has changed
+//	read                  reads and verifies the whole topic
+//
+// Any error ends the process, as does the end of standard input.
 package main
 
 import (
+	"bufio"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"math/rand"
 	"os"
-	"os/exec"
-	"sort"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
+// A Producer's Send is asynchronous. It calls done once, with the acknowledgement or an error.
 type Producer interface {
-	// Send is asynchronous; done is called once, with the ack or an error.
-	Send(part int, payload []byte, done func(error))
-	Flush()
-	Close()
+	Send(part int, value []byte, done func(error))
 }
 
 type Driver interface {
-	Create(topic string, parts, replicas int) error
-	Producer(topic string, parts int, batching bool) (Producer, error)
-	// Consume from the beginning (fromEnd=false) or only new records; calls f
-	// for each record until ctx ends. The value is valid only during the call.
-	Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error
+	Producer(batching bool) (Producer, error)
+	// Consume passes on the records of each partition, starting at its position in from, until ctx ends.
+	Consume(ctx context.Context, from []int64, handle Handler) error
 }
 
-var (
-	driver   = flag.String("driver", "nats", "nats | kafka | amqp | flotilla | flotilla-send")
-	urls     = flag.String("urls", "", "comma-separated server addresses")
-	topic    = flag.String("topic", "t", "topic / stream / queue name")
-	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
-	isQueue  = flag.Bool("queue", false, "create a work queue for -mode queue, which deletes acknowledged records (nats)")
-	replicas = flag.Int("replicas", 3, "replicas for -mode create")
-	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover | acls")
-	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = unlimited")
-	secs     = flag.Float64("secs", 30, "seconds to run")
-	size     = flag.Int("size", 1024, "payload bytes")
-	window   = flag.Int("window", 1000, "records in flight per partition (tput, queue)")
-	workers  = flag.Int("workers", 1, "number of workers, each with its own connection (queue)")
-	held     = flag.Int("held", 100, "maximum unacknowledged records per worker (queue)")
-	until    = flag.String("until", "ack", "end of a record's latency: delivery to a worker, or its ack (queue)")
-	count    = flag.Int64("count", 0, "records after which the run ends early (tput, consume)")
-	killAt   = flag.Float64("kill-at", 5, "seconds into failover at which -kill-cmd runs")
-	killCmd  = flag.String("kill-cmd", "", "shell command that kills the leader")
+// A Handler receives a record and the position that follows it. The value is valid only during the call.
+type Handler func(part int, next int64, value []byte)
 
+// Admin is implemented for the other servers. Flotilla's topics are managed with its CLI.
+type Admin interface {
+	Create() error
+	Drop() error
+	// Leaders returns the number of the node that leads each partition, starting at 1.
+	Leaders() ([]int, error)
+}
+
+const (
+	replicas = 3
+	// The longest time without an acknowledgement or a consumed record.
+	stallTimeout = 2 * time.Minute
+	// With -failover, the time after which a client sends an unacknowledged record again.
+	failoverTimeout = time.Second
+)
+
+var (
+	driverName = flag.String("driver", "flotilla", "flotilla, kafka, nats, amqp or floor")
+	urls       = flag.String("urls", "", "comma-separated addresses of the nodes")
+	topic      = flag.String("topic", "load", "name of the topic")
+	parts      = flag.Int("parts", 1, "number of partitions, streams or queues")
+	mode       = flag.String("mode", "batched", "a load: batched, unbatched, paced or idle; or create, drop, leaders, stored or acls")
+	size       = flag.Int("size", recordBytes, "bytes per value")
+	window     = flag.Int("window", 1000, "records in flight per partition (batched)")
+	producers  = flag.Int("producers", 1, "number of connections (unbatched, idle)")
+	leaders    = flag.String("leaders", "", "comma-separated PARTITION=ADDRESS, which selects the event loop (unbatched, idle)")
+	rate       = flag.Int("rate", 100, "records per second (paced)")
+	workers    = flag.Int("workers", 0, "number of queue workers, which complete the records")
+	held       = flag.Int("held", 40, "maximum unacknowledged records per worker")
+	until      = flag.String("until", "ack", "the event at a worker that completes a record: delivery or ack")
+	failover   = flag.Bool("failover", false, "retry after errors and after a short timeout")
 	fetchBytes = flag.Int("fetch-bytes", 1<<20, "maximum bytes per partition and fetch (kafka, flotilla)")
 )
 
-type hist struct {
-	mu sync.Mutex
-	v  []int64
+func main() {
+	if len(os.Args) > 1 {
+		if run := map[string]func([]string){"floor": runFloor, "proxy": runProxy}[os.Args[1]]; run != nil {
+			run(os.Args[2:])
+		}
+	}
+	flag.Parse()
+	addresses := strings.Split(*urls, ",")
+	driver, isKnown := map[string]Driver{"flotilla": &flotillaDriver{addresses}, "kafka": &kafkaDriver{addresses},
+		"nats": &natsDriver{addresses}, "amqp": &amqpDriver{addresses: addresses}, "floor": nil}[*driverName]
+	if !isKnown || *size < headerBytes || min(*parts, *window, *producers, *rate) < 1 {
+		die(fmt.Errorf("unknown driver, or a number is too small; see -help"))
+	}
+	switch *mode {
+	case "create":
+		die(supporting[Admin](driver).Create())
+	case "drop":
+		die(supporting[Admin](driver).Drop())
+	case "leaders":
+		respond(supporting[Admin](driver).Leaders())
+	case "stored":
+		respond(supporting[*kafkaDriver](driver).stored())
+	case "acls":
+		respond(createACLs(addresses).Seconds(), nil)
+	default:
+		serve(driver)
+	}
 }
 
-func (h *hist) add(d time.Duration) { h.mu.Lock(); h.v = append(h.v, int64(d)); h.mu.Unlock() }
-func (h *hist) pct(out map[string]any) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	sort.Slice(h.v, func(i, j int) bool { return h.v[i] < h.v[j] })
-	if len(h.v) == 0 {
-		return
-	}
-	q := func(p float64) float64 {
-		i := int(float64(len(h.v)) * p)
-		if i >= len(h.v) {
-			i = len(h.v) - 1
+func serve(driver Driver) {
+	records := newLedger()
+	verified := newAudit(records)
+	run := openLoad(driver, records, verified)
+	fmt.Println("ready")
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		var count int64
+		var seconds float64
+		switch line := lines.Text(); line {
+		case "verify":
+			respond(verified.read(driver))
+		case "read":
+			respond(newAudit(records).read(driver))
+		default:
+			_, err := fmt.Sscanf(line, "run %d %g", &count, &seconds)
+			die(err)
+			s := newSlice(count, time.Duration(seconds*float64(time.Second)))
+			run(s)
+			respond(s.report(), nil)
 		}
-		return float64(h.v[i]/1000) / 1000
 	}
-	out["p50_ms"], out["p95_ms"], out["p99_ms"], out["p999_ms"] = q(.5), q(.95), q(.99), q(.999)
-	out["max_ms"] = q(1)
+}
+
+func supporting[T any](driver Driver) T {
+	capable, ok := driver.(T)
+	if !ok {
+		die(fmt.Errorf("the driver %s does not support these options", *driverName))
+	}
+	return capable
+}
+
+func respond(result any, err error) {
+	die(err)
+	die(json.NewEncoder(os.Stdout).Encode(result))
 }
 
 func die(err error) {
@@ -88,342 +140,5 @@ func die(err error) {
 	}
 }
 
-func payload() []byte {
-	b := make([]byte, *size)
-	rand.New(rand.NewSource(1)).Read(b) // incompressible
-	return b
-}
-
-// prepare sends a record to every partition, which waits for its leader and opens the connection to it.
-func prepare(p Producer, value []byte) {
-	results := make(chan error, *parts)
-	for part := range *parts {
-		p.Send(part, value, func(err error) { results <- err })
-	}
-	for range *parts {
-		die(<-results)
-	}
-}
-
-func main() {
-	flag.Parse()
-	var d Driver
-	var err error
-	us := strings.Split(*urls, ",")
-	switch *driver {
-	case "nats":
-		d, err = newNats(us)
-	case "kafka":
-		d, err = newKafka(us)
-	case "amqp":
-		d, err = newAmqp(us)
-	case "flotilla":
-		d, err = newFlotilla(us)
-	case "flotilla-send":
-		d = sendDriver{&flotillaDrv{us}}
-	default:
-		err = fmt.Errorf("unknown driver %q", *driver)
-	}
-	die(err)
-	out := map[string]any{"driver": *driver, "mode": *mode, "parts": *parts, "size": *size}
-	switch *mode {
-	case "create":
-		die(d.Create(*topic, *parts, *replicas))
-	case "drop":
-		r, ok := d.(interface{ Drop(string, int) error })
-		if !ok {
-			die(fmt.Errorf("this driver does not support -mode drop"))
-		}
-		die(r.Drop(*topic, *parts))
-	case "ready":
-		r, ok := d.(interface {
-			Ready(int, time.Duration) error
-		})
-		if !ok {
-			die(fmt.Errorf("this driver does not support -mode ready"))
-		}
-		die(r.Ready(*replicas, time.Duration(*secs*float64(time.Second))))
-	case "leader":
-		l, ok := d.(interface{ Leader(string) (int, error) })
-		if !ok {
-			die(fmt.Errorf("this driver does not support -mode leader"))
-		}
-		n, err := l.Leader(*topic)
-		die(err)
-		out["leader"] = n
-	case "rate", "failover":
-		runRate(d, out, *mode == "failover")
-	case "acls":
-		createACLs(us, out)
-	case "sync":
-		runSync(d, out)
-	case "tput":
-		runTput(d, out)
-	case "consume":
-		runConsume(d, out)
-	case "e2e":
-		runE2E(d, out)
-	case "queue":
-		runQueue(d, out)
-	default:
-		die(fmt.Errorf("unknown mode %q", *mode))
-	}
-	j, _ := json.Marshal(out)
-	fmt.Println(string(j))
-}
-
-// openLoop calls f(i, due) at a fixed rate; it never waits for answers.
-func openLoop(rate int, secs float64, f func(i int, due time.Time)) {
-	start := time.Now()
-	n := int(float64(rate) * secs)
-	step := time.Second / time.Duration(rate)
-	for i := 0; i < n; i++ {
-		due := start.Add(time.Duration(i) * step)
-		if w := time.Until(due); w > 0 {
-			time.Sleep(w)
-		}
-		f(i, due)
-	}
-}
-
-func runRate(d Driver, out map[string]any, failover bool) {
-	p, err := d.Producer(*topic, *parts, false)
-	die(err)
-	base := payload()
-	prepare(p, base)
-	var h hist
-	var acked, errs, retries atomic.Int64
-	var ackMu sync.Mutex
-	var acks []time.Time
-	var killed time.Time
-	var killMu sync.Mutex
-	var firstDueAfter time.Duration // first ack of a record due after the kill
-	var haveFirst bool
-	var wg sync.WaitGroup
-	if failover {
-		go func() {
-			time.Sleep(time.Duration(*killAt * float64(time.Second)))
-			killMu.Lock()
-			killed = time.Now()
-			killMu.Unlock()
-			o, e := exec.Command("sh", "-c", *killCmd).CombinedOutput()
-			fmt.Fprintf(os.Stderr, "kill-cmd: %s %v\n", strings.TrimSpace(string(o)), e)
-		}()
-	}
-	var send func(i int, due time.Time, b []byte)
-	send = func(i int, due time.Time, b []byte) {
-		p.Send(i%*parts, b, func(e error) {
-			if e != nil {
-				if failover {
-					retries.Add(1)
-					time.AfterFunc(50*time.Millisecond, func() { send(i, due, b) })
-					return
-				}
-				errs.Add(1)
-				wg.Done()
-				return
-			}
-			now := time.Now()
-			h.add(now.Sub(due))
-			acked.Add(1)
-			if failover {
-				ackMu.Lock()
-				acks = append(acks, now)
-				ackMu.Unlock()
-				killMu.Lock()
-				if !killed.IsZero() && due.After(killed) && !haveFirst {
-					haveFirst, firstDueAfter = true, now.Sub(killed)
-				}
-				killMu.Unlock()
-			}
-			wg.Done()
-		})
-	}
-	t0 := time.Now()
-	openLoop(*rate, *secs, func(i int, due time.Time) {
-		b := append([]byte(nil), base...)
-		binary.BigEndian.PutUint64(b, uint64(i))
-		wg.Add(1)
-		send(i, due, b)
-	})
-	fin := make(chan struct{})
-	go func() { p.Flush(); wg.Wait(); close(fin) }()
-	select {
-	case <-fin:
-	case <-time.After(60 * time.Second):
-		out["unfinished"] = true
-	}
-	el := time.Since(t0).Seconds()
-	out["acked"], out["errors"], out["retries"] = acked.Load(), errs.Load(), retries.Load()
-	out["rate_asked"], out["rate_got"] = *rate, float64(acked.Load())/el
-	h.pct(out)
-	if failover {
-		ackMu.Lock()
-		sort.Slice(acks, func(i, j int) bool { return acks[i].Before(acks[j]) })
-		var gap time.Duration
-		var at time.Time
-		for i := 1; i < len(acks); i++ {
-			if g := acks[i].Sub(acks[i-1]); g > gap {
-				gap, at = g, acks[i-1]
-			}
-		}
-		ackMu.Unlock()
-		out["longest_ack_gap_ms"] = gap.Milliseconds()
-		out["gap_starts_after_kill_ms"] = at.Sub(killed).Milliseconds()
-		out["kill_to_first_new_ack_ms"] = firstDueAfter.Milliseconds()
-	}
-	p.Close()
-}
-
-func runSync(d Driver, out map[string]any) {
-	p, err := d.Producer(*topic, *parts, false)
-	die(err)
-	b := payload()
-	prepare(p, b)
-	var h hist
-	ch := make(chan error, 1)
-	n, errs := 0, 0
-	t0 := time.Now()
-	for i := 0; time.Since(t0).Seconds() < *secs; i++ {
-		s := time.Now()
-		p.Send(i%*parts, b, func(e error) { ch <- e })
-		if e := <-ch; e != nil {
-			errs++
-			continue
-		}
-		h.add(time.Since(s))
-		n++
-	}
-	out["acked"], out["errors"], out["msg_per_s"] = n, errs, float64(n)/time.Since(t0).Seconds()
-	h.pct(out)
-	p.Close()
-}
-
-func runTput(d Driver, out map[string]any) {
-	p, err := d.Producer(*topic, *parts, true)
-	die(err)
-	b := payload()
-	prepare(p, b)
-	var h hist
-	var acked, errs atomic.Int64
-	sem := make([]chan struct{}, *parts)
-	for i := range sem {
-		sem[i] = make(chan struct{}, *window)
-	}
-	stop := make(chan struct{})
-	t0 := time.Now()
-	time.AfterFunc(time.Duration(*secs*float64(time.Second)), func() { close(stop) })
-	var wg sync.WaitGroup
-	for k := 0; k < *parts; k++ {
-		wg.Add(1)
-		go func(k int) {
-			defer wg.Done()
-			for i := 0; *count == 0 || acked.Load() < *count; i++ {
-				select {
-				case <-stop:
-					return
-				case sem[k] <- struct{}{}:
-				}
-				s := time.Now()
-				p.Send(k, b, func(e error) {
-					<-sem[k]
-					if e != nil {
-						errs.Add(1)
-						return
-					}
-					if i%16 == 0 {
-						h.add(time.Since(s))
-					}
-					acked.Add(1)
-				})
-			}
-		}(k)
-	}
-	wg.Wait()
-	n := acked.Load() // acknowledged inside the window only
-	el := time.Since(t0).Seconds()
-	out["acked"], out["errors"], out["secs"] = n, errs.Load(), el
-	out["msg_per_s"], out["MB_per_s"] = float64(n)/el, float64(n)/el*float64(*size)/1e6
-	out["window"] = *window
-	h.pct(out)
-	p.Flush()
-	p.Close()
-}
-
-func runConsume(d Driver, out map[string]any) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(*secs*float64(time.Second)))
-	defer cancel()
-	var n atomic.Int64
-	var t0, t1 time.Time
-	var once, fin sync.Once
-	err := d.Consume(ctx, *topic, *parts, false, func() {}, func(b []byte) {
-		once.Do(func() { t0 = time.Now() })
-		if x := n.Add(1); *count > 0 && x >= *count {
-			fin.Do(func() { t1 = time.Now(); cancel() })
-		}
-	})
-	if t1.IsZero() {
-		t1 = time.Now()
-	}
-	if err != nil && ctx.Err() == nil {
-		die(err)
-	}
-	el := t1.Sub(t0).Seconds()
-	c := n.Load()
-	if *count > 0 && c > *count {
-		c = *count
-	}
-	out["read"], out["secs"], out["msg_per_s"] = c, el, float64(c)/el
-	out["MB_per_s"] = float64(c) / el * float64(*size) / 1e6
-}
-
-func runE2E(d Driver, out map[string]any) {
-	p, err := d.Producer(*topic, *parts, false)
-	die(err)
-	base := payload()
-	prepare(p, base)
-	ctx, cancel := context.WithCancel(context.Background())
-	var h hist
-	var got, acked, errs atomic.Int64
-	epoch := time.Now()
-	ready := make(chan struct{})
-	var once sync.Once
-	cerr := make(chan error, 1)
-	tag := rand.Uint64()
-	go func() {
-		cerr <- d.Consume(ctx, *topic, *parts, true, func() { once.Do(func() { close(ready) }) }, func(b []byte) {
-			if len(b) < 16 || binary.BigEndian.Uint64(b[8:]) != tag {
-				return
-			}
-			due := int64(binary.BigEndian.Uint64(b))
-			h.add(time.Since(epoch) - time.Duration(due))
-			got.Add(1)
-		})
-	}()
-	select {
-	case <-ready:
-	case e := <-cerr:
-		die(e)
-	}
-	time.Sleep(2 * time.Second)
-	openLoop(*rate, *secs, func(i int, due time.Time) {
-		b := append([]byte(nil), base...)
-		binary.BigEndian.PutUint64(b, uint64(due.Sub(epoch)))
-		binary.BigEndian.PutUint64(b[8:], tag)
-		p.Send(i%*parts, b, func(e error) {
-			if e != nil {
-				errs.Add(1)
-			} else {
-				acked.Add(1)
-			}
-		})
-	})
-	p.Flush()
-	for i := 0; i < 100 && got.Load() < acked.Load(); i++ {
-		time.Sleep(50 * time.Millisecond)
-	}
-	out["acked"], out["errors"], out["got"], out["rate_asked"] = acked.Load(), errs.Load(), got.Load(), *rate
-	h.pct(out)
-	cancel()
-	p.Close()
-}
+// partName is the stream or queue that takes the place of a partition.
+func partName(part int) string { return fmt.Sprintf("%s-%d", *topic, part) }

@@ -1,210 +1,211 @@
+// The driver for NATS JetStream. Each partition is a stream with one subject.
+
 package main
 
 import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
-// One JetStream stream per partition: NAME-0, NAME-1, ... with one subject each.
-type natsDrv struct {
-	url string
+// Per stream. Atomic batches and separate messages are both slower.
+const natsBatchRecords, natsBatchesInFlight = 500, 2
+
+type natsDriver struct{ addresses []string }
+
+func (d *natsDriver) connect() jetstream.JetStream {
+	// A saturated server can take seconds to acknowledge a full window.
+	timeout := stallTimeout
+	if *failover {
+		timeout = failoverTimeout
+	}
+	connection, err := nats.Connect(strings.Join(d.addresses, ","), nats.DontRandomize(), nats.Timeout(stallTimeout))
+	die(err)
+	js, err := jetstream.New(connection, jetstream.WithPublishAsyncTimeout(timeout), jetstream.WithPublishAsyncMaxPending(1<<20),
+		jetstream.WithDefaultTimeout(20*time.Second))
+	die(err)
+	return js
 }
 
-func newNats(us []string) (Driver, error) { return &natsDrv{strings.Join(us, ",")}, nil }
-
-func (d *natsDrv) conn() (*nats.Conn, jetstream.JetStream, error) {
-	nc, err := nats.Connect(d.url, nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond),
-		nats.ReconnectJitter(0, 0), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2))
-	if err != nil {
-		return nil, nil, err
-	}
-	// A saturated server can take seconds to acknowledge a full window. In a failover, the timeout triggers the retry.
-	timeout := 30 * time.Second
-	if *mode == "failover" {
-		timeout = 2 * time.Second
-	}
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncTimeout(timeout),
-		jetstream.WithPublishAsyncMaxPending(1<<20))
-	return nc, js, err
-}
-
-func nm(t string, k int) string { return fmt.Sprintf("%s-%d", t, k) }
-
-func (d *natsDrv) Create(topic string, parts, replicas int) error {
-	nc, js, err := d.conn()
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	for k := 0; k < parts; k++ {
-		ctx, c := context.WithTimeout(context.Background(), 20*time.Second)
-		cfg := jetstream.StreamConfig{Name: nm(topic, k),
-			Subjects: []string{nm(topic, k)}, Replicas: replicas, Storage: jetstream.FileStorage}
-		if *isQueue {
-			cfg.Retention = jetstream.WorkQueuePolicy
+func (d *natsDriver) Create() error {
+	js := d.connect()
+	for part := range *parts {
+		config := jetstream.StreamConfig{Name: partName(part), Subjects: []string{partName(part)}, Replicas: replicas,
+			Storage: jetstream.FileStorage, AllowBatchPublish: true}
+		if *workers > 0 {
+			config.Retention = jetstream.WorkQueuePolicy
 		}
-		_, err := js.CreateOrUpdateStream(ctx, cfg)
-		c()
+		if _, err := js.CreateOrUpdateStream(context.Background(), config); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *natsDriver) Drop() error {
+	js := d.connect()
+	for part := range *parts {
+		if err := js.DeleteStream(context.Background(), partName(part)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *natsDriver) Leaders() ([]int, error) {
+	js, nodes := d.connect(), make([]int, *parts)
+	for part := range nodes {
+		stream, err := js.Stream(context.Background(), partName(part))
 		if err != nil {
-			return err
+			return nil, err
+		}
+		if _, err = fmt.Sscanf(stream.CachedInfo().Cluster.Leader, "n%d", &nodes[part]); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return nodes, nil
 }
 
-// Drop deletes the streams.
-func (d *natsDrv) Drop(topic string, parts int) error {
-	nc, js, err := d.conn()
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	ctx, c := context.WithTimeout(context.Background(), 60*time.Second)
-	defer c()
-	for k := 0; k < parts; k++ {
-		if err := js.DeleteStream(ctx, nm(topic, k)); err != nil {
-			return err
+// atLeaders returns a connection to the leader of each stream, which saves a hop between the servers.
+func (d *natsDriver) atLeaders() []jetstream.JetStream {
+	nodes, err := d.Leaders()
+	die(err)
+	byNode, byPart := map[int]jetstream.JetStream{}, make([]jetstream.JetStream, *parts)
+	for part, node := range nodes {
+		if byNode[node] == nil {
+			byNode[node] = (&natsDriver{d.addresses[node-1 : node]}).connect()
 		}
+		byPart[part] = byNode[node]
 	}
-	return nil
+	return byPart
 }
 
-// Leader is the number of the node that leads the first stream.
-func (d *natsDrv) Leader(topic string) (n int, err error) {
-	nc, js, err := d.conn()
-	if err != nil {
-		return 0, err
-	}
-	defer nc.Close()
-	ctx, c := context.WithTimeout(context.Background(), 10*time.Second)
-	defer c()
-	s, err := js.Stream(ctx, nm(topic, 0))
-	if err != nil {
-		return 0, err
-	}
-	_, err = fmt.Sscanf(s.CachedInfo().Cluster.Leader, "n%d", &n)
-	return n, err
-}
+// natsProducer publishes each record separately. It has a connection for each partition.
+type natsProducer []jetstream.JetStream
 
-type natsProd struct {
-	nc    *nats.Conn
-	js    jetstream.JetStream
-	topic string
-	batch bool
-	lanes []chan natsWait
-	wg    sync.WaitGroup
-}
-type natsWait struct {
-	f    jetstream.PubAckFuture
-	done func(error)
-}
-
-func (w natsWait) wait() {
-	select {
-	case <-w.f.Ok():
-		w.done(nil)
-	case e := <-w.f.Err():
-		w.done(e)
+func (d *natsDriver) Producer(batching bool) (Producer, error) {
+	if *failover {
+		return natsProducer{d.connect()}, nil
+	} else if !batching {
+		return natsProducer(d.atLeaders()), nil
 	}
-}
-
-func (d *natsDrv) Producer(topic string, parts int, batching bool) (Producer, error) {
-	nc, js, err := d.conn()
-	if err != nil {
-		return nil, err
-	}
-	p := &natsProd{nc: nc, js: js, topic: topic, batch: batching}
-	for k := 0; batching && k < parts; k++ {
-		ch := make(chan natsWait, 1<<18)
-		p.lanes = append(p.lanes, ch)
-		p.wg.Add(1)
-		go func() { // acks of one stream come in order
-			defer p.wg.Done()
-			for w := range ch {
-				w.wait()
-			}
-		}()
+	var p natsBatchProducer
+	for part, js := range d.atLeaders() {
+		p = append(p, make(chan natsRecord, *window))
+		for range natsBatchesInFlight {
+			go publishBatches(js, partName(part), p[part])
+		}
 	}
 	return p, nil
 }
 
-func (p *natsProd) Send(k int, b []byte, done func(error)) {
-	f, err := p.js.PublishAsync(nm(p.topic, k), b, jetstream.WithRetryAttempts(0))
+func (p natsProducer) Send(part int, value []byte, done func(error)) {
+	future, err := p[part%len(p)].PublishAsync(partName(part), value, jetstream.WithRetryAttempts(0))
 	if err != nil {
 		done(err)
 		return
 	}
-	w := natsWait{f, done}
-	if p.batch {
-		p.lanes[k] <- w
-	} else { // low rates: one waiter each, so a lost publish delays no other ack
-		go w.wait()
-	}
+	go func() {
+		select {
+		case <-future.Ok():
+			done(nil)
+		case err := <-future.Err():
+			done(err)
+		}
+	}()
 }
-func (p *natsProd) Flush() {
-	select {
-	case <-p.js.PublishAsyncComplete():
-	case <-time.After(30 * time.Second):
-	}
-}
-func (p *natsProd) Close() { p.nc.Close() }
 
-func (d *natsDrv) Consume(ctx context.Context, topic string, parts int, fromEnd bool, ready func(), f func([]byte)) error {
-	nc, js, err := d.conn()
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	for k := 0; k < parts; k++ {
-		cfg := jetstream.OrderedConsumerConfig{}
-		if fromEnd {
-			cfg.DeliverPolicy = jetstream.DeliverNewPolicy
+type natsRecord struct {
+	value []byte
+	done  func(error)
+}
+
+// natsBatchProducer uses JetStream's fast batch publishing. It has the waiting records of each partition.
+type natsBatchProducer []chan natsRecord
+
+func (p natsBatchProducer) Send(part int, value []byte, done func(error)) {
+	p[part] <- natsRecord{value, done}
+}
+
+func publishBatches(js jetstream.JetStream, subject string, waiting chan natsRecord) {
+	for first := range waiting {
+		batch := gather(first, waiting, natsBatchRecords)
+		last := len(batch) - 1
+		// The window limits the records in flight, so a batch need not wait for flow control.
+		publisher, err := jetstreamext.NewFastPublisher(js, jetstreamext.FastPublishFlowControl{Flow: natsBatchRecords, MaxOutstandingAcks: 1000})
+		die(err)
+		for _, record := range batch[:last] {
+			_, err = publisher.Add(subject, record.value)
+			die(err)
 		}
-		c, err := js.OrderedConsumer(ctx, nm(topic, k), cfg)
+		_, err = publisher.Commit(context.Background(), subject, batch[last].value)
+		for _, record := range batch {
+			record.done(err)
+		}
+	}
+}
+
+// gather returns first and the items that are ready, up to a limit.
+func gather[T any](first T, ready <-chan T, limit int) []T {
+	items := []T{first}
+	for len(items) < limit {
+		select {
+		case item, isOpen := <-ready:
+			if !isOpen {
+				return items
+			}
+			items = append(items, item)
+		default:
+			return items
+		}
+	}
+	return items
+}
+
+func (d *natsDriver) Consume(ctx context.Context, from []int64, handle Handler) error {
+	js := d.connect()
+	defer js.Conn().Close()
+	for part, position := range from {
+		consumer, err := js.OrderedConsumer(ctx, partName(part), jetstream.OrderedConsumerConfig{
+			DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: uint64(position) + 1, InactiveThreshold: time.Second})
 		if err != nil {
 			return err
 		}
-		cc, err := c.Consume(func(m jetstream.Msg) { f(m.Data()) }, jetstream.PullMaxMessages(5000))
+		consuming, err := consumer.Consume(func(message jetstream.Msg) {
+			metadata, err := message.Metadata()
+			die(err)
+			handle(part, int64(metadata.Sequence.Stream), message.Data())
+		}, jetstream.PullMaxMessages(5000))
 		if err != nil {
 			return err
 		}
-		defer cc.Stop()
+		defer consuming.Stop()
 	}
-	ready()
 	<-ctx.Done()
 	return nil
 }
 
-// Work shares one consumer with explicit acknowledgements, each of which the server confirms.
-func (d *natsDrv) Work(ctx context.Context, topic string, parts, workers, held int, delivered, done func([]byte)) error {
-	cfg := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: workers * held}
-	for w := 0; w < workers; w++ {
-		nc, js, err := d.conn()
+// Work shares one consumer per stream. Its acknowledgements are concurrent, and the server confirms each.
+func (d *natsDriver) Work(delivered, done func([]byte)) error {
+	js, ctx := d.connect(), context.Background()
+	config := jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: *workers * *held}
+	for part := range *parts {
+		consumer, err := js.CreateOrUpdateConsumer(ctx, partName(part), config)
 		if err != nil {
 			return err
 		}
-		context.AfterFunc(ctx, nc.Close)
-		for k := 0; k < parts; k++ {
-			c, err := js.CreateOrUpdateConsumer(ctx, nm(topic, k), cfg)
-			if err != nil {
-				return err
-			}
-			ack := func(m jetstream.Msg) {
-				one, cancel := context.WithTimeout(ctx, 30*time.Second)
-				defer cancel()
-				if m.DoubleAck(one) == nil {
-					done(m.Data())
-				}
-			}
-			if _, err = c.Consume(func(m jetstream.Msg) { delivered(m.Data()); go ack(m) }, jetstream.PullMaxMessages(held)); err != nil {
-				return err
-			}
+		acknowledge := func(message jetstream.Msg) {
+			die(message.DoubleAck(ctx))
+			done(message.Data())
+		}
+		handle := func(message jetstream.Msg) { delivered(message.Data()); go acknowledge(message) }
+		if _, err = consumer.Consume(handle, jetstream.PullMaxMessages(*held)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -1,4 +1,4 @@
-// Publishing to a JetStream stream, whose subject is the producer's topic.
+// Publishing to a JetStream stream, whose subject is the name of the producer's partition.
 
 package main
 
@@ -18,7 +18,7 @@ type natsSession struct {
 func openNats(p *producer) session {
 	inbox := fmt.Sprintf("_INBOX.%d", p.id)
 	p.connection.output = fmt.Appendf(nil, "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}\r\nSUB %s 1\r\nPING\r\n", inbox)
-	return &natsSession{p, fmt.Sprintf("PUB %s %s %d\r\n", p.topic, inbox, recordBytes)}
+	return &natsSession{p, fmt.Sprintf("PUB %s %s %d\r\n", partName(p.partition), inbox, *size)}
 }
 
 func (s *natsSession) send(value []byte) {
@@ -36,7 +36,7 @@ func (s *natsSession) receive(data []byte) int {
 		switch verb, _, _ := bytes.Cut(line, []byte(" ")); string(verb) {
 		case "MSG":
 			size, err := strconv.Atoi(string(line[bytes.LastIndexByte(line, ' ')+1:]))
-			check(err)
+			die(err)
 			if len(after) < size+len(lineEnd) {
 				return len(data) - len(rest)
 			}

@@ -20,20 +20,14 @@ type poller struct {
 	buffer   [256 << 10]byte
 }
 
-// newPoller calls command with each line of standard input. The caller sends one line at a time.
-func newPoller(command func(line string)) *poller {
+func newPoller() *poller {
 	fd, err := syscall.EpollCreate1(0)
-	check(err)
-	p := &poller{fd: fd, handlers: map[int32]func(uint32){}}
-	p.add(syscall.Stdin, func(uint32) {
-		n, _ := transfer(syscall.SYS_READ, syscall.Stdin, p.buffer[:])
-		if n <= 0 {
-			os.Exit(0)
-		}
-		command(string(p.buffer[:n-1]))
-	})
-	return p
+	die(err)
+	return &poller{fd: fd, handlers: map[int32]func(uint32){}}
 }
+
+// exitWithInput ends the process when its standard input is closed.
+func (p *poller) exitWithInput() { p.add(syscall.Stdin, func(uint32) { os.Exit(0) }) }
 
 func (p *poller) add(fd int, handler func(events uint32)) {
 	p.handlers[int32(fd)] = handler
@@ -41,7 +35,7 @@ func (p *poller) add(fd int, handler func(events uint32)) {
 }
 
 func (p *poller) control(operation, fd int, events uint32) {
-	check(syscall.EpollCtl(p.fd, operation, fd, &syscall.EpollEvent{Events: events, Fd: int32(fd)}))
+	die(syscall.EpollCtl(p.fd, operation, fd, &syscall.EpollEvent{Events: events, Fd: int32(fd)}))
 }
 
 // poll waits for events and handles all of them.
@@ -60,16 +54,16 @@ func (p *poller) poll(timeoutMs int) {
 
 func (p *poller) listen(address string, accepted func(*connection)) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK, 0)
-	check(err)
-	check(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	check(syscall.Bind(fd, loopback(address)))
-	check(syscall.Listen(fd, 4096))
+	die(err)
+	die(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	die(syscall.Bind(fd, loopback(address)))
+	die(syscall.Listen(fd, 4096))
 	p.add(fd, func(uint32) {
 		socket, _, err := syscall.Accept(fd)
 		if err == nil {
 			accepted(p.adopt(socket))
 		} else if err != syscall.EAGAIN {
-			check(err)
+			die(err)
 		}
 	})
 }
@@ -77,7 +71,7 @@ func (p *poller) listen(address string, accepted func(*connection)) {
 // dial blocks, which on loopback takes no time unless the listener's backlog is full.
 func (p *poller) dial(address string) (*connection, error) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-	check(err)
+	die(err)
 	if err := syscall.Connect(fd, loopback(address)); err != nil {
 		syscall.Close(fd)
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
@@ -86,8 +80,8 @@ func (p *poller) dial(address string) (*connection, error) {
 }
 
 func (p *poller) adopt(fd int) *connection {
-	check(syscall.SetNonblock(fd, true))
-	check(syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1))
+	die(syscall.SetNonblock(fd, true))
+	die(syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1))
 	c := &connection{poller: p, fd: fd, interest: syscall.EPOLLIN, closed: func() {}, drained: func() {}}
 	p.add(fd, c.handle)
 	return c
@@ -188,7 +182,7 @@ func transfer(call uintptr, fd int, data []byte) (int, syscall.Errno) {
 func loopback(address string) syscall.Sockaddr {
 	parsed, err := netip.ParseAddrPort(address)
 	if err != nil || !parsed.Addr().Is4() || !parsed.Addr().IsLoopback() {
-		check(fmt.Errorf("%q is not an IPv4 loopback address with a port", address))
+		die(fmt.Errorf("%q is not an IPv4 loopback address with a port", address))
 	}
 	return &syscall.SockaddrInet4{Addr: parsed.Addr().As4(), Port: int(parsed.Port())}
 }

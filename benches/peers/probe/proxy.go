@@ -5,6 +5,8 @@ package main
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -15,13 +17,16 @@ const (
 	// Bytes per direction that are delayed or unsent before the proxy stops reading, like a TCP window.
 	proxyWindow    = 16 << 20
 	clockMonotonic = 1
+	// A delay lasts this long. One per segment would grow with the traffic, because segments stay in order.
+	jitterInterval = 20 * time.Millisecond
 )
 
 type proxy struct {
-	delay time.Duration
+	// In one direction.
+	delay, jitter time.Duration
 	// A timerfd, because the timeout of epoll has a resolution of a millisecond.
 	timer int
-	// The delay is constant, so this is ordered by due time.
+	// Ordered by due time.
 	queue []segment
 	spare [][]byte
 }
@@ -37,17 +42,22 @@ type direction struct {
 	from, to     *connection
 	delayedBytes int
 	ended        bool
+	delay        time.Duration
+	// When the delay was chosen, and when the last segment is due.
+	chosen, due time.Time
 }
 
 func runProxy(arguments []string) {
 	flags := flag.NewFlagSet("proxy", flag.ExitOnError)
 	roundTrip := flags.Duration("round-trip", 0, "time added to each of the arguments LISTEN=TARGET")
+	jitter := flags.Duration("jitter", 0, "the round-trip time varies by up to this much in both directions")
 	flags.Parse(arguments)
 	timer, _, errno := syscall.RawSyscall(syscall.SYS_TIMERFD_CREATE, clockMonotonic, syscall.O_NONBLOCK, 0)
 	if errno != 0 {
-		check(errno)
+		die(errno)
 	}
-	x, p := &proxy{delay: *roundTrip / 2, timer: int(timer)}, newPoller(func(string) {})
+	x, p := &proxy{delay: *roundTrip / 2, jitter: *jitter / 2, timer: int(timer)}, newPoller()
+	p.exitWithInput()
 	p.add(x.timer, func(uint32) { transfer(syscall.SYS_READ, x.timer, p.buffer[:8]) })
 	for _, route := range flags.Args() {
 		listen, target, _ := strings.Cut(route, "=")
@@ -75,13 +85,28 @@ func (x *proxy) forward(from, to *connection) {
 		if last := len(x.spare) - 1; last >= 0 {
 			buffer, x.spare = x.spare[last], x.spare[:last]
 		}
-		x.queue = append(x.queue, segment{time.Now().Add(x.delay), d, append(buffer, data...)})
+		x.schedule(d, append(buffer, data...))
 		d.delayedBytes += len(data)
 		d.update()
 		return len(data)
 	}
-	from.closed = func() { x.queue = append(x.queue, segment{time.Now().Add(x.delay), d, nil}) }
+	from.closed = func() { x.schedule(d, nil) }
 	to.drained = d.update
+}
+
+func (x *proxy) schedule(d *direction, data []byte) {
+	now := time.Now()
+	if now.Sub(d.chosen) > jitterInterval {
+		d.chosen, d.delay = now, x.delay-x.jitter+rand.N(2*x.jitter+1)
+	}
+	if due := now.Add(d.delay); due.After(d.due) {
+		d.due = due
+	}
+	place := len(x.queue)
+	for place > 0 && x.queue[place-1].due.After(d.due) {
+		place--
+	}
+	x.queue = slices.Insert(x.queue, place, segment{d.due, d, data})
 }
 
 func (x *proxy) deliverDue() {

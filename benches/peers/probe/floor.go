@@ -34,8 +34,9 @@ func runFloor(arguments []string) {
 	path := flags.String("log", "", "file to create")
 	flags.Parse(arguments)
 	log, err := os.Create(*path)
-	check(err)
-	f, p := &floor{log: log}, newPoller(func(string) {})
+	die(err)
+	f, p := &floor{log: log}, newPoller()
+	p.exitWithInput()
 	p.listen(*clientAddress, f.acceptClient)
 	p.listen(*peerAddress, f.acceptLeader)
 	for _, address := range flags.Args() {
@@ -74,7 +75,7 @@ func (f *floor) connectFollower(p *poller, address string) {
 	for deadline := time.Now().Add(stallTimeout); err != nil && time.Now().Before(deadline); c, err = p.dial(address) {
 		time.Sleep(retryBackoff)
 	}
-	check(err)
+	die(err)
 	f.followers = append(f.followers, c)
 	synced := 0
 	c.received = func(data []byte) int {
@@ -106,10 +107,10 @@ func (f *floor) round() {
 
 func (f *floor) appendAndSync(records []byte) {
 	if n, errno := transfer(syscall.SYS_WRITE, int(f.log.Fd()), records); n != len(records) {
-		check(fmt.Errorf("wrote %d of %d bytes to the log: %w", n, len(records), errno))
+		die(fmt.Errorf("wrote %d of %d bytes to the log: %w", n, len(records), errno))
 	}
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_FDATASYNC, f.log.Fd(), 0, 0); errno != 0 {
-		check(errno)
+		die(errno)
 	}
 }
 

@@ -13,11 +13,8 @@ const (
 	requestTimeoutMs = 10_000
 )
 
-var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	// Encoding buffers, which all producers share.
-	scratch struct{ record, body, batch, request, checked []byte }
-)
+// Encoding buffers, which all producers share.
+var scratch struct{ record, body, batch, request, checked []byte }
 
 type produceStream struct {
 	*http2
@@ -42,12 +39,12 @@ func (s *produceStream) send(value []byte) {
 	batch = appendNumber(batch, 5, p.id)
 	batch = appendNumber(batch, 6, 0) // producer_epoch
 	batch = appendNumber(batch, 7, p.sequence)
-	batch = binary.LittleEndian.AppendUint32(append(batch, 10<<3|5), checksum(p, timestamp, scratch.body))
+	batch = binary.LittleEndian.AppendUint32(append(batch, 10<<3|5), singleChecksum(p, timestamp, scratch.body))
 	scratch.batch = appendBytes(batch, 11, scratch.body)
 
 	request := append(scratch.request[:0], make([]byte, grpcPrefixBytes)...)
 	request = appendNumber(request, 1, p.sequence+1) // correlation_id
-	request = appendBytes(request, 2, p.topic)
+	request = appendBytes(request, 2, *topic)
 	request = appendNumber(request, 3, uint64(p.partition))
 	request = appendBytes(request, 4, scratch.batch)
 	scratch.request = appendNumber(request, 6, requestTimeoutMs)
@@ -55,8 +52,8 @@ func (s *produceStream) send(value []byte) {
 	s.http2.send(scratch.request)
 }
 
-// checksum computes RecordBatch.crc32c.
-func checksum(p *producer, timestamp uint64, body []byte) uint32 {
+// singleChecksum computes RecordBatch.crc32c for a batch of one record.
+func singleChecksum(p *producer, timestamp uint64, body []byte) uint32 {
 	fields := binary.LittleEndian.AppendUint32(scratch.checked[:0], 1)
 	for _, field := range [...]uint64{timestamp, p.id, 0, p.sequence} {
 		fields = binary.LittleEndian.AppendUint64(fields, field)

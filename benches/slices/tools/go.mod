@@ -1,3 +1,0 @@
-module speedtools
-
-go 1.26.0
