@@ -116,7 +116,7 @@ def describe(arguments: Sequence[str], options: Options, tasks: Sequence[tuple[s
         "arguments": arguments,
         "tasks": tasks,
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
-        "machine": f"{cpu}, {memory_gib:.0f} GiB, Linux {platform.release().partition('-')[0]}, {filesystem()}",
+        "machine": f"{cpu}, {memory_gib:.0f} GiB, Linux {platform.release().partition('-')[0]}, {filesystem(STORAGE['disk'])}",
         "fsync_us": _fsync_us(),
         "version": output_of([BINARIES / "flotilla-server", "--version"]).strip().removeprefix("flotilla-server "),
         "binary": _binary_hash(),

@@ -88,7 +88,7 @@ def page(results: Results, chart: str) -> str:
         if shown := [row for name in workloads for row in rows if row.workload == name]:
             blocks += [f"### {heading}", _wrap(caption), _figures(results, shown, has_intervals=True), *_notes(shown)]
     if costs := [[WORKLOADS[name].title, *_costs(results, name)] for name in COSTS if any(results.samples(name))]:
-        caption = "CPU time in µs / bytes written to the disk / fsyncs, per record and for all three nodes together."
+        caption = "CPU time in µs / bytes written to the disk, including its journal / fsyncs, per record and for all three nodes together."
         blocks += ["### Cost per record", caption, _table(["", *_titles(results)], costs)]
     for samples in results.samples(FEATURES):
         caption = "The load is `flotilla bench`, which uses the Rust client. Intervals are again 95 % confidence intervals."

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from .processes import STORAGE, cpu_seconds, output_of, proc_field, server_core_idle_seconds, thread_nanoseconds, threads
+from .processes import cpu_seconds, output_of, server_core_idle_seconds, thread_nanoseconds, threads
 
 # Linux truncates thread names to 15 bytes.
 COMPILER_THREADS = ("C1 CompilerThre", "C2 CompilerThre")
@@ -19,11 +19,12 @@ WARM_SHARE = 0.1
 # Unlike the tracepoints of system calls, these do not slow down other calls.
 FSYNC_TRACEPOINTS = {"ext4": "ext4/ext4_sync_file_enter", "xfs": "xfs/xfs_file_fsync", "btrfs": "btrfs/btrfs_sync_file"}
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
+SECTOR_BYTES = 512
 SETTLE_SECONDS, SETTLE_STEPS, SETTLED_SHARE = 0.05, 10, 0.2
 
 
-def filesystem() -> str:
-    return output_of(["df", "--output=fstype", STORAGE["disk"]]).split()[-1]
+def filesystem(directory: Path) -> str:
+    return output_of(["df", "--output=fstype", directory]).split()[-1]
 
 
 def compiler_seconds(pids: Sequence[int]) -> float:
@@ -32,17 +33,18 @@ def compiler_seconds(pids: Sequence[int]) -> float:
 
 
 class Meter(ExitStack):
-    def __init__(self, pids: Sequence[int]) -> None:
+    def __init__(self, pids: Sequence[int], directory: Path) -> None:
         super().__init__()
-        self.pids = pids
+        self.pids, device = pids, directory.stat().st_dev
+        self.disk_statistics = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
         try:
-            self.fsync_counters = list(self._open_fsync_counters())
+            self.fsync_counters = list(self._open_fsync_counters(directory))
         except (OSError, KeyError):
             self.fsync_counters = []
 
-    def _open_fsync_counters(self) -> Iterator[int]:
+    def _open_fsync_counters(self, directory: Path) -> Iterator[int]:
         """One perf counter per thread, which new threads inherit. It needs tracefs, and usually root."""
-        tracepoint = int(Path("/sys/kernel/tracing/events", FSYNC_TRACEPOINTS[filesystem()], "id").read_text())
+        tracepoint = int(Path("/sys/kernel/tracing/events", FSYNC_TRACEPOINTS[filesystem(directory)], "id").read_text())
         type_tracepoint, size, inherit = 2, 64, 2
         attributes = struct.pack("IIQ24xQ16x", type_tracepoint, size, tracepoint, inherit)
         for thread in threads(self.pids):
@@ -65,10 +67,14 @@ class Meter(ExitStack):
         sample["foreign"] = max(0, 1 - (server_core_idle_seconds() - idle) / seconds - sample["usage"])
         sample["jit"] = max(0, compiler_seconds(self.pids) - compiling) / seconds
         self._settle()
+        os.sync()
         sample |= {name: (count - counts[name]) / sample["records"] for name, count in self._counts().items()}
 
     def _counts(self) -> Counter[str]:
-        counts = Counter(cpu_us=round(cpu_seconds(self.pids) * 1e6), written=proc_field(self.pids, "io", "write_bytes"))
+        counts = Counter(cpu_us=round(cpu_seconds(self.pids) * 1e6))
+        # A process's own count has whole folios, which can be much larger than what a small write changes.
+        with suppress(FileNotFoundError):
+            counts["written"] = SECTOR_BYTES * int(self.disk_statistics.read_text().split()[6])
         for counter in self.fsync_counters:
             counts["fsyncs"] += struct.unpack("Q", os.read(counter, 8))[0]
         return counts

@@ -16,7 +16,7 @@ from .cluster import NODES, Cluster
 from .method import Options
 from .peers import PEERS, Server, java
 from .processes import BenchmarkError, cpu_seconds, output_of, proc_field, wait_until
-from .usage import Meter
+from .usage import Meter, compiler_seconds
 
 # The figures of one slice, by name.
 Sample = dict[str, float]
@@ -46,6 +46,9 @@ class Subject:
     addresses: Sequence[str]
     options: Options
     topic_flags: Mapping[str, object] = field(default_factory=dict)
+
+    def meter(self) -> Meter:
+        return Meter(self.server.pids, self.server.directory)
 
     @contextmanager
     def topic(self, partitions: int, workers: object = 0) -> Iterator[tuple[str, list[int]]]:
@@ -96,14 +99,14 @@ def _measure(meter: Meter, load: tools.Load, act: Callable[[], tools.Slice]) -> 
 def _produce(subject: Subject, partitions: int = PARTITIONS, **flags: object) -> Slices:
     options = subject.options
     seconds = options.latency_seconds if "rate" in flags else options.seconds
-    with subject.load(options.partitions or partitions, **flags) as load, Meter(subject.server.pids) as meter:
+    with subject.load(options.partitions or partitions, **flags) as load, subject.meter() as meter:
         yield partial(_measure, meter, load, partial(load.produce, seconds=seconds))
 
 
 @contextmanager
 def _read(subject: Subject) -> Slices:
     options = subject.options
-    with subject.load(options.partitions or PARTITIONS) as load, Meter(subject.server.pids) as meter:
+    with subject.load(options.partitions or PARTITIONS) as load, subject.meter() as meter:
 
         def refill_and_read() -> Sample:
             load.produce(options.read_records, options.seconds)
@@ -139,7 +142,7 @@ def _perf_test(subject: Subject) -> Slices:
             raise BenchmarkError(f"{subject.name} has {stored} records after this report: {report[-500:]}")
         return sample | {"rate": float(total[1])}
 
-    with subject.topic(options.partitions or PARTITIONS) as (topic, _), Meter(subject.server.pids) as meter:
+    with subject.topic(options.partitions or PARTITIONS) as (topic, _), subject.meter() as meter:
         yield measure
 
 
@@ -179,12 +182,12 @@ def _memory(subject: Subject) -> Slices:
             load.produce(seconds=seconds / 4)
             load.close()
             time.sleep(seconds / 2)
-            used = cpu_seconds(pids)
+            used, compiling = cpu_seconds(pids), compiler_seconds(pids)
             time.sleep(seconds / 2)
-            idle_percent = 100 * (cpu_seconds(pids) - used) / (seconds / 2)
             return {
                 "memory_mib": proc_field(pids, "status", "VmRSS") / 1024 / len(pids),
-                "idle_percent": idle_percent / len(pids),
+                "idle_percent": 100 * (cpu_seconds(pids) - used) / (seconds / 2) / len(pids),
+                "jit": max(0, compiler_seconds(pids) - compiling) / (seconds / 2),
             }
 
     yield measure
