@@ -4,6 +4,7 @@ import re
 import shutil
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -36,7 +37,7 @@ def _count(options: Options, build: Build) -> Figures:
                 raise BenchmarkError("the node under callgrind leads no partition")
             leaders = cluster.leader_ids(topic)
             with cluster.load(topic, producers, "load-core", only_node_id=1) as load:
-                load.produce(requests // 4)  # warm-up
+                load.produce(max(requests // 4, 3 * producers))  # Warm-up: a first request costs more.
                 profiler.command("zero")
                 start, retries = time.monotonic(), load.produce(requests).retries
                 busy = profiler.dump(keep=WORK / "profiles" / f"{build.name}-{producers}")
@@ -70,16 +71,21 @@ class Profiler:
             shutil.rmtree(keep, ignore_errors=True)
             keep.mkdir(parents=True)
             say(f"profiles for callgrind_annotate: {keep}")
-        for profile in self.output.parent.glob(f"{self.output.name}.*-*"):
+        profiles = self.output.parent.glob(f"{self.output.name}.*-*")
+        for profile in sorted(profiles, key=lambda path: int(path.name.rpartition("-")[2])):
             header = dict(re.findall(r"^(thread|totals): (\d+)", profile.read_text(errors="replace"), re.MULTILINE))
-            if thread_id := thread_ids.get(header["thread"]):
-                name = Path(f"/proc/{self.pid}/task/{thread_id}/comm").read_text().strip()
+            # The thread may have exited.
+            with suppress(KeyError, FileNotFoundError, ProcessLookupError):
+                name = Path(f"/proc/{self.pid}/task/{thread_ids[header['thread']]}/comm").read_text().strip()
+                # The runtime's blocking pool has the name of its worker, which starts first.
+                if name == "server" and "client" in counts:
+                    name = "blocking"
                 counts.update(
                     {group: int(header["totals"]) for group, names in THREAD_GROUPS.items() if name.startswith(names)}
                 )
                 if keep:
                     shutil.copy(profile, keep / f"{name}-{header['thread']}.out")
             profile.unlink()
-        if not counts:
-            raise BenchmarkError("callgrind has written no profile of a known thread")
+        if "client" not in counts:
+            raise BenchmarkError("callgrind has written no profile of the client thread")
         return counts

@@ -131,6 +131,12 @@ def duration(text: str) -> float:
     return float(text)
 
 
+def positive(text: str) -> float:
+    if not duration(text):
+        raise ValueError(text)
+    return float(text)
+
+
 def add_sizes(parser: argparse.ArgumentParser) -> None:
     """The options that both entry scripts have."""
     add, default = parser.add_argument, "(default: %s)"
@@ -142,6 +148,7 @@ def add_sizes(parser: argparse.ArgumentParser) -> None:
         ("idle_seconds", "idle time before memory is measured"),
         ("warm_up_seconds", "time limit for the warm-up of Kafka"),
     ):
-        add(f"--{name.replace('_', '-')}", type=duration, metavar="S", help=f"{text} {default % getattr(Options, name)}")
+        kind = duration if name == "warm_up_seconds" else positive
+        add(f"--{name.replace('_', '-')}", type=kind, metavar="S", help=f"{text} {default % getattr(Options, name)}")
     add("--read-records", type=count, metavar="N", help=f"size of a catch-up read {default % Options.read_records}")
     add("--shared-cpus", action="store_true", help="let the nodes and the load generator use all CPUs")
