@@ -1,4 +1,4 @@
-//! Checks that output is safe and well-formed, as `docs/reference/escaping.md` specifies.
+//! Checks that output is safe and well-formed, as `docs/using/other-languages.md#escaping` specifies.
 
 use flotilla_tests::command::Ended;
 use serde_json::Value;
