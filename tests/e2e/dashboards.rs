@@ -95,10 +95,9 @@ async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
 
     let asked = queries();
     assert!(asked.len() > 50, "queries were found: {}", asked.len());
-    let documented = {
-        let page = std::fs::read_to_string(flotilla_tests::root().join("docs/operating/metrics.md"));
-        in_documentation(&page.expect("the page is there"))
-    };
+    let reference = std::fs::read_to_string(flotilla_tests::root().join("docs/operating/metrics.md"));
+    let reference = reference.expect("the page exists");
+    let documented = in_documentation(&reference);
     let missing = |shown: &BTreeSet<String>| -> Vec<String> {
         let queried = asked.iter().flat_map(|(at, query)| {
             in_query(query)
@@ -118,8 +117,19 @@ async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
     }
     let now = shown(&cluster);
     assert_eq!(missing(&now), Vec::<String>::new(), "not shown by any node");
-    let untold: Vec<_> = now.difference(&documented).collect();
-    assert!(untold.is_empty(), "not in docs/operating/metrics.md: {untold:?}");
+
+    // The generator of the reference reads source text, so it could miss a metric or derive the wrong type.
+    for (_, page) in cluster.nodes.iter().filter_map(|node| node.get("/metrics")) {
+        for (name, kind) in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
+            let suffix = match kind {
+                "counter" => "_total",
+                "info" => "_info",
+                _ => "",
+            };
+            let row = format!("| `{name}{suffix}` | {kind} |");
+            assert!(reference.contains(&row), "not in docs/operating/metrics.md: {row}");
+        }
+    }
 
     // A label that no series has would leave a panel empty, and an alert silent.
     let pages = cluster.nodes.iter().filter_map(|node| node.get("/metrics"));

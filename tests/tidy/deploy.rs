@@ -1,4 +1,4 @@
-//! What `deploy/` ships fits together: rules name runbooks that exist, Compose mounts and builds from what is there,
+//! What `deploy/` ships fits together: every alert has a test, Compose mounts and builds from what is there,
 //! and the programs that read these files (promtool, Compose, systemd, the server) accept them.
 
 use crate::repository::{self, Repository};
@@ -15,35 +15,9 @@ const DOCKERFILE: &str = "deploy/docker/Dockerfile";
 
 /// Names what the files point to and is not there.
 pub fn check(repository: &Repository) -> Vec<String> {
-    let mut found = runbooks(repository);
-    found.extend(untried(repository));
+    let mut found = untried(repository);
     found.extend(mounts(repository));
     found.extend(copies(repository));
-    found
-}
-
-/// Every alert has a section of its own in the page that it names.
-fn runbooks(repository: &Repository) -> Vec<String> {
-    let Some(rules) = repository.text(RULES) else { return vec![format!("{RULES} is missing")] };
-    let mut found = Vec::new();
-    let alerts: Vec<&str> = rules.split("- alert: ").skip(1).collect();
-    for alert in &alerts {
-        let name = alert.lines().next().unwrap_or_default().trim();
-        let Some(runbook) = alert.lines().find_map(|line| line.trim().strip_prefix("runbook: ")) else {
-            found.push(format!("alert {name} names no runbook"));
-            continue;
-        };
-        let (page, anchor) = runbook.split_once('#').unwrap_or((runbook, ""));
-        let heading = format!("\n## {name}\n");
-        if !anchor.eq_ignore_ascii_case(name)
-            || !repository.text(page).is_some_and(|text| text.contains(&heading))
-        {
-            found.push(format!("alert {name}: {runbook} is no section about it"));
-        }
-    }
-    if alerts.is_empty() {
-        found.push(format!("{RULES} has no alerts"));
-    }
     found
 }
 
@@ -288,22 +262,6 @@ fn programs_in_the_image_can_be_started() {
 mod tests {
     use super::*;
     use crate::repository::{accepted, rejected};
-
-    const ALERT: (&str, &str) = (
-        RULES,
-        "groups:\n  - rules:\n      - alert: FlotillaDown\n        expr: 'up == 0'\n        annotations:\n          \
-         runbook: docs/operating/alerts.md#flotilladown\n",
-    );
-
-    #[test]
-    fn an_alert_without_its_section_is_found() {
-        let page = "docs/operating/alerts.md";
-        accepted(runbooks, &[ALERT, (page, "# Alerts\n\n## FlotillaDown\n\nDo this.\n")]);
-        let told = rejected(runbooks, &[ALERT, (page, "# Alerts\n\n## FlotillaUp\n")]);
-        assert!(told.contains("alert FlotillaDown"), "{told}");
-        let told = rejected(runbooks, &[(RULES, "- alert: A\n  expr: up\n")]);
-        assert_eq!(told, "alert A names no runbook");
-    }
 
     #[test]
     fn an_alert_that_nobody_has_seen_fire_is_found() {

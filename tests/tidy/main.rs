@@ -17,7 +17,6 @@ mod layers;
 mod links;
 mod manual;
 mod markup;
-mod metrics;
 mod mutants;
 mod names;
 mod output;
@@ -138,11 +137,6 @@ fn every_setting_is_in_the_shipped_configuration() {
 #[test]
 fn the_api_and_the_manual_agree_with_the_topic_settings() {
     holds(topic_settings::check);
-}
-
-#[test]
-fn every_metric_is_documented() {
-    holds(metrics::check);
 }
 
 #[test]

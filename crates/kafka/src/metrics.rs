@@ -13,10 +13,10 @@ flotilla_types::metrics! {
     pub struct Metrics in sub_registry_with_prefix("flotilla_kafka");
 
     requests: Family<RequestLabels, Counter> =
-        register("requests", "Kafka requests, by API and the first error in the response"),
+        register("requests", "Kafka requests, by API and the first error in the response, or `NONE`"),
         with_series(RequestLabels { api: "ApiVersions", error: "NONE".to_owned() });
     request_duration: Family<ApiLabel, Seconds> =
-        register_with_unit("request_duration", "Latency of Kafka requests, including long polls", Unit::Seconds),
+        register_with_unit("request_duration", "Latency of Kafka requests, including the long polls of `Fetch`", Unit::Seconds),
         with_series(ApiLabel { api: "ApiVersions" });
     request_buffer: Gauge =
         register_with_unit("request_buffer", "Memory reserved for Kafka requests in flight", Unit::Bytes);
@@ -27,12 +27,12 @@ flotilla_types::metrics! {
     fetch_sessions_evicted: Counter =
         register("fetch_sessions_evicted", "Unused Kafka fetch sessions that were closed to free memory");
     fetch_sessions_declined: Counter =
-        register("fetch_sessions_declined", "Kafka fetches whose session did not fit in memory");
+        register("fetch_sessions_declined", "Kafka fetches whose session did not fit in memory. Their clients send full requests");
     connection_errors: Family<ReasonLabel, Counter> =
-        register("connection_errors", "Kafka connections closed because of an error, by reason"),
+        register("connection_errors", "Kafka connections closed because of an error, such as `unauthenticated`, `unsupported`, `malformed` or `wrong_protocol`"),
         with_series(ReasonLabel { reason: "io" });
     unsupported_requests: Family<UnsupportedLabels, Counter> =
-        register("unsupported_requests", "Kafka requests of an unsupported API or version, such as those of too old clients"),
+        register("unsupported_requests", "Kafka requests of an unsupported API or version, such as those of too old clients. Beyond 100 series, `api` is `other`"),
         with_series(UnsupportedLabels::other());
 }
 

@@ -62,7 +62,7 @@ flotilla_types::metrics! {
     proposed_entries: Counter = register("proposed_entries", "Log entries that this node proposed; waiting batches share one");
     wakes: Counter = register("wakes", "Times a quiesced shard resumed");
     leader_changes: Counter = register("leader_changes", "Leader changes of the shards on this node");
-    elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause");
+    elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause: `silent` (the previous leader's lease expired), `gone` (its process exited), `transfer`, `first`");
     peer_faults: Family<FaultLabel, Gauge> = register("peer_faults", "Peers that do not work in this node's view, by fault");
     read_barriers: Counter = register("read_barriers", "Round trips to a majority that confirmed leadership for reads");
     frames_malformed: Counter = register("frames_malformed", "Frames that were damaged or malformed");

@@ -101,7 +101,7 @@ flotilla_types::metrics! {
     connections_accepted: Family<ListenerLabel, Counter> =
         register("flotilla_server_connections_accepted", "Connections accepted since start");
     connections_refused: Family<ListenerLabel, Counter> =
-        register("flotilla_server_connections_refused", "Connections closed at once because of limits.connections or limits.connections_per_address");
+        register("flotilla_server_connections_refused", "Connections closed at once because of `limits.connections`, `limits.kafka_connections`, `limits.web_connections` or `limits.connections_per_address`");
     connection_limit: Family<ListenerLabel, Gauge> =
         register("flotilla_server_connection_limit", "Maximum number of connections, after fitting the settings to the limit on open files");
     memory_limit: Gauge =
@@ -109,19 +109,19 @@ flotilla_types::metrics! {
     handshakes_failed: Family<ListenerLabel, Counter> =
         register("flotilla_server_handshakes_failed", "Connections rejected during the handshake: no TLS, no certificate, or no HTTP/2 preface in time");
     connections_idle_closed: Family<ListenerLabel, Counter> =
-        register("flotilla_server_connections_idle_closed", "Connections closed because of limits.idle_timeout");
+        register("flotilla_server_connections_idle_closed", "Connections closed because of `limits.idle_timeout`");
     receive_window: Family<ListenerLabel, Gauge> =
-        register_with_unit("flotilla_server_receive_window", "Total HTTP/2 receive window granted to connections", Unit::Bytes);
+        register_with_unit("flotilla_server_receive_window", "Total HTTP/2 receive window granted to connections; at most `limits.receive_bytes` for the `client` listener", Unit::Bytes);
     certificate_expires: Gauge =
-        register_with_unit("flotilla_server_certificate_expires", "Earliest expiry in the node's certificate chain, including its CA, as Unix time; 0 without TLS", Unit::Seconds);
+        register_with_unit("flotilla_server_certificate_expires", "Earliest expiry in the node's certificate chain, including its CA, and of the certificates of Kafka listeners, as Unix time; 0 without TLS", Unit::Seconds);
     certificate_reads: Family<ResultLabel, Counter> =
-        register("flotilla_server_certificate_reads", "Reloads of changed TLS files, by result");
+        register("flotilla_server_certificate_reads", "Reloads of changed TLS files, by result: `taken` (loaded), or `failed` if the new files are not usable");
     call_seconds: Family<CallLabel, Seconds> =
-        register_with_unit("flotilla_server_call", "Latency of unary calls, including failed calls and long polls", Unit::Seconds);
+        register_with_unit("flotilla_server_call", "Latency of unary calls, including failed calls and long polls (`Fetch`, `Heartbeat` and `Pull`). For the REST API, `call` is the route, such as `GET /subjects`. The web console records its actions in the same way, but not its pages", Unit::Seconds);
     call_errors: Family<ErrorLabels, Counter> =
         register("flotilla_server_call_errors", "Calls that returned an error, by call and reason");
     callers: Family<CallerLabel, Counter> =
-        register("flotilla_server_callers", "Calls by type of caller; not counted while auth.mode is off");
+        register("flotilla_server_callers", "Calls and Kafka logins by type of caller; not counted while `auth.mode` is `off`. Types: `known`, `anonymous` (no token or certificate), `refused`");
     openid_keys: Gauge = register("flotilla_server_openid_keys", "Usable signing keys of the OpenID provider; 0 without a provider");
     openid_refresh_failed: Gauge =
         register("flotilla_server_openid_refresh_failed", "1 if the OpenID provider's keys are missing or their last refresh failed");
@@ -138,17 +138,17 @@ flotilla_types::metrics! {
     link_queue: Family<LinkLabels, Gauge> =
         register_with_unit("flotilla_server_link_queue", "Bytes of frames queued for a peer", Unit::Bytes);
     trace_requests: Family<TraceLabels, Counter> =
-        register("flotilla_trace_requests", "Requests selected for tracing on this node, by origin and result");
+        register("flotilla_trace_requests", "Requests selected for tracing on this node, by origin and result. Origins: `parent`, `ratio`, `slow`, `failed`, `event`. Results: `sampled`, or `capped` by the rate limit");
     trace_spans: Counter = register("flotilla_trace_spans", "Spans recorded");
     trace_exported: Counter = register("flotilla_trace_spans_exported", "Spans exported to the collector");
     trace_dropped: Family<TraceDropLabel, Counter> =
-        register("flotilla_trace_spans_dropped", "Spans dropped because of the rate limit, a full queue or a failed export");
+        register("flotilla_trace_spans_dropped", "Spans dropped because of the rate limit (`rate`), a full queue (`queue`) or a failed export (`export`)");
     trace_malformed: Counter = register("flotilla_trace_malformed", "Trace contexts that were malformed and ignored");
     trace_queue: Gauge = register("flotilla_trace_queue_spans", "Spans queued for export");
     log_lines_dropped: Counter =
         register("flotilla_log_lines_dropped", "Log lines, including audit lines, dropped because standard error was too slow or returned an error"), crate::output::dropped_lines();
     metrics_exports: Family<ResultLabel, Counter> =
-        register("flotilla_metrics_exports", "Metric exports to the collector, by result");
+        register("flotilla_metrics_exports", "Metric exports to the collector, by result: `taken` (accepted), or `failed` if the collector rejected the export or timed out");
     peer_received: Counter =
         register_with_unit("flotilla_server_peer_received", "Bytes of frames received from peers", Unit::Bytes);
     damaged_shards: Gauge =

@@ -1,4 +1,4 @@
-//! The metrics of the store. Names, units and labels are listed in `docs/operating/metrics.md`.
+//! The metrics of the store.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;

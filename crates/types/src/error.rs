@@ -21,7 +21,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
 /// Why a call failed. The numbers match the gRPC API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
-#[expect(missing_docs, reason = "docs/operating/errors.md has a section for each")]
+#[expect(missing_docs, reason = "errors.proto describes each")]
 pub enum Reason {
     InvalidArgument = 1,
     Unauthenticated = 2,

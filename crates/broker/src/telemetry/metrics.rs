@@ -24,7 +24,7 @@ pub struct ReasonLabel {
 /// Label of the stages of a produce or a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct StageLabel {
-    /// Such as `admit` or `append`. `docs/operating/metrics.md` lists them.
+    /// Such as `admit` or `append`. The help text of each metric lists them.
     pub stage: &'static str,
 }
 
@@ -180,18 +180,18 @@ flotilla_types::metrics! {
     produce_records: Counter = register("flotilla_produce_records", "Records acknowledged");
     produce_throttling_backlog: Newest<GroupPartitionLabels, Gauge> =
         register("flotilla_produce_throttling_backlog_records", "Backlog of the group that throttles producers, in partitions led by this node that have reached max_backlog");
-    produce_duplicates: Counter = register("flotilla_produce_duplicates", "Duplicate batches that were already in the log");
+    produce_duplicates: Counter = register("flotilla_produce_duplicates", "Duplicate batches that were already in the log, by sequence number or message ID");
     produce_stage_seconds: Family<StageLabel, Seconds> =
-        register_with_unit("flotilla_produce_stage", "Latency of acknowledged batches, by stage", Unit::Seconds);
+        register_with_unit("flotilla_produce_stage", "Latency of acknowledged batches, by stage: `admit`, `check`, `join`, `append`, `fsync`, `replicate`, `apply`, `commit`, `answer`, `total`. Stages overlap", Unit::Seconds);
     produce_in_flight_bytes: Gauge =
-        register_with_unit("flotilla_produce_in_flight", "Produce bytes in flight", Unit::Bytes);
+        register_with_unit("flotilla_produce_in_flight", "Produce bytes in flight, from arrival to outcome", Unit::Bytes);
     produce_in_flight_batches: Gauge =
         register("flotilla_produce_in_flight_batches", "Proposed batches in flight");
     produce_abandoned: Counter =
         register("flotilla_produce_abandoned", "Proposed batches whose caller stopped waiting");
-    shed: Family<BoundLabel, Counter> = register("flotilla_shed", "Requests rejected with OVERLOADED, by limit");
+    shed: Family<BoundLabel, Counter> = register("flotilla_shed", "Requests rejected with `OVERLOADED`, by limit");
     quota_waits: Family<BoundLabel, Counter> =
-        register("flotilla_quota_waits", "Requests throttled by a quota, by quota type");
+        register("flotilla_quota_waits", "Requests throttled by a quota, by quota type: `produce_bytes`, `fetch_bytes`, `requests`");
     fetch_requests: Counter = register("flotilla_fetch_requests", "Fetches");
     fetch_errors: Family<ReasonLabel, Counter> = register("flotilla_fetch_errors", "Partition fetches that failed, by reason");
     fetch_bytes: Counter = register_with_unit("flotilla_fetch", "Body bytes of fetched batches", Unit::Bytes);
@@ -200,24 +200,24 @@ flotilla_types::metrics! {
     fetch_filtered_records: Counter =
         register("flotilla_fetch_filtered_records", "Records that did not match the filter of a fetch");
     fetch_stage_seconds: Family<StageLabel, Seconds> =
-        register_with_unit("flotilla_fetch_stage", "Fetch latency by stage: wait, read, total", Unit::Seconds);
+        register_with_unit("flotilla_fetch_stage", "Fetch latency by stage: `wait` (only fetches that waited for records), `read`, `total`", Unit::Seconds);
     fetch_age_seconds: Seconds =
-        register_with_unit("flotilla_fetch_age", "Time from the append of a batch to its delivery, observed once per delivery", Unit::Seconds);
+        register_with_unit("flotilla_fetch_age", "Time from the append of a batch to its delivery, measured with wall clocks; observed for each batch that a fetch returns", Unit::Seconds);
     fetch_records: Counter = register("flotilla_fetch_records", "Records fetched");
     fetch_waits: Counter = register("flotilla_fetch_waits", "Fetches that had to wait");
     fetch_follower_bytes: Counter =
         register_with_unit("flotilla_fetch_follower", "Fetched bytes that this node served as a follower", Unit::Bytes);
     fetch_redirects: Family<RoleLabel, Counter> =
-        register("flotilla_fetch_redirects", "Readers with a rack that were redirected to a follower, or back to the leader");
+        register("flotilla_fetch_redirects", "Readers with a rack that were redirected to a `follower`, or back to the `leader`, per partition");
     subscriptions: Gauge = register("flotilla_subscriptions", "Open Subscribe streams; a node accepts 4096");
     fetch_waiting: Gauge = register("flotilla_fetch_waiting", "Fetches currently waiting");
     fetch_reads: Family<SourceLabel, Counter> =
-        register("flotilla_fetch_reads", "Reads of one partition, from memory (tail) or disk (store)");
-    pool_waiting: Gauge = register("flotilla_pool_waiting", "Reads and validations waiting for a pool thread");
+        register("flotilla_fetch_reads", "Reads of one partition, from memory (`tail`) or disk (`store`)");
+    pool_waiting: Gauge = register("flotilla_pool_waiting", "Reads and validations waiting for a pool thread: disk reads and checks of large batches");
     tail_bytes: Gauge = register_with_unit("flotilla_tail", "Size of the in-memory cache of recent batches", Unit::Bytes);
-    read_memory_bytes: Family<StageLabel, Gauge> = register_with_unit("flotilla_read_memory", "Memory of readers, by stage", Unit::Bytes);
-    fetch_loaded_bytes: Counter = register_with_unit("flotilla_fetch_loaded", "Stored batches that were read from memory or disk", Unit::Bytes);
-    tail_evicted: Counter = register("flotilla_tail_evicted", "Batches evicted from the in-memory cache");
+    read_memory_bytes: Family<StageLabel, Gauge> = register_with_unit("flotilla_read_memory", "Memory of readers, which `broker.read_bytes` limits, by stage: `ahead`, `stored`, `decoded`, `scratch` or `response`", Unit::Bytes);
+    fetch_loaded_bytes: Counter = register_with_unit("flotilla_fetch_loaded", "Bytes of stored batches that were loaded for readers and queue groups", Unit::Bytes);
+    tail_evicted: Counter = register("flotilla_tail_evicted", "Batches evicted from the in-memory cache to free space");
     corrupt_reads: Counter = register("flotilla_corrupt_reads", "Reads from disk whose checksum did not match");
     repaired_entries: Counter = register("flotilla_repaired_entries", "Damaged log entries that were replaced with a copy from another replica");
     repair_failures: Counter = register("flotilla_repair_failures", "Failed attempts to repair a damaged log entry");
@@ -236,29 +236,29 @@ flotilla_types::metrics! {
     orphan_shards: Gauge =
         register("flotilla_orphan_shards", "Shards on disk that belong to no topic; never deleted automatically");
     quarantined: Gauge =
-        register("flotilla_quarantined", "1 if this node is quarantined because its store may have lost data");
+        register("flotilla_quarantined", "1 if this node is quarantined because its store may have lost data. It then serves no data");
     rebuilding_replicas: Gauge =
         register("flotilla_rebuilding_replicas", "Replicas on this node that are being rebuilt from its peers; excludes lost shards");
     draining_nodes: Gauge =
-        register("flotilla_draining_nodes", "Nodes that are draining, drained or being removed; reported by the controller's leader");
+        register("flotilla_draining_nodes", "Nodes that are draining, drained or being removed. Reported by the controller's leader; 0 on other nodes");
     moving_shards: Gauge =
-        register("flotilla_moving_shards", "Partitions and coordinators that are moving to other nodes; reported by the controller's leader");
+        register("flotilla_moving_shards", "Partitions and coordinators that are moving to other nodes. Reported by the controller's leader; 0 on other nodes");
     blocked_moves: Gauge =
-        register("flotilla_blocked_moves", "Partitions and coordinators that must move but cannot; reported by the controller's leader");
+        register("flotilla_blocked_moves", "Partitions and coordinators that must move but cannot. Reported by the controller's leader; 0 on other nodes");
     rack_dependent_shards: Newest<RackLabel, Gauge> =
-        register("flotilla_rack_dependent_shards", "Shards that would lose their majority with a rack; reported by the controller's leader");
+        register("flotilla_rack_dependent_shards", "Shards that would lose their majority with a rack. Reported by the controller's leader, if there are several racks");
     restart_blocked: Gauge =
         register("flotilla_restart_blocked", "1 if this node could not start with its current files");
     moves_started: Family<ReasonLabel, Counter> =
-        register("flotilla_moves_started", "Moves that this node has started as the controller's leader, by reason");
+        register("flotilla_moves_started", "Moves that this node has started as the controller's leader, including changes of the preferred leader: `manual`, `drain`, `replication_factor`, `cancel`, `node_down`, `racks`, `disk_usage` or `balance`");
     balancer_enabled: Gauge =
-        register("flotilla_balancer_enabled", "1 if the balancer is switched on; reported by the controller's leader");
+        register("flotilla_balancer_enabled", "1 if the balancer is switched on. Reported by the controller's leader; 0 on other nodes");
     queued_copies: Gauge =
-        register("flotilla_queued_copies", "Large new replicas of partitions led by this node that wait for a slot on their node");
+        register("flotilla_queued_copies", "Large new replicas of partitions led by this node that wait for other copies to their node");
     copy_remaining_bytes: Gauge =
-        register_with_unit("flotilla_copy_remaining", "Bytes that new replicas of partitions led by this node have yet to receive", Unit::Bytes);
+        register_with_unit("flotilla_copy_remaining", "Estimated bytes that new replicas of partitions led by this node have yet to receive, for moves and healing", Unit::Bytes);
     lost_shards: Gauge =
-        register("flotilla_lost_shards", "Shards in the cluster that have no majority without replicas on lost data directories");
+        register("flotilla_lost_shards", "Shards in the cluster that have no majority without replicas on lost data directories. Every node reports the same number");
     feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");
     feature_level_supported: Gauge =
         register("flotilla_feature_level_supported", "Highest feature level that this node's build supports");
@@ -269,10 +269,10 @@ flotilla_types::metrics! {
     clock_offset_seconds: Fraction =
         register_with_unit("flotilla_clock_offset", "This node's clock minus the cluster time", Unit::Seconds);
     log_time_ahead_seconds: Gauge =
-        register_with_unit("flotilla_log_time_ahead", "Maximum lead of log time over cluster time among the shards that this node leads", Unit::Seconds);
+        register_with_unit("flotilla_log_time_ahead", "Maximum lead of log time over cluster time among the shards that this node leads; 0 if it is within twice `broker.max_clock_skew`", Unit::Seconds);
     disk_state: Gauge = register("flotilla_disk_state", "Disk state: 0 normal, 1 nearly full, 2 full");
     disk_measurement_failed: Gauge =
-        register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed");
+        register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed; the other `flotilla_disk_` gauges then keep their last values");
     disk_free_bytes: Gauge = register_with_unit("flotilla_disk_free", "Free space on the store's file system", Unit::Bytes);
     disk_size_bytes: Gauge = register_with_unit("flotilla_disk_size", "Size of the store's file system", Unit::Bytes);
     disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "Disk space used by the store", Unit::Bytes);
@@ -303,24 +303,24 @@ flotilla_types::metrics! {
     compaction_failing_partitions: Gauge =
         register("flotilla_compaction_failing_partitions", "Partitions led by this node that need compaction and whose last pass failed");
     archive_uploaded_bytes: Counter =
-        register_with_unit("flotilla_archive_uploaded", "Bytes of chunks and backups that this node uploaded", Unit::Bytes);
+        register_with_unit("flotilla_archive_uploaded", "Bytes of chunks and log entries that this node has uploaded", Unit::Bytes);
     archive_downloaded_bytes: Counter =
-        register_with_unit("flotilla_archive_downloaded", "Bytes that this node downloaded for remote reads", Unit::Bytes);
-    archive_errors: Counter = register("flotilla_archive_errors", "Failed operations on the archive, and damaged objects found");
+        register_with_unit("flotilla_archive_downloaded", "Bytes that this node has downloaded for remote reads", Unit::Bytes);
+    archive_errors: Counter = register("flotilla_archive_errors", "Failed uploads, remote reads, restore points, verifications and deletions, and damaged objects that were found");
     archive_unsealed_bytes: Gauge = register_with_unit(
-        "flotilla_archive_unsealed", "Estimated bytes of the partitions led here that are not in remote chunks", Unit::Bytes);
+        "flotilla_archive_unsealed", "Estimated size of the records that are not in remote chunks yet, in partitions led by this node", Unit::Bytes);
     archive_remote_bytes: Gauge =
-        register_with_unit("flotilla_archive_remote", "Size of the remote chunks of the partitions led here", Unit::Bytes);
+        register_with_unit("flotilla_archive_remote", "Size of the remote chunks of the partitions led by this node", Unit::Bytes);
     archive_point_age_seconds: Gauge = register_with_unit(
         "flotilla_archive_point_age", "Age of the last complete restore point, or of the archive if it has none", Unit::Seconds);
     archive_verified_age_seconds: Gauge = register_with_unit(
         "flotilla_archive_verified_age", "Age of the last verified restore point, or of the archive if it has none", Unit::Seconds);
     archive_findings: Gauge = register("flotilla_archive_findings", "Missing or corrupt objects that are not repaired yet");
     archive_interval_seconds: Gauge =
-        register_with_unit("flotilla_archive_interval", "Interval between restore points; 0 without an archive", Unit::Seconds);
+        register_with_unit("flotilla_archive_interval", "Interval between restore points, as set by `archive.interval` on this node; 0 without an archive", Unit::Seconds);
     archive_hold_seconds: Seconds =
         register_with_unit("flotilla_archive_hold", "How long this node applied no entries for a restore point", Unit::Seconds);
-    archive_deleted_objects: Counter = register("flotilla_archive_deleted_objects", "Expired objects that this node deleted");
+    archive_deleted_objects: Counter = register("flotilla_archive_deleted_objects", "Expired objects that this node has deleted");
     missing_chunks: Gauge =
         register("flotilla_missing_chunks", "Listed chunks that are missing or damaged on this node");
     chunk_copied_bytes: Counter =
@@ -337,10 +337,10 @@ flotilla_types::metrics! {
         register("flotilla_schema_invalid_records", "Records that failed the schema check of their topic");
     admin_errors: Family<ReasonLabel, Counter> =
         register("flotilla_admin_errors", "Failed admin requests, by reason");
-    groups: Family<StateLabel, Gauge> = register("flotilla_groups", "Groups that this node coordinates, by state");
+    groups: Family<StateLabel, Gauge> = register("flotilla_groups", "Groups that this node coordinates, by state: `empty`, `reconciling`, `stable`");
     group_members: Gauge = register("flotilla_group_members", "Members of the groups that this node coordinates");
     group_changes: Family<CauseLabel, Counter> =
-        register("flotilla_group_changes", "Group changes by cause; every cause except acknowledged increments the group epoch");
+        register("flotilla_group_changes", "Group changes by cause; every cause except `acknowledged` increments the group epoch");
     group_rebalance_seconds: Seconds =
         register_with_unit("flotilla_group_rebalance", "Rebalance duration: from the first change until every member owns its target assignment", Unit::Seconds);
     group_heartbeats_held: Gauge =
@@ -374,7 +374,7 @@ flotilla_types::metrics! {
     transaction_oldest_age_seconds: Gauge =
         register_with_unit("flotilla_transaction_oldest_age", "Age of the oldest incomplete transaction that this node coordinates", Unit::Seconds);
     transactions_ended: Family<CauseLabel, Counter> =
-        register("flotilla_transactions_ended", "Transactions ended, by cause: committed, or the reason for the abort");
+        register("flotilla_transactions_ended", "Transactions ended, by cause: `committed`, or the reason for the abort");
     transaction_end_seconds: Seconds =
         register_with_unit("flotilla_transaction_end", "Latency of requests that commit or abort a transaction", Unit::Seconds);
     transaction_errors: Family<ReasonLabel, Counter> =
@@ -385,17 +385,17 @@ flotilla_types::metrics! {
         register("flotilla_fetch_aborted_records", "Records of aborted transactions that were filtered out of fetches");
     queue_deliveries: Counter = register("flotilla_queue_deliveries", "Records delivered to workers");
     queue_settlements: Family<OutcomeLabel, Counter> =
-        register("flotilla_queue_settlements", "Records that workers settled, by outcome");
+        register("flotilla_queue_settlements", "Records that workers settled, by outcome: `ack`, `release`, `retry`, `reject`");
     queue_transaction_settlements: Family<OutcomeLabel, Counter> =
-        register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome");
+        register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome: `added` or `refused`, and later `committed` or `aborted`. Committed ones are also counted as ordinary settlements");
     queue_group_outcomes: Family<GroupOutcomeLabels, Counter> =
-        register("flotilla_queue_group_outcomes", "Settlements, expired leases, dead letters and cancellations, by queue group");
+        register("flotilla_queue_group_outcomes", "Outcomes of the jobs of a queue group: `ack`, `release`, `retry`, `reject`, `lease_expired`, `dead_letter`, `discarded` (failed in a group without dead letters) or `cancelled`. Beyond 1,000 groups on a node, `group` is empty");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
-        register("flotilla_queue_canary_outcomes", "Completed deliveries of a queue group with a canary, by side and outcome");
+        register("flotilla_queue_canary_outcomes", "Completed deliveries of a group with a canary. `side` is `stable` or `canary`; `outcome` is `ack`, `release`, `retry`, `reject` or `lease_expired`");
     queue_cancelled: Counter = register("flotilla_queue_cancelled_records", "Records that were cancelled before their delivery");
     schedule_runs: Counter = register("flotilla_schedule_runs", "Records that schedules produced when they were due");
     schedules_failing: Gauge =
-        register("flotilla_schedules_failing", "Schedules whose due record could not be produced, on the controller's leader");
+        register("flotilla_schedules_failing", "Schedules whose due record could not be produced. Only the controller's leader reports them");
     queue_leases_expired: Counter =
         register("flotilla_queue_leases_expired", "Leases that expired before the worker settled the record");
     queue_dead_letters: Family<CauseLabel, Counter> =
@@ -403,14 +403,14 @@ flotilla_types::metrics! {
     queue_dead_letters_failed: Counter =
         register("flotilla_queue_dead_letter_failures", "Failed attempts to store dead letters; they are retried");
     queue_dropped: Family<CauseLabel, Counter> =
-        register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: size, delay or trim");
+        register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: `size`, `delay` or `trim`. Counted once per group");
     queue_past_retention: Newest<GroupPartitionLabels, Gauge> =
-        register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, in partitions led by this node");
-    queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record");
+        register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, in partitions led by this node. Absent if it only waits for delayed jobs");
+    queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record in `Pull`");
     queue_depth: Newest<QueueDepthLabels, Gauge> =
-        register("flotilla_queue_depth_records", "Unsettled records of a queue group, by state, in partitions led by this node");
+        register("flotilla_queue_depth_records", "Unsettled records of a queue group, by state, in partitions led by this node. States: `available`, `acquired`, `delayed`, `blocked`, `archiving`, `in_transaction`");
     queue_oldest_age_seconds: Newest<GroupPartitionLabels, Fraction> =
-        register_with_unit("flotilla_queue_oldest_age", "Age of the oldest unsettled record of a queue group, in partitions led by this node", Unit::Seconds);
+        register_with_unit("flotilla_queue_oldest_age", "Longest time for which an unsettled record of a queue group has been due, including records that wait for a transaction, in partitions led by this node", Unit::Seconds);
 }
 
 impl Metrics {
