@@ -7,7 +7,7 @@ use flotilla_tests::command::{Ended, ended};
 use std::path::Path;
 
 const HOSTILE: &str = "=1+1\x1b[31m\u{9b}\u{202e}";
-const LOGS_PAGE: &str = include_str!("../../docs/operating/logs.md");
+const LOGS_PAGE: &str = include_str!("../../docs/operating/observing.md");
 
 /// Runs command lines in a shell, where `$TEXT` is the hostile text.
 struct Shell {

@@ -137,7 +137,10 @@ async fn sighup_changes_how_much_is_said_and_nothing_else() {
     let told = reloaded(node, &original, "info").await;
     assert_eq!(told.len(), 1, "{told:?}");
     let example = told[0].to_string().replace(text(&told[0], "timestamp"), "2026-01-02T03:04:05.678901Z");
-    assert!(include_str!("../../docs/operating/logs.md").contains(&example), "logs.md lacks {example}");
+    assert!(
+        include_str!("../../docs/operating/observing.md").contains(&example),
+        "observing.md lacks {example}"
+    );
     let answer = wire.produce_in_time(request(TOPIC, 0, batch(&[b"two"]))).await;
     assert_eq!(answer.error, None);
     cluster.assert_healthy();

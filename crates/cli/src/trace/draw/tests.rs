@@ -24,7 +24,7 @@ fn assert_drawn(spans: &[TraceSpan], (width, verbose): (usize, bool), golden: &s
 fn a_produced_record_is_a_waterfall_over_three_nodes() {
     const GOLDEN: &str = include_str!("testdata/produced.txt");
     assert_drawn(&produced(), (100, false), GOLDEN);
-    let page = include_str!("../../../../../docs/operating/traces.md");
+    let page = include_str!("../../../../../docs/operating/observing.md");
     assert!(page.contains(GOLDEN), "the page on traces shows what is drawn:\n{GOLDEN}");
 }
 
