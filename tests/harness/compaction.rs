@@ -1,6 +1,12 @@
 //! The history of one compacted partition, and its checker.
 //!
 //! Every record has a unique id in a header, so that a tombstone can be traced to its write. Times are nanoseconds.
+//!
+//! - Each read ends with the last committed value of every key. An empty value does not delete its key.
+//! - A tombstone stays for `tombstone_retention`. A read that takes less time ends with no value of a deleted key.
+//! - A record that one read lacks is absent from all later reads.
+//! - Every record has the offset and content of its write, and none is aborted.
+//! - After the last pass, there is one record per key and no tombstone or aborted record, at both isolation levels.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The conformance suite for client packages. `docs/internals/conformance.md` defines the contract of their drivers.
+//! The conformance suite for client packages. `conformance/README.md` defines the contract of their drivers.
 
 pub mod behaviors;
 mod driver;

@@ -1,5 +1,10 @@
 //! A cluster archives under the faults of the nemesis and of its bucket. The bucket is copied at random times, as if the site
 //! were lost then, and a point of each copy is [restored] into a new node and compared with the final records.
+//!
+//! - The source has committed each record at the same offset. A point has everything that was readable before a flush that it
+//!   follows.
+//! - Each transaction is complete or absent, and no committed offset is beyond its partition's end.
+//! - A settled job has exactly one result or dead letter, and an unsettled job has no result.
 
 pub mod damage;
 mod restored;

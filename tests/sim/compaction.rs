@@ -1,6 +1,8 @@
 //! A compacted partition under the faults of the nemesis, power cuts during a pass, and damaged chunks.
 //!
 //! Readers repeatedly read it from the start, and [`History::check`] compares each read with the writes.
+//!
+//! At the end, each replica must store exactly the listed chunks, intact, and must have purged the records from its log.
 
 mod chunks;
 mod faults;

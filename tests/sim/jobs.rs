@@ -2,6 +2,9 @@
 //! of the nemesis. Key order excludes a ranking by header, so two groups consume the same topic.
 //!
 //! The groups are created at the latest feature level, where a lease outlives its leader. [`crate::workers`] also runs below it.
+//!
+//! No job or ordered key may have two live leases, and no later request may deliver a cancelled job. Clocks jump in every
+//! fourth seed; leases are then compared only within one term.
 
 mod history;
 mod producers;

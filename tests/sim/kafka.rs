@@ -1,4 +1,14 @@
 //! Transactional Kafka clients. They use the wire protocol, because the order of connections is part of the guarantees.
+//!
+//! Any request can lose its response, or arrive up to 5 s late on a connection that the client has replaced. Producers also
+//! abort, crash, and continue after their transaction has timed out.
+//!
+//! | Clients | Requirement |
+//! | --- | --- |
+//! | Three producers. Two share a transactional id, in every second seed also with a gRPC producer | Each transaction is atomic and has the reported outcome. No record is stored twice, and no transaction stays open |
+//! | Two processors in a classic group, or in every third seed with one transactional id | The output equals the input, in order. The group's offsets reach the end, and none stays pending |
+//! | A `read_committed` consumer per partition | It reads exactly the committed records |
+//! | All | Every error is retriable, or reports fencing or a rebalance |
 
 mod api;
 pub mod client;

@@ -1,4 +1,9 @@
 //! Faults that add, drain and remove nodes, and an operator's other changes of the placement.
+//!
+//! A removed node must not be in any membership, except as a learner of the controller, and must not join again without
+//! approval. At the end, every acknowledged removal must be complete, drained nodes must host only a learner of the
+//! controller, and the system shards must have the right number of voters. The placement must stop changing, and a dry run of
+//! the balancer must be empty.
 
 use crate::calls::context;
 use crate::cluster::{Cluster, End};

@@ -2,6 +2,22 @@
 //!
 //! The other seeds assume that nothing is ever lost, so these have their own workload ([`clients`]) and their own checker
 //! ([`history`]), which permits exactly the losses that the plans have printed.
+//!
+//! 1. Three or five nodes serve producers, transactions and offset commits, with a replication factor of 1 to 3.
+//! 2. The future survivors lag because of network faults or crashes. The other nodes, usually a majority, are lost.
+//! 3. An operator plans and applies on random survivors, which crash up to three times, until the plan is empty.
+//! 4. In half of the seeds, a lost node returns with its old disk. It must neither connect nor register.
+//! 5. The lost nodes start with empty disks and heal. The placement must converge and the replicas must be identical.
+//!
+//! After steps 3 and 5, the checker requires:
+//!
+//! - An acknowledged record is at its offset, unless it was sent before the loss and a plan prints a `first_missing_offset`
+//!   at or below it. No record is stored twice.
+//! - A transaction's stored records are all visible or all aborted. They are visible after an acknowledged commit, unless a
+//!   plan lists the transaction as uncertain, and never without a request to commit. No transaction stays open.
+//! - No group offset is pending or beyond the recovered end of its partition.
+//! - No topic is missing unless a plan names the controller. Topic, shard and producer ids are not issued twice.
+//! - Every partition accepts new records. After step 5, new topics, producers and transactions work.
 
 mod clients;
 mod history;

@@ -1,4 +1,16 @@
 //! Nodes that work only in part: every partition commits again, and no read is stale. The nodes' clocks drift.
+//!
+//! | Fault | Requirement |
+//! | --- | --- |
+//! | A node's control, data or forwarding connections stall, in one or both directions | Every partition commits within 10 s |
+//! | Messages above 1,500 bytes block their connection | Every partition commits within 10 s of its first write |
+//! | A node's request threads stall, or its process is paused | Every partition commits within 10 s |
+//! | One of these faults lasts, and is not limited to one link or to forwarding | The node does not become a leader |
+//! | The request threads, data connections or links of all nodes are slow | No leader changes |
+//! | An idle leader is replaced without noticing, and then reaches only followers, which may have restarted | It has no lease |
+//! | Pauses, restarts, transfers and partly healed links overlap | Every partition commits within 10 s after they end |
+//!
+//! The rates of the clocks differ by up to 9.9%. Every fifth seed starts at feature level 15 and is upgraded between faults.
 
 mod clients;
 mod deposed;

@@ -7,7 +7,7 @@ use crate::repository::Repository;
 
 const PAGE: &str = "docs/internals/architecture.md";
 /// The pages whose paths are written in this way.
-const PAGES: [&str; 3] = [PAGE, "docs/internals/request-paths.md", "docs/CONTRIBUTING.md"];
+const PAGES: [&str; 3] = [PAGE, "docs/internals/replication.md", "docs/CONTRIBUTING.md"];
 
 /// Paths from the root are recognised by their first part, like those in a crate by its name.
 const ROOTS: &[&str] = &["crates", "proto", "tests", "benches", "deploy", "scripts", "docs"];

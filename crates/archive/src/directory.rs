@@ -2,6 +2,9 @@
 //!
 //! A file is written and synced in a staging directory, and then renamed or linked to its key. The bucket's own directory is
 //! never created, because a missing one may be an unmounted volume.
+//!
+//! `object_store` is not used here, because it would create that directory, and would not distinguish a full disk from other
+//! errors.
 
 use crate::settings::Location;
 use crate::{blocking, in_top_directory, too_short};

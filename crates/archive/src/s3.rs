@@ -1,4 +1,8 @@
 //! A bucket on an S3 server. `object_store` implements the protocol, with this crate's transport and cryptography.
+//!
+//! There is thus no second HTTP client, and certificate errors read as on other ports. Without MD5 there is no bulk deletion,
+//! so each object takes one request. Without credentials, the library would query the cloud's metadata service, so that
+//! configuration is rejected unless `archive.credentials` is `"instance"`.
 
 mod credentials;
 mod crypto;

@@ -1,4 +1,4 @@
-//! The archive: continuous backup, restore and tiered storage. `docs/internals/decisions/archive.md` explains the design.
+//! The archive: continuous backup, restore and tiered storage.
 //!
 //! | module | runs on | task |
 //! | --- | --- | --- |
@@ -14,6 +14,13 @@
 //! | `retention`, `sweep` | the controller's leader | decide which points expire, and delete their objects |
 //! | `replay`, `verify`, `restore` | any node, or offline | read a restore point |
 //! | `findings` | the controller's leader | stores the damage that was found, and verifies points regularly |
+//!
+//! The bucket stores what a new replica receives: a checkpoint, the log entries after it, and the chunks. No feature
+//! therefore needs export code. Uploads are asynchronous, so an outage of the bucket only makes the last point older. The
+//! URL, the progress and the unfinished restores are settings of the controller, so every node can report them during an
+//! outage.
+//!
+//! There is no standby that serves reads, which would need a new kind of replica, and no client-side encryption.
 
 pub(crate) mod adoption;
 pub(crate) mod cut;

@@ -3,6 +3,10 @@
 //! The records of a topic are ordered by append time, partition and offset, so one [`Cursor`] is a position in all
 //! partitions. Each leader merges the batches of its partitions in this order (`merge`) and searches them (`scan`). The
 //! node that received the query combines the responses (`gather`).
+//!
+//! Producer timestamps can be in any order, but append times never decrease within a partition. A record can become visible
+//! after later ones, for example when its transaction commits, so following and exporting use an offset per partition.
+//! Browsing does not confirm leadership: a deposed leader can lack the newest records, but returns only replicated ones.
 
 mod convert;
 mod gather;

@@ -1,7 +1,13 @@
 //! Compaction by key: a partition's leader moves the last record of each key from the Raft log into chunks.
 //!
-//! `schedule` selects partitions, `pass` compacts one, and `request` serves operators. The reasons for the design are in
-//! `docs/internals/decisions/compaction.md`.
+//! `schedule` selects partitions, `pass` compacts one, and `request` serves operators.
+//!
+//! A log entry cannot be rewritten, because its checksum is part of the hash chain, and a snapshot is one buffer. Compacted
+//! records are therefore stored in immutable files. Followers copy the leader's files, which costs network traffic. If each
+//! replica compacted independently, one that missed a tombstone could restore the deleted key.
+//!
+//! Records without a key, from before the topic was compacted, are kept: no later record has replaced them. Kafka discards
+//! them.
 
 pub(crate) mod chunks;
 mod error;

@@ -2,6 +2,10 @@
 //!
 //! Creation, added partitions, balancing, drains, the replacement of lost nodes, the controller's voters and leadership
 //! handovers all choose the node with the lowest [`Rank`].
+//!
+//! Callers only decide which nodes are candidates. A topic's spread ranks above the total load, because the partitions of one
+//! topic are usually busy together. The controller counts replicas as it applies commands, so a new topic needs no scan, but
+//! creations are serialized. Existing topics are spread better only when replicas move for another reason.
 
 #[cfg(test)]
 mod tests;

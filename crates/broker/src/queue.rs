@@ -4,7 +4,22 @@
 //! their leases and settlements, many per log entry. [`flotilla_machine::queue`] describes the rules of both.
 //!
 //! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
-//! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/request-paths.md` lists all layers.
+//! leaders through a stream (`receive`) or through any node (`pull`).
+//!
+//! The files form layers, listed from the lowest. A file uses only its own layer and lower ones.
+//!
+//! | Layer | Files |
+//! | --- | --- |
+//! | types | `request`, `error`, `delivery_id`, `names`, `batch`, `timeline`, `survey` |
+//! | lease table | `table` |
+//! | partition | `partition`, `outbox`, `history`, `leases`, `release`, `watch` |
+//! | manager | `manager`, `routing`, `read`, `append_once`, `policy`, `registry`, `sync`, `legacy`, `lifecycle`, `compacted` |
+//! | delivery | `scan`, `delivery`, `offer`, `priorities`, `isolation`, `settle`, `pull`, `receive`, `stage`, `transactional` |
+//! | depth | `aborted`, `backlog`, `depth`, `age` |
+//! | administration | `stats`, `warnings`, `list`, `groups`, `repartition`, `seek`, `jobs`, `explain` |
+//! | dead letters | `dead_letters` |
+//! | share groups | `share` |
+//! | background work | `maintenance`, `sweep`, `retention` |
 
 mod aborted;
 mod age;

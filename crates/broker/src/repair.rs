@@ -9,6 +9,11 @@
 //! | `request` | scrubs all nodes for an operator |
 //!
 //! Entries are repaired through the store alone, so a replica that cannot start can be repaired and can serve copies.
+//!
+//! A rebuild needs an intact majority, so it cannot fix different damage on every replica. Replacing single entries can
+//! (protocol-aware recovery, doi 10.1145/3241062). A replica applies nothing while it waits for a repair.
+//!
+//! A damaged payload at the end of a log does not quarantine the store, because the log still ends at the right id.
 
 pub(crate) mod entry;
 pub(crate) mod rebuild;

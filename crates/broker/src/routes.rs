@@ -1,4 +1,9 @@
 //! Which node serves what: from the controller's applied state and the leaders that nodes tell each other of.
+//!
+//! The table is a persistent map (`rpds`), so publishing it does not copy the unchanged topics. The controller keeps the keys
+//! of its last 32,768 written rows in memory, and the table its last 4,096 changed topics, so an update or a metadata stream
+//! compares only those. A reader that is further behind derives everything again, which the table also does once a minute. A
+//! change of one leader still copies and sends the routes of its whole topic.
 
 mod build;
 mod error;

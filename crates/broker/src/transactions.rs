@@ -7,6 +7,10 @@
 //! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
 //! the transaction of a rejected request ended. `hanging` aborts transactions that a forced recovery left open.
 //! `settlements` tracks the requests that add queue settlements. `kafka` serves Kafka producers.
+//!
+//! `EndTransaction` returns when the decision is committed, and the markers follow. The next join or `InitProducer` of that
+//! id waits for them, and fails with `CONCURRENT_TRANSACTIONS` after three quarters of its deadline. The cost is that the
+//! records of a transaction become visible at slightly different times on different partitions.
 
 mod ask;
 mod cause;

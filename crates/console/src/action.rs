@@ -1,5 +1,8 @@
 //! Changes to the cluster. Every action is a form that shows the equivalent command, runs with the user's permissions and is
 //! audited. A destructive one also shows a dry run and requires the resource's name.
+//!
+//! The confirmation form contains a hash of the command, so a user who edits a field gets a new dry run first. The result is
+//! stored on the node and referenced by a cookie, so a link cannot forge it.
 
 mod erased;
 mod form;

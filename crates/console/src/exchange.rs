@@ -1,4 +1,12 @@
 //! One request and its response: routing, the checks that precede every handler, and the layout around its result.
+//!
+//! Browsers send a cookie to every port of a host, so the cookie has a random id and the token stays in the node's memory.
+//! Each request validates the token again, so revocation and quotas need no code here, and sessions need no replication. The
+//! cost is that a load balancer must keep a browser on one node. The cookie is `SameSite=Strict`, so a link from another site
+//! gets a small page that navigates to the sign-in page, this time with the cookie.
+//!
+//! Forms have no CSRF token. A `POST` requires `Sec-Fetch-Site: same-origin`, or without that header an `Origin` that matches
+//! `Host`, which also protects the sign-in form.
 
 mod session;
 

@@ -4,6 +4,9 @@
 //! `sections` lists the routes, `action` implements all changes to the cluster, and `ui` has the components.
 //!
 //! The console runs no task and no timer between requests.
+//!
+//! Rendering on the node needs no second service and no JavaScript toolchain, and keeps 64-bit numbers exact. Pages work
+//! without the script. In `maud`, text and markup are different types, so composing components never disables escaping.
 
 mod access;
 mod action;

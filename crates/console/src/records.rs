@@ -1,4 +1,6 @@
 //! A topic's records: the list with its search, one record, and downloads.
+//!
+//! A download is built in memory, because a stream could not report an unavailable partition or a limit after its first byte.
 
 pub(crate) mod detail;
 pub(crate) mod export;

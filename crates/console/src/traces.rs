@@ -1,4 +1,7 @@
 //! Traces from the spans that the nodes retain: a list of recent ones, and the waterfall of a trace or a record.
+//!
+//! The lists are filtered by the user's ACLs, because an error message can quote another user's request. Spans are labelled
+//! by node, because nodes can share a service name, and skew is corrected only between different labels.
 
 mod detail;
 mod find;

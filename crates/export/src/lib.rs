@@ -1,5 +1,9 @@
 //! The formats that the CLI, the console and the HTTP API share: records as JSON lines and CSV rows, the
 //! catalog, and differences between schemas.
+//!
+//! A round trip through JSON drops unknown Protobuf fields and can change the encoding, so a record line keeps the stored
+//! bytes in `value` and adds `decoded`. Values without a schema ID are converted only on request, because unrelated bytes are
+//! often valid Protobuf. This code is not in `types`, where `serde_json` would break type inference for users of the client.
 
 pub mod catalog;
 pub mod csv;

@@ -13,6 +13,11 @@
 //! assert_eq!(filter.as_str(), r#"route("eu.*.paid", "us.#") && headers["tier"] == "gold""#);
 //! # Ok::<(), flotilla_filter::Error>(())
 //! ```
+//!
+//! Patterns are not a field of the `Filter` message, because an older node would ignore an unknown field and return every
+//! record. Full CEL has comprehensions, and its Rust implementation has no cost limit. A missing header follows CEL's rules
+//! for errors, but a missing routing key is the empty key, as in AMQP, or the pattern `#` would skip records. This is a
+//! separate crate so that `types` and `machine` do not depend on a regular expression engine.
 
 mod error;
 mod expression;

@@ -1,4 +1,6 @@
 //! Validation of an operator's input, so that the CLI and the console accept the same values and give the same warnings.
+//!
+//! This code is not in `types`, which every user of the client library compiles.
 
 pub mod access;
 mod amount;

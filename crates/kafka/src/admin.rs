@@ -1,4 +1,7 @@
 //! Shared rules of the admin APIs: authorization, duplicates, timeouts and error codes.
+//!
+//! Each item is one call of the broker. The response waits until all reachable nodes have the change, because Kafka clients
+//! send their next request to any node.
 
 use crate::call::Call;
 use crate::errors::{self, Code, Error};

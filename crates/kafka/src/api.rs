@@ -1,4 +1,7 @@
 //! The table of supported APIs. To add one, add a row, and a module with its `LAYOUT` and its [`Handler`].
+//!
+//! The lowest versions are those of Kafka 4 (KIP-896). Like Kafka, a node advertises Produce from version 0 but rejects
+//! versions below 3, because older librdkafka otherwise disables compression (KAFKA-18659).
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;

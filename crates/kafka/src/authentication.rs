@@ -1,4 +1,14 @@
 //! The identity of a connection, and the SASL exchange that establishes or renews it (KIP-368).
+//!
+//! - The first request other than `ApiVersions` decides between SASL and the other credentials, so one port serves tokens,
+//!   certificates and anonymous clients, and clients can migrate one at a time.
+//! - A token that cannot be validated yet closes the connection without an error code. Clients treat a SASL error as fatal,
+//!   so an outage of the OpenID provider would otherwise stop them permanently.
+//! - A connection closes as soon as its token ends. Kafka waits for the next request, which lets a long poll complete.
+//! - A connection stays open for up to 1 s after a login error, because kafka-python discards a response that it reads
+//!   together with the end of the stream.
+//! - `SaslHandshake` version 0 is served, because librdkafka requires it to be advertised and kafka-python 2.0 uses only it.
+//! - SASL requests are exempt from quotas, because their responses have no throttle time and a delay could end the session.
 
 use crate::api::Api;
 use crate::authenticator::Authenticator;

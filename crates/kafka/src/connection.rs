@@ -1,6 +1,14 @@
 //! Serves one connection in three concurrent stages: start requests, await their results, and write responses.
 //!
 //! Results are awaited separately from writing, so that a client that does not read holds no produce permits.
+//!
+//! Kafka processes one request per connection at a time, which would limit a producer to one request per commit. Here, up to
+//! 64 produce requests are proposed in order without waiting. Any other request waits for earlier responses, so it observes
+//! their effects as in Kafka.
+//!
+//! A batch waits for a busy partition instead of being rejected, because later batches would overtake its retry, and with
+//! `acks=0` there is no retry. `max_backlog` and a stalled majority still reject, because they can last indefinitely and
+//! would block the connection's other topics.
 
 use crate::api::{Api, Mode};
 use crate::authentication::Authentication;

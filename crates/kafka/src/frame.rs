@@ -1,4 +1,9 @@
 //! Reads and writes length-prefixed frames within a node-wide memory budget.
+//!
+//! The budget is separate from the broker's permits, which a request takes only once it is complete, so a slow Kafka client
+//! cannot block gRPC producers. A minimum transfer rate applies only while a budget is exhausted, because consumers normally
+//! leave a response unread between polls. Frames above 8 MiB share only a part of the budget, so ordinary requests do not
+//! queue behind them.
 
 use crate::budget::{Budget, Reservation};
 use crate::connection_error::ConnectionError;

@@ -2,6 +2,9 @@
 //!
 //! `kafka-protocol` allocates as many elements as an array declares, so a request of a few bytes could abort the process.
 //! The guard walks the request by a table of its fields, and allocates nothing.
+//!
+//! A request has at most 100,000 elements. A test compares the tables with the decoder for every supported version. The
+//! library's record type is not used, because it drops repeated header keys.
 
 use crate::connection_error::ConnectionError;
 

@@ -5,6 +5,15 @@
 //! record twice under one identity, so only its latest holder can settle it, also after a leader change.
 //!
 //! Start with [`Command`], then [`Queue`], one group's state in one partition. [`Policy`] is what a group asks for.
+//!
+//! - Before a leader redelivers a record, the partition releases it, which gives it a new identity. Applying a settlement
+//!   therefore requires no lease, no clock and none of the leader's memory.
+//! - The state is sparse: a start offset, the ranges of settled offsets above it, and a row for each requeued record. A
+//!   settled job is finished unless it is listed as cancelled, skipped or dead, or the filter excludes it.
+//! - The leader computes a backoff, including its jitter. Each replica adds it to the entry's timestamp.
+//! - Key order, priorities and tenants are not replicated. The leader derives them from the records.
+//! - A cancellation does not revoke a lease, because the next record of the key would overlap with a worker that may still
+//!   run. The record is marked, and is settled when that delivery ends.
 
 mod command;
 mod definition;

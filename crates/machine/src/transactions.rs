@@ -7,6 +7,19 @@
 //! ([`Transactions::ending`]).
 //!
 //! Nothing here measures time for a transaction: the leader does, and proposes [`Command::TimeOut`].
+//!
+//! In Kafka before KIP-890, a delayed batch could open a transaction that never ended. Here an identifier is never reused, so
+//! any message between leaders can be lost, delayed or duplicated:
+//!
+//! 1. A marker advances the producer to the next epoch even where it has no state. It needs no coordinator term, because each
+//!    transaction has exactly one committed decision.
+//! 2. An empty transaction also increments the epoch. A first batch in flight could otherwise open an abandoned transaction.
+//! 3. A request to end epoch e returns the same response until e + 1 is used, and so does `InitProducer` in epoch e. A
+//!    retried `InitProducer` with a `request_id` never fences its own earlier attempt. A delayed one fences the current
+//!    producer if it has no `request_id`, or if more than eight producers have held the id since.
+//! 4. A takeover aborts in epoch e + 1 and starts the new producer in e + 2, so the old producer cannot obtain the new epoch
+//!    by retrying its last request. `PRODUCER_FENCED` means that the epoch predates the current producer.
+//! 5. A timeout has no effect if the epoch has already advanced. Log time expires idle producers and ids.
 
 mod command;
 mod kafka;

@@ -1,6 +1,6 @@
 //! Procedural macros for the broker's gate, and those that shorten the build.
 //!
-//! See "The build" in `docs/internals/decisions/performance.md`.
+//! See "The build" in `docs/internals/performance.md`.
 
 mod boxed;
 mod commit;

@@ -6,6 +6,10 @@
 //!
 //! This crate does not know what a span or a metric is about, and does not sample.
 //!
+//! Metrics are converted from the Prometheus text, so each is declared once and both exports agree. The Prometheus library
+//! could encode protobuf, but its code generator changes the features of RocksDB's build dependencies, which would then be
+//! compiled twice.
+//!
 //! # Invariants
 //!
 //! - Queuing a span never blocks, and every span is counted as exported or dropped (`spans::tests`, `exporter::tests`).

@@ -1,4 +1,7 @@
 //! Spans on their way out: batches from a bounded queue, each given a while, none tried for ever.
+//!
+//! The span processor of the OpenTelemetry SDK is not used. It reports dropped spans only in its own log, and expects spans
+//! to be created while a request is in progress, whereas Flotilla builds them from timestamps afterwards.
 
 mod encoder;
 

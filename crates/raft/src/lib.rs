@@ -9,6 +9,23 @@
 //!
 //! This crate does not know gRPC, or which client sent a command. Its consensus library stays inside.
 //!
+//! Flotilla accounts for this behavior of openraft, which must be reviewed before each upgrade:
+//!
+//! - A `stream_append` call that fails before reading its input is retried in a tight loop.
+//! - The target of a leadership transfer is not checked (see `transfer`).
+//! - The vote request of a transfer names the authorizing leader, but the frame has only a flag. A voter takes that leader to
+//!   be the one of the preceding term.
+//! - A conflict can carry a hint about the follower's log. The frame omits it, so the leader uses a binary search.
+//! - A leader rejects writes if its last quorum acknowledgement is older than its lease, so an idle leader first renews it.
+//!   If a follower has the whole log and supports the leader, the response to that heartbeat is generated locally.
+//! - Each replica has its own timers. They are off, except for a sole voter and during a transfer.
+//! - A follower would acknowledge a heartbeat before earlier entries are synced. That response is delayed, so that a leader
+//!   with a slow majority loses its lease and rejects writes as overloaded.
+//! - A change of one voter takes one step, and only a larger change uses joint consensus.
+//! - The deadline of a network call is the heartbeat interval.
+//! - `ReadIndex` can succeed on a delayed response (see `lease`).
+//! - Only the log reader limits the size of a replication message in bytes.
+//!
 //! # Invariants
 //!
 //! - A refused command was never written. The outcome of a command that was written and then lost is reported

@@ -1,4 +1,7 @@
 //! Avro schemas as a table of types, following version 1.12 of the specification.
+//!
+//! Validation must not build values, errors need positions, and a comparison must resolve aliases and name every change. That
+//! would leave only the parser of `apache-avro` in use, for more than 20 additional crates.
 
 mod parse;
 mod redefinition;

@@ -2,6 +2,10 @@
 //!
 //! A schema and its references are first translated to one [`Graph`] with the keywords of draft 2020-12. The library
 //! sees only self-contained documents that are generated from that graph.
+//!
+//! The translation gives errors a line and column, and lets schemas of different drafts be compared and refer to each other.
+//! Comparisons are decomposed here, because the library's containment check overflows the stack on a chain of 2,000
+//! references and cannot decide a `oneOf` with 100 tagged objects. An undecided comparison counts as a breaking change.
 
 mod graph;
 mod ignored;

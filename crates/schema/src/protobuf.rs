@@ -1,4 +1,8 @@
 //! Protobuf schemas. `protox-parse` parses text, and `prost-reflect` links descriptors and maps values to JSON.
+//!
+//! Clients send the same file as text or as a descriptor, so a schema is normalized by printing its descriptor. Validation
+//! accepts unknown fields and enum numbers, which libraries preserve when they forward a message, but refuses a known field
+//! with the wrong wire type.
 
 mod common_types;
 mod parse;

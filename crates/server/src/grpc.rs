@@ -2,6 +2,9 @@
 //!
 //! Start with [`transport`] (HTTP/2), [`call`] (the context of each request) and [`status`] (the only place where a
 //! failure becomes a status), then one file per service.
+//!
+//! A connection that lacks TLS or a required certificate gets `UNAUTHENTICATED` with an explanation for its first requests,
+//! because a closed connection would appear to be a network error.
 
 mod access;
 pub mod admin;

@@ -2,6 +2,12 @@
 //!
 //! A purge only marks rows as deleted. Files without live data are removed at once. Any other file is rewritten only if it
 //! has enough [garbage](crate::garbage) itself. The garbage is measured, so purges from before a restart are covered too.
+//!
+//! - The node's total garbage decides when files are rewritten. Garbage below a twentieth of a file stays.
+//! - Payloads that have outlived their neighbors get their own segments, because they are likely to stay. New payloads are
+//!   not separated by retention, which the store does not know, so a long-lived one may be written once more.
+//! - A compaction of tables also rewrites the neighbors that an input from a higher level overlaps. In a column family of a
+//!   few hundred MiB, that can be every table.
 
 #![expect(clippy::disallowed_methods, reason = "these threads pace real disk work, and are not simulated")]
 

@@ -6,6 +6,10 @@
 //!
 //! [`probe`] diagnoses failed connections. Nothing else here depends on the application protocol.
 //!
+//! The gRPC library's TLS support is not used: it can neither reload a certificate on an open port nor distinguish TLS from
+//! plaintext, and reports most misconfigurations as a generic transport error. rustls uses ring, which needs no build tools
+//! beyond those of RocksDB.
+//!
 //! # Invariants
 //!
 //! - A file that cannot be used never replaces one that could (`node::tests`).

@@ -1,4 +1,8 @@
 //! What a node shows and trusts on all its ports.
+//!
+//! A peer can write to any log, so nodes present certificates even if clients need none. A node's certificate must have the
+//! extended key usage for server authentication, which keeps client certificates of the same CA from the peer port. One
+//! without any extended key usage would be valid for every purpose, and is rejected.
 
 use crate::acceptor::{Acceptor, Port};
 use crate::certificate::{OfNodes, is_for, pair};

@@ -1,4 +1,12 @@
 //! Whom a certificate names, as Kafka writes it: `CN=billing,O=Example`.
+//!
+//! The principal is the full subject, so Kafka's ACLs can be reused. With only the common name, two organizations could issue
+//! the same principal, or that of a token. A subject without a common name often identifies a whole organization, so the
+//! first URI or email address is used instead, as in SPIFFE.
+//!
+//! ACLs store principals as strings, so the format must never change. `x509-parser` formats names differently, and its
+//! `X509Name` ends at the first malformed component, which could make two subjects equal. The subject is therefore read with
+//! its DER parser, and formatted here according to RFC 2253.
 
 use crate::certificate::parse;
 use flotilla_types::principal;

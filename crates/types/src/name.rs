@@ -1,4 +1,8 @@
 //! The rules for names of topics, and for the ids of groups, members, instances and transactional producers.
+//!
+//! Ids exclude Unicode's line separators and bidirectional controls as well as control characters, so that no log or terminal
+//! needs to escape one. Nodes below feature level 11 cannot decode the wider ids, so authorization rejects them there before
+//! a request is forwarded, and a shard checks the ids of each command again.
 
 use crate::level::FeatureLevel;
 use crate::{limits, text};

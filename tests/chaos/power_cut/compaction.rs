@@ -1,4 +1,6 @@
 //! A compacted partition moves between four nodes while their power fails.
+//!
+//! The chunk files are compared before a node can repair them. A cut must discard an unsynced file in their directory.
 
 use super::Powered;
 use crate::capabilities;

@@ -1,6 +1,9 @@
 //! The quota usage of clients on this node. `broker/api` decides what is charged.
 //!
 //! A client may burst for one second. Its usage is stored as the time at which the quota's rate will have covered it.
+//!
+//! Quotas throttle instead of rejecting, because a rejected client retries immediately. Each node enforces them
+//! independently: exact cluster-wide accounting would require a round trip per batch.
 
 use flotilla_machine::controller::AppliedLimit;
 use flotilla_types::Monotonic;

@@ -1,6 +1,18 @@
 //! Records the position of every shard at one instant.
 //!
 //! All nodes stop applying entries. Only when all have confirmed that, each notes its positions and continues.
+//!
+//! Independent backups of shards could have an effect without its cause, such as a committed offset without the output that
+//! preceded it. Clocks cannot order such events, and clients create dependencies that the cluster does not see.
+//!
+//! A follower can apply an entry before its leader does, so the replica that has applied the most uploads each shard. A shard
+//! counts only if a majority of its voters has no higher term than its leader; otherwise an absent node could have
+//! acknowledged more.
+//!
+//! A node ends a hold itself after four times the last hold's latency, and at least 100 ms, so a failed coordinator cannot
+//! stop the cluster. If a shard needs a node that was too slow, the attempt is repeated with twice the limit, up to 2 s. It
+//! is also repeated while the replicas of a new topic are starting. Any other shard without a valid position makes the point
+//! partial. Until a node has read its entries, it neither purges logs nor removes the replicas of deleted topics.
 
 use super::point::{PointTopic, ShardBackup};
 use super::state::TopicRestore;

@@ -2,6 +2,10 @@
 //!
 //! A finding degrades health and causes the repair: rounds restart the affected chains, and leaders upload the chunks again.
 //! Only the verification of a later point removes it.
+//!
+//! A lost pack restarts every chain that spans its point, which avoids a list of packs per shard. Points stay complete while
+//! a chunk is permanently lost, because nothing would expire otherwise. The controller stores 40 findings each for packs and
+//! chunks; after more, it reads all chunks once those are repaired.
 
 use super::point::{Point, ShardBackup};
 use super::verify::{Checked, Depth, SHARDS_AT_ONCE};

@@ -1,6 +1,14 @@
 //! Checks that the bucket at a node's URL is the cluster's archive, before the node uploads, releases or deletes anything.
 //!
 //! The bucket must have what the controller recorded last, and no later restore point that the controller has not announced.
+//!
+//! A URL does not identify a bucket: a mount can be missing, and a copy has the same names and any marker object. Pack names
+//! are random and change in every round, so they do.
+//!
+//! - The rule about later points stops one of two clusters that share a history. Neither can know which is the original, so
+//!   one that loses the archive while it runs stops the other's deletions.
+//! - A second node must find what a node has written. If none responds, backups continue, but no local record is released.
+//! - An emptied bucket looks like a missing mount, so only an operator can adopt it.
 
 use super::piece::PackId;
 use super::point::{self, Point};

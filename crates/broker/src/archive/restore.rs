@@ -2,6 +2,17 @@
 //!
 //! A restored shard gets its history and its chunks before it starts, so it never depends on its source. The transactions
 //! that were open at the point end as their coordinators had decided, or else abort.
+//!
+//! Reading chunks from the source would start sooner, but every read, sweep and backup would have to handle a second
+//! location, which could expire. The restore time therefore grows with the number of chunks.
+//!
+//! Entries are stored as applied, except for the commands that end the restore. A repeated restore truncates those, and
+//! continues from the stored state. It keeps a hard-linked copy of the store, and deletes remote chunks only after its
+//! commit, because the source is most likely to fail during the last update before a failover.
+//!
+//! The rest is a forced recovery whose only survivor is the bucket. A restored cluster has a new ID and writes only under it,
+//! so a rehearsal cannot damage the source. Restored data is read-only until an operator finishes the restore: retention
+//! would otherwise delete it, queue groups would redeliver jobs, and producers would write to a single replica.
 
 pub mod cluster;
 pub(crate) mod finish;

@@ -1,4 +1,7 @@
 //! Which restore points are kept: those within the cluster's retention, and those from before a forced recovery.
+//!
+//! The newest complete point never expires, and the point of an unfinished topic restore is pinned. A forced recovery does
+//! not continue a shard from the bucket, because it must work while the bucket is down.
 
 use super::point::{self, Point};
 use super::{Archiver, Error, state};

@@ -1,4 +1,6 @@
 //! Writes a restore point per interval, on the controller's leader: cut, upload, and then the point itself.
+//!
+//! The point is written with a create-only request, which fences an outdated leader.
 
 use super::cut::Cut;
 use super::findings::{VERIFICATION, Verification};

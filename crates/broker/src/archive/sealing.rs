@@ -1,4 +1,8 @@
 //! Uploads the committed records of a partition as remote chunks, and lists those in its state.
+//!
+//! Remote chunks have the format of compacted ones, and their list is replicated state, so there is no manifest that could
+//! disagree with the log. Followers copy no remote chunk. Compacted chunks stay on the replicas, because each pass rewrites
+//! them, and are uploaded only as a backup.
 
 use super::identity::{FindObjects, Witness};
 use super::verify::Depth;

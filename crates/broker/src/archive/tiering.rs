@@ -1,6 +1,10 @@
 //! Decides when a partition that this node leads is sealed, and when its sealed records leave the local log.
 //!
 //! This task is separate from compaction and retention, so a slow bucket delays neither.
+//!
+//! Sealed records leave the log with a later command, after each chunk was read back. Until then, a lost object is uploaded
+//! again. Retention never searches in a remote chunk, and expires it as a whole. A slow partition is still sealed every hour,
+//! because that bounds its chain and applies its local retention.
 
 use super::findings::{Damaged, Finding, RecordFindings, VERIFICATION, Verification};
 use super::identity::Witness;

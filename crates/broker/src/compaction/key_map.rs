@@ -2,6 +2,11 @@
 //!
 //! The table uses linear probing in one allocation. A `HashMap` rounds its size up to a power of two and doubles while it
 //! grows, so it could not keep to the memory limit.
+//!
+//! A key takes 32 bytes. The hash is XXH3-128 with a random seed per pass. A collision would remove a live record; with 4
+//! million mapped keys and a billion sealed ones, its probability is about 1e-23 per pass. XXH3 is not cryptographic, but a
+//! client that can produce a colliding key can also overwrite the key itself. A range ends between two batches, so the map
+//! grows to fit a single batch that has more records than `map_bytes` allows.
 
 use flotilla_types::Offset;
 use xxhash_rust::xxh3::xxh3_128_with_seed;

@@ -2,6 +2,17 @@
 //!
 //! A pass can end after any `Seal`. Old chunks are therefore rewritten first, and the new range is sealed last: a sealed
 //! record never enters a key map again, so an older value that was still there would outlive its tombstone.
+//!
+//! The steps are:
+//!
+//! 1. Commit a checkpoint, up to which the log can be purged later.
+//! 2. Map the keys of the unsealed, committed records, up to the first open transaction, `min_compaction_lag` or a full map.
+//! 3. Rewrite each chunk that has a superseded record or an expired tombstone, and join small chunks.
+//! 4. Write the mapped range to new chunks, without aborted and superseded records.
+//!
+//! The settings are confirmed with the controller at the start and before each `Seal`, because outdated ones could remove
+//! records from a topic that is no longer compacted. A pass stops at the hard disk limit, but not at the soft one, because it
+//! frees space.
 
 use super::Compactor;
 use super::error::Error;

@@ -1,4 +1,12 @@
 //! The blocking work of a pass: mapping keys, selecting records and writing chunks. It runs on the pool, in short steps.
+//!
+//! A tombstone expires relative to its first sealing. Until then, a reader could still receive an older value, so counting
+//! from the append would leave it too little time. Writing and copying a file can take minutes, so the time of the `Seal` in
+//! the list of chunks overrides earlier times in the file. Expiry requires a verified clock, and after a reset of the log
+//! time, a sealing time in the future is replaced with the current time.
+//!
+//! An expired tombstone stays while it is the partition's last record, because some consumers, such as Faust, wait for the
+//! record before the end offset. Its chunk is listed without a tombstone, so that it starts no further pass.
 
 use super::error::Error;
 use super::key_map::KeyMap;

@@ -1,4 +1,8 @@
 //! Decides when a partition is compacted. A check reads only local state, so it does not wake a quiesced shard.
+//!
+//! A pass with new keys reads all chunks, so it normally waits until the eligible bytes reach the compacted bytes. That
+//! limits the work per appended byte. Tombstones start a pass only a quarter of their retention after they expire; without
+//! the margin, every pass would cause another one. A node runs one pass at a time, and requested passes first.
 
 use super::Compactor;
 use super::error::Error;

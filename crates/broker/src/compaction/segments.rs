@@ -2,6 +2,9 @@
 //!
 //! The segments start at the first unsealed record. As in Kafka, only an append rolls one, so an idle partition keeps its
 //! active segment.
+//!
+//! Other topics have no active segment and a default `min_compaction_lag` of 0. Any finite lag would only make an incomplete
+//! read less likely, so fetch responses report how far the reader must continue instead.
 
 use super::Compactor;
 use super::routing::Led;

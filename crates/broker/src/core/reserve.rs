@@ -3,6 +3,10 @@
 //! An application may fill the capacity that the others leave, except for `broker.reserve_percent` of it. Entries belong to an
 //! application by their names, and to a principal by its ACLs. Leaders check this before they propose a new entry, so it needs
 //! no stored state. The state machines enforce the limits themselves.
+//!
+//! A table usually fills because a program generates names, and many clusters have only one principal. If several principals
+//! may use a name, the smallest counts. Fixed shares would waste the capacity of a cluster with one application, and evicting
+//! offsets would cause reprocessing.
 
 use super::Core;
 use flotilla_machine::controller::{self, Access, Controller};

@@ -1,4 +1,6 @@
 //! Decodes and converts stored batches through the cache, and within the memory budget.
+//!
+//! Conversion happens after aborted batches are removed, and before filters.
 
 use super::cache::{BATCH_TTL, Key, Value, Version};
 use super::decoded::{DecodedBatch, OVERHEAD, is_plain};

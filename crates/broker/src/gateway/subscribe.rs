@@ -1,4 +1,8 @@
 //! A request to consume in a group, for a caller that only acknowledges records. `ledger` decides what is committed.
+//!
+//! Acknowledging records instead of offsets lets a caller process them concurrently, and a late acknowledgement cannot undo a
+//! seek. Each stream's IDs start at a random number, which makes those of other streams invalid without shared state. A
+//! rebalance waits for delivered records, so their number follows the caller's rate.
 
 pub(crate) mod ledger;
 mod window;

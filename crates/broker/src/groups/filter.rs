@@ -3,6 +3,10 @@
 //! Members send the filter with their fetches, so a client without filter support would receive all records. Support is
 //! reported in every heartbeat and is not replicated. The checks before a join and before a change can therefore race,
 //! and every assignment is checked again before it is sent.
+//!
+//! The filter belongs to the group and does not expire: members with different filters would lose records whenever a
+//! partition moves, and an expired filter would deliver everything. A member can set it only on an unused group, so `read`
+//! cannot change what an existing group receives.
 
 use super::lead::{look, precheck};
 use super::memory::MemberKey;

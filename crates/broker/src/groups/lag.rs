@@ -3,6 +3,10 @@
 //! The partition's leader knows when a record was appended. It is queried only for partitions in which a group is
 //! behind, and only once as long as the group stands still: a record that is committed never changes, so neither
 //! does its time. Groups that are caught up, or stopped, cost no call and no look at a disk.
+//!
+//! An estimate from sampled end offsets would be inaccurate for bursts and for stalled groups, which matter most. The cost is
+//! one lookup per partition every 15 s for a group that is behind and advancing. The value can be that old, and includes the
+//! clock skew between two nodes.
 
 use super::describe::{Stand, by_id, stands, state, waited};
 use super::lead::look;

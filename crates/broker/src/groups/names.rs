@@ -1,6 +1,9 @@
 //! Keeps the names of consumer groups and queue groups distinct.
 //!
 //! Until the controller has a record of every queue group, a coordinator queries the leaders of all partitions.
+//!
+//! The two kinds of group are stored in different shards. If they are created at the same moment, or while the other shard
+//! has no majority, they can get the same name. Group requests for that name then refer to the consumer group.
 
 use super::lead::look;
 use super::{Error, GroupCoordinator};

@@ -7,6 +7,9 @@
 //!    read, in one command.
 //! 2. Any other partition without an offset starts at its first record. That offset is stored before the assignment is
 //!    sent, so that a later join does not apply step 1 to a topic that was created while the group was reading.
+//!
+//! A group's creation time is not stored. A group without offsets therefore skips the records of a topic that was created
+//! between the crash of its last member and the expiry of that member's session.
 
 use super::describe::subscribed;
 use super::ends::Want;

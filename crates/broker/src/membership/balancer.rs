@@ -1,4 +1,9 @@
 //! The balancer's cluster-wide settings, its inputs, and the request that changes the settings or previews its moves.
+//!
+//! The controller does not record who chose a preferred leader. An automatic move therefore marks the leaders as uneven, and
+//! the balancer changes them only until they are even again, which can undo an operator's choice. A cancellation pauses the
+//! whole balancer, which would otherwise choose another shard for the same purpose. Only moves away from a node that is down
+//! start during the pause, because they restore redundancy.
 
 use super::MembershipManager;
 use super::layout::{DiskReport, Policy, Usage};

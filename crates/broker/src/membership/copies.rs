@@ -1,5 +1,8 @@
 //! Limits the replicas that a node receives at once. Each leader that copies to the node holds a short lease from it, with
 //! slots for large replicas and a share of the rate. The lease of a failed leader expires, so it blocks nothing.
+//!
+//! A leader adds a large learner only when it has a slot, and frees the slot when the learner has caught up. The limits can
+//! be exceeded briefly after a change of leader, and a share that a slow sender does not use is not given to the others.
 
 use super::MembershipManager;
 use crate::forward::{Wire, declare_request};

@@ -2,6 +2,9 @@
 //!
 //! An election needs only a majority, but transactions, groups and dead letters need the leaders of different shards to reach
 //! each other. Both nodes of the link therefore hand their leaderships to nodes that reach both of them.
+//!
+//! Relaying requests through a third node would not suffice: the cut-off node would still not learn of new leaders, or
+//! receive the controller's log. The cost is that with three nodes, one of them leads everything until the link returns.
 
 use super::MembershipManager;
 use crate::core::control::reports::NodeReport;

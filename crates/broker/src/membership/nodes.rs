@@ -1,4 +1,7 @@
 //! Requests to drain, remove and approve nodes. They only record the node's state; the planner moves the replicas.
+//!
+//! A new leader of the controller therefore continues a drain, and a failed destination is replaced. The planner checks each
+//! request first, but that is no reservation: a node that fails later can still block the drain.
 
 use super::MembershipManager;
 use super::layout::{COORDINATOR_REPLICAS, Layout};

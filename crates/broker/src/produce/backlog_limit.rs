@@ -3,6 +3,10 @@
 //! Queue groups are part of the partition's state. The offsets of consumer groups are polled from the coordinators in the
 //! background, so a produce request never waits for a coordinator. Followers poll too, so that a new leader enforces the
 //! limit at once. A node without a replica of such a topic does not poll.
+//!
+//! The limit is per partition, so that the leader can decide locally. A group without members counts, because an outage of
+//! all consumers is when backpressure matters most. An unavailable coordinator does not: its groups cannot commit, and
+//! producing should not depend on it.
 
 use crate::core::LETTERS_GROUP;
 use crate::core::admission::PartitionPermit;

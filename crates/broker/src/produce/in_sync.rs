@@ -1,4 +1,7 @@
 //! The Kafka config `min.insync.replicas`, where it requires more replicas than Raft's majority.
+//!
+//! Raft's commit rule is unchanged. Only the acknowledgement is delayed, so consumers may read a record before its producer
+//! receives a response.
 
 use super::Error;
 use crate::core::followers::is_in_sync;

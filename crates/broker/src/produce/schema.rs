@@ -1,4 +1,9 @@
 //! Checks the values of a batch against the subjects that its topic accepts.
+//!
+//! A value without an id is checked against the latest version, so an operator can enable validation without changing
+//! producers. Trying every version would make invalid records expensive and errors ambiguous. `schema_framing` and
+//! `schema_message` only restrict new records: if they changed how a record is read, changing them or copying a record would
+//! change its meaning.
 
 mod problem;
 

@@ -1,4 +1,6 @@
 //! The trace of one batch on this node. Spans are recorded after the response, if the batch was sampled, slow or failed.
+//!
+//! The span of a Kafka batch is also named `flotilla.v1.Log/Produce`, because released clients find an append by that name.
 
 use super::{Answer, Request, Writer};
 use crate::context::sample_completed;

@@ -6,6 +6,8 @@
 //! | available, delayed, expired or waiting for a retry | skipped |
 //! | leased under an earlier filter | stays with its worker, and is skipped if it returns |
 //! | replayed, or waiting to be stored as a dead letter | not affected |
+//!
+//! Replicas never evaluate a filter. The command carries the filter's hash, and has no effect if the filter has changed.
 
 use super::QueueManager;
 use super::batch::DecodedBatch;

@@ -1,6 +1,15 @@
 //! The life of a lease at a partition's leader: its takeover from an earlier leader, its extension and its expiry.
 //!
 //! A worker learns of a lease or an extension only after its commit, so every leader knows every promise.
+//!
+//! A new leader must keep the promised leases, and deliver the other jobs at once. An upper bound on the delivered offsets,
+//! or leases that are replicated after the delivery, would give only one of the two. The cost is a commit before each
+//! response with records or extensions, which is shared with other workers. A worker that alternates between `Pull` and
+//! `Settle` waits for two commits per batch, while a stream with spare credit overlaps them.
+//!
+//! The commit is refused outside its leader's term. A later leader converts the end of a lease with its own clock and
+//! `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only an upper
+//! bound is replicated, the reach. A new leader then releases the records below it that no worker claims within that grace.
 
 use super::delivery_id::DeliveryId;
 use super::error::Error;

@@ -1,4 +1,7 @@
 //! A worker's stream with the leader of its partitions: records as they become ready, and word of those it has lost.
+//!
+//! A worker cannot distinguish an empty queue from a long scan for matching records, so the stream can report that it is
+//! idle. Statistics cannot replace that: they count withheld records, and are not ordered with the deliveries.
 
 mod take;
 

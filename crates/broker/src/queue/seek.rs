@@ -5,6 +5,10 @@
 //! | --- | --- | --- |
 //! | skip | to the end, a forward shift, or no record from the target on is settled | earlier records are settled and lose their leases |
 //! | rewind | otherwise | later records are also reset, and all delivery ids become stale |
+//!
+//! A rewind starts a new incarnation of the group, because reopened records would repeat their delivery ids. The leader stops
+//! proposing settlements before it proposes the seek. If a seek times out and is applied later, a settlement from before it
+//! may settle a record that it reopened. No seek affects pending dead letters.
 
 use super::QueueManager;
 use super::error::Error;

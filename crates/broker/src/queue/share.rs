@@ -2,6 +2,9 @@
 //!
 //! Every member is assigned all partitions of its topics, so membership is only a table in the coordinator's memory
 //! (`members`). A `session` is a worker's stream, which identifies records by offset instead of by delivery id.
+//!
+//! The start in each topic is stored as a time, which gives partitions without a leader, and those that are added later, the
+//! right start without coordination.
 
 mod batches;
 pub(crate) mod configs;

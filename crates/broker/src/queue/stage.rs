@@ -1,5 +1,14 @@
 //! Settlements in a transaction, at the leader of their partition: stores them as pending, and updates the lease table
 //! when the transaction's marker has resolved them.
+//!
+//! - A partition validates a settlement and the group's limits on arrival. It then refuses every other settlement of that
+//!   delivery, including a lease expiry, so the marker can always be applied.
+//! - The transaction is open in the partition without a first offset, so the last stable offset keeps advancing.
+//! - A pending record keeps its lease, also with a new leader, so key order and `max_in_flight` need no further state.
+//! - An abort is a failed attempt, except for a release: the partition cannot know whether the worker is alive, and a record
+//!   that always aborts its transaction must reach the dead letters.
+//! - Seeks, trims and deletions override a pending settlement, and the transaction can still commit. A trim waits only for a
+//!   replayed record, whose dead letter it would lose.
 
 use super::QueueManager;
 use super::error::Error;

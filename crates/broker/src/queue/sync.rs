@@ -7,6 +7,9 @@
 //! | lacks the topic | has the group | add the topic to the record |
 //!
 //! The last row covers upgrades, restores and forced recoveries, so state is deleted only on request.
+//!
+//! Deliveries use the partition's copy, so they need no controller. Definitions are compared by content, because revisions
+//! would not survive a restore.
 
 use super::QueueManager;
 use super::error::Error;

@@ -1,5 +1,7 @@
 //! Enforces a group's rate limit. Before each delivery, the partition's leader requests permits from the node that leads
 //! the group's coordinator. That node keeps the bucket in memory.
+//!
+//! Dividing the rate among the partitions would waste the part of idle ones. The cost is one request per delivery response.
 
 use super::QueueManager;
 use super::error::Error;

@@ -5,6 +5,10 @@
 //! 3. If all were accepted, confirm the request at the coordinator. The transaction can commit again.
 //!
 //! Each step is idempotent, so a client can retry the request on any node.
+//!
+//! Without step 1, a worker that ignores a lost lease would commit a duplicate output. Reporting only refusals would save one
+//! of the three log entries, but the report could be lost. The coordinator cannot block a commit for a request that never
+//! reached it, so a client must not commit after a failed call.
 
 use super::QueueManager;
 use super::error::Error;

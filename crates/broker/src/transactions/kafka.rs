@@ -2,6 +2,25 @@
 //!
 //! Their requests do not identify a transaction. The coordinator's leader looks up the stored epoch of the current one,
 //! checks that the request is not from an abandoned connection, and continues as for a gRPC producer with that epoch.
+//!
+//! The state machine cannot assign the epoch, because readers identify aborted batches by the checksummed header in the log.
+//!
+//! The newest connection of each producer (see `connections`) is not replicated, because connections to different nodes have
+//! no order. A new leader rejects connections from before its term, except for an epoch's first transaction and its first
+//! offsets in a group. The cost is up to one reconnect per connection and leader change.
+//!
+//! - An abort before the first transaction succeeds, because a client cannot know whether a failed request opened one. After
+//!   a commit, it gets `INVALID_PRODUCER_ID_MAPPING`, because a success could mean that the committed transaction was
+//!   aborted. librdkafka then requests a new epoch, which also fences the failed request.
+//! - An offset commit without a member is accepted even if the group has members, because several clients send none. A
+//!   negative offset is rejected, because a deletion cannot be pending.
+//! - A timeout below 100 ms is rounded up, because Kafka has no minimum.
+//!
+//! Kafka has the remaining limits too, with transaction version 1:
+//!
+//! - If a client aborts with an unacknowledged request and keeps its epoch, that request can arrive in its next transaction.
+//! - A delayed request is applied if the node has seen no newer connection of that producer for the same coordinator.
+//! - A delayed `InitProducerId` without a producer id fences the current producer.
 
 mod connections;
 mod error;

@@ -3,6 +3,11 @@
 //! To a fixed timeout, an overloaded cluster looks like a node that hangs. If a thousand clients then repeat their metadata
 //! requests and reconnect, they add to the overload until it sustains itself. A single node that hangs is still detected
 //! quickly, because the other nodes respond quickly.
+//!
+//! - A partition checks its leader after three times the latency of its last response, and `OVERLOADED` causes only such a
+//!   check.
+//! - If the watch stalls at two nodes within 10 s, it uses a control connection for 30 s, which is not pinged every second.
+//!   During that time, a consumer can take 15 s to notice that the watched node hangs.
 
 use super::LEADER_CHECK_EVERY;
 use crate::connection::Lane;

@@ -29,6 +29,10 @@
 //! consumer and begin a new transaction. Expired producer state in a partition (`PRODUCER_STATE_EXPIRED`)
 //! fails only the current transaction, because each transaction starts a new sequence.
 //!
+//! A transaction is a value that borrows its producer. `commit` and `abort` consume it, and dropping it aborts. The compiler
+//! therefore rules out a second commit and two open transactions, and an early return or a panic causes an abort. The kind of
+//! an error derives from the action that the API returns with it, so new error reasons are classified correctly.
+//!
 //! # Invariants
 //!
 //! - A transaction is committed at most once, with the producer ID and epoch that it began with

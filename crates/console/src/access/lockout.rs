@@ -1,4 +1,7 @@
 //! Warns before a revocation ends the user's own access, or that of the last administrator.
+//!
+//! This is not an error, because the cluster cannot know whether a certificate, an OpenID user or another node's token
+//! remains.
 
 use crate::request::Request;
 use crate::ui::{self, Tone};

@@ -1,4 +1,7 @@
 //! The actions that create, rotate and revoke tokens.
+//!
+//! A new token is stored with the action's result, which only its user can fetch, once and within a minute. If the response
+//! to the `POST` contained it, a reload would create another one. Rotating a session's own token also replaces the session.
 
 use super::page::{self, PRINCIPAL_PAGE, TOKENS};
 use super::{fields, lockout, warnings};

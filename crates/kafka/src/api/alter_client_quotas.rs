@@ -1,4 +1,7 @@
 //! AlterClientQuotas: changes the byte rates of users and client ids.
+//!
+//! `request_percentage` has no equivalent here. Its entry is refused, because storing it would display a limit that does not
+//! apply, and applying the rest would hide the omission.
 
 use super::describe_client_quotas::{CLIENT_ID, CONSUMER_RATE, PRODUCER_RATE, USER};
 use crate::acls::invalid;

@@ -1,4 +1,6 @@
 //! Changes of broker configs. Only the cluster-wide defaults of topic configs can be set.
+//!
+//! The routing table derives the effects of labels and defaults, so a changed default needs no command per topic.
 
 use super::Alteration;
 use super::table::{CONFIGS, Config};

@@ -2,6 +2,10 @@
 //!
 //! A config is stored in its topic setting. If there is none, or the setting cannot represent the exact value, it is stored
 //! in the label `kafka.NAME`. gRPC clients can change both, so a label counts only if it is valid and matches the setting.
+//!
+//! Tools set configs such as `segment.bytes` and compare them later, so labels keep them from seeing drift. A retention below
+//! the minimum is rounded up, because `retention.ms=0` is a common way to empty a topic. An update replaces all labels, so
+//! the controller's leader applies it only if they are unchanged, and the node retries otherwise.
 
 use super::entry::{Entry, Source};
 use super::rule::{Type, items};

@@ -5,6 +5,11 @@
 //! coordinator's leader only delivers responses and runs the timers in [`Effects`].
 //!
 //! Protocol metadata and assignments are opaque bytes here.
+//!
+//! Kafka stores only the finished generation. Replicating each step costs two log entries per member and rebalance. In
+//! return, commits are fenced in log order, and a new leader continues a rebalance in any phase. Only the leader decodes the
+//! `consumer` protocol, so a change to that decoder cannot make replicas diverge. Classic members would ignore a seek, a
+//! pause or a filter, so these are rejected.
 
 mod commit;
 mod consumer;

@@ -5,6 +5,8 @@
 //! pending offsets and records the next epoch, so that any later message of the transaction is refused, even
 //! if none had arrived before or the group is deleted. Offsets that are committed or sought after a pending
 //! one replace it.
+//!
+//! Between two transactions, the later offset commit wins, regardless of the order of their markers.
 
 use super::classic::PendingCommit;
 use super::command::OffsetCommit;

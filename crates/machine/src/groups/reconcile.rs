@@ -2,6 +2,13 @@
 //!
 //! A member that must revoke partitions stays in its epoch until it has acknowledged that; all others are at
 //! the group's epoch. A partition is reassigned only when it has no owner.
+//!
+//! An acknowledgement applies only to the last assignment that the member received. A partition that returns to its owner
+//! during a rebalance is still revoked, because the client may have stopped reading it.
+//!
+//! A heartbeat can be delayed for so long that, within one epoch, its member is assigned a partition and has it revoked. It
+//! then acknowledges that revocation too, and two members may read the partition until the first one's next heartbeat. The
+//! first member's commits are rejected.
 
 use super::assign;
 use super::group::{Group, TopicPartition};

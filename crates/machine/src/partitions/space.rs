@@ -2,6 +2,9 @@
 //!
 //! The log can be purged only to a checkpoint, and a checkpoint can be created only at the end of the log. The distance
 //! between checkpoints therefore decides how much a later trim leaves on disk.
+//!
+//! Checkpoints are spaced in proportion to the log. A fixed distance would either leave that much per partition after a trim,
+//! or slow down fast producers.
 
 use super::{Checkpoint, Partition};
 use flotilla_types::{LogIndex, Offset};

@@ -3,6 +3,10 @@
 //! A transaction is identified by its producer and the producer's epoch: each epoch has one transaction. It
 //! opens with its first batch, which its coordinator has confirmed, and ends with a marker ([`Marker`]) that
 //! takes no offset and moves the producer to the next epoch. Batches that arrive later have an old epoch.
+//!
+//! An aborted transaction is listed until the log start reaches the log end at the time of the abort. The last stable offset
+//! is never below the log start, because retention and trims do not wait for transactions. A delayed batch with a confirmed
+//! join is rejected only while the end of its transaction is retained: `broker.producer_expiry`, but at least five minutes.
 
 use super::Refusal;
 use crate::encoding::fields;

@@ -2,6 +2,22 @@
 //!
 //! A Kafka producer identifies itself by the first stored epoch that it held ([`ProducerEpoch::from_kafka`]). The leader
 //! translates that to the epoch of the current transaction, and proposes the same commands as for a gRPC producer.
+//!
+//! Most Kafka clients support only transaction version 1, so the listener offers only that. The stored epoch is the Kafka
+//! epoch times 2^32, plus a count of its transactions: 4294967298 is the third transaction of Kafka epoch 1.
+//!
+//! | Event | Stored epoch | The Kafka producer |
+//! | --- | --- | --- |
+//! | Its own commit or abort | Plus 1 | Continues |
+//! | A timeout or an operator's abort | Plus 1 | Can only abort, and request a new epoch |
+//! | `InitProducerId` with its id and epoch (KIP-360) | The next multiple of 2^32 | Continues in the new epoch |
+//! | A takeover through either API | The next multiple of 2^32 | Is fenced |
+//! | `InitProducerId` from Kafka epoch 32,766 on | 0 | Gets a new producer id |
+//!
+//! Markers, forced recovery and the scan for hanging transactions rely on every decision adding 1. The stored cause of an
+//! abort blocks the producer, which would otherwise commit the second half of its transaction. Its own abort does not unblock
+//! it, because that request may be a delayed one. A gRPC producer that takes over also skips to the next multiple, or a
+//! partition would add the fenced producer's batches to the new transaction.
 
 use super::command::Init;
 use super::outcome::Answer;

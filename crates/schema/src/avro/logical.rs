@@ -1,4 +1,8 @@
 //! Avro's logical types: which annotations are valid, and which binary values each type allows.
+//!
+//! Logical types change only output that would be unusable: a decimal is printed as a number, but a timestamp stays an
+//! integer unless text is requested. Defaults are checked when they are used, because every node must be able to compile
+//! every stored schema.
 
 mod json;
 

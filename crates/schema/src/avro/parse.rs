@@ -1,4 +1,7 @@
 //! Parses and normalizes Avro schemas. It accepts every schema that Java's parser accepts without its optional checks.
+//!
+//! An application keeps sending the text that another registry once stored, so the rules for new schemas are a separate
+//! check.
 
 use super::logical::Logical;
 use super::redefinition::is_same;

@@ -2,6 +2,10 @@
 //!
 //! The public keys come from a file or a URL and are refreshed periodically. A request waits for a refresh only if its
 //! token may be signed with a newer key.
+//!
+//! All such requests share at most one refresh every two seconds. The key determines the allowed algorithms, not the token.
+//! Shared secrets are not supported, because they would let every node issue tokens. The claim is the principal without a
+//! prefix, so an application keeps its ACLs when it switches from a cluster token. That is safe with a single provider.
 
 mod keys;
 mod remote;

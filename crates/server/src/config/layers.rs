@@ -2,6 +2,8 @@
 //!
 //! Values pass through the crate as TOML literals. Its own value types would change what a node accepts: they round
 //! `10.5` to an integer, have no dates, and lose the origin and key order of a table.
+//!
+//! The crate's file and environment sources are not used, because they provide no line numbers or variable names.
 
 use super::file::Given;
 use ::config::{ConfigError, Map, Source, Value, ValueKind};

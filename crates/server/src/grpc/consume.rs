@@ -1,4 +1,8 @@
 //! `Log.Consume`: a loop of fetches that the client controls with credit.
+//!
+//! A batch may overdraw the credit, because one that is larger than the client's window would otherwise block the stream
+//! forever. There is no group fencing, because a partition's leader does not know a group's members. The group fields of
+//! `Open` remain so that generated code compiles, and a request that sets them is rejected.
 
 mod subscription;
 

@@ -1,4 +1,9 @@
 //! The operations that an ACL can list, and the permissions for which each stands.
+//!
+//! A stored `alter` may come from either API. Giving it Kafka's meaning would stop native programs, and on the cluster it
+//! would gain the management of ACLs. Native operations therefore keep their meaning, and Kafka's have their own names. The
+//! native ACL calls require only `admin`, which Kafka's operations can neither allow nor deny, so an administrator can undo
+//! any change that was made with Kafka's tools.
 
 use super::Permission::{
     Alter, AlterAccess, AlterConfigs, AlterQuotas, AlterShareOffsets, ClusterAction, Create, Delete,

@@ -2,6 +2,16 @@
 //!
 //! A batch is stored as it was sent, from its magic byte on. This part is the *body*. The fields before it, which
 //! Kafka's CRC does not cover, are the [`prefix`] that a fetch adds.
+//!
+//! A reserved negative base timestamp marks a stored Kafka batch, because a new field would break applications that construct
+//! a `BatchHeader`. It also has the native checksum, so replication, reads and repair verify both formats in the same way.
+//!
+//! A record is limited to 64 MiB uncompressed, so that its dead letter fits in a body. As in Kafka, `max_batch_bytes` applies
+//! to the compressed batch at any ratio. Native batches keep a limit on the ratio, because released clients enforce it.
+//!
+//! Kafka consumers get a batch's schema ID in Confluent's header and not in a prefix, so that every protocol returns the same
+//! value. The header always ends with the index of the first message, which other formats ignore, so the conversion needs no
+//! schema.
 
 mod build;
 mod codec;

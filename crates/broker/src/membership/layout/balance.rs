@@ -2,6 +2,15 @@
 //!
 //! The criteria, in order: no replica on a node that is down, rack spread, memory, disk usage, replica counts, bytes, and preferred
 //! leaders. Each move improves one criterion and worsens no earlier one, so the balancer converges.
+//!
+//! Three rules keep outdated information from making it oscillate:
+//!
+//! - Replica counts and bytes are computed from the targets in the controller, so a running move counts as done.
+//! - A node without a report neither gains nor loses replicas, and bytes are not compared while a size is missing.
+//! - A full disk is not relieved during or shortly after a move of its node, because replicas may be about to be deleted.
+//!
+//! The search is greedy, so it can end in a local optimum. It considers neither throughput nor disk sizes when it evens out
+//! nodes.
 
 mod even;
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! Selects the controller's voters: up to three, or five from five nodes on, spread over racks.
+//!
+//! More voters would enlarge the quorum for little benefit, so the other replicas are permanent learners, called observers. A
+//! demoted voter leaves the membership and is added again as a learner, with its generation, log and vote. That needs no
+//! second kind of voter change, but the node receives no controller entries between the two changes.
 
 use super::Layout;
 use crate::placement::{self, Choice, Duty};

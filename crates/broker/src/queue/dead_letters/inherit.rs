@@ -2,6 +2,11 @@
 //!
 //! It must have the source's read restriction and its exclusion from the archive. The cluster adds them unless that takes a
 //! reader or the backup from a topic with other records. Otherwise, the dead letters only refer to their records.
+//!
+//! Access is checked where a letter is stored, because topics and ACLs change after a policy is set. Choosing a destination
+//! requires only `write`, so the cluster must not restrict a topic that others use. It then stores a reference, because
+//! refusing the letter would block the queue. The inherited rules are an ordinary label and setting, so they outlast the
+//! source, a restore and a rollback.
 
 use crate::access::dead_letters::{additional_readers, all_sources, bypasses_label};
 use crate::routes::Routes;
