@@ -192,6 +192,9 @@ impl Applier {
                 || matches!(item.command, Some(Command::DropChunks { .. }))
         });
         let now = replica.clock.monotonic();
+        if !index.is_empty() {
+            replica.appended_at_ms.store((now.0.as_millis() as u64).max(1), Ordering::Relaxed);
+        }
         for item in items {
             if let Some(journey) = &item.journey {
                 journey.pass(Stage::Applied, now);

@@ -30,6 +30,9 @@ const TURN: Duration = Duration::from_millis(150);
 const QUICK_ATTEMPTS: u32 = 4;
 /// Longest wait for this node's log to be synced before it campaigns.
 const FLUSH_WAIT: Duration = Duration::from_millis(50);
+/// The election of a partition with a record of at most this age does not wait for those of the others. Quiescence would
+/// not tell them apart: a partition with a slow producer quiesces, and any change of leader resumes an unused one.
+const IN_USE: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderLoss {
@@ -230,10 +233,10 @@ impl Shard {
         {
             return self.jittered(settling / 2, settling);
         }
-        let pacer = match (self.id().is_partition(), self.is_quiesced()) {
-            (false, _) => &links.pacers.system,
-            (true, false) => &links.pacers.active_elections,
-            (true, true) => &links.pacers.idle_elections,
+        let pacer = match self.since_last_record() {
+            _ if !self.id().is_partition() => &links.pacers.system,
+            Some(age) if age < IN_USE => &links.pacers.active_elections,
+            _ => &links.pacers.idle_elections,
         };
         let is_needed = || self.vote() == vote && self.needs_leader();
         let Some(_permit) = pacer.admit(&*self.replica.clock, is_needed).await else {

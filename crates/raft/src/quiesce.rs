@@ -40,6 +40,12 @@ impl Shard {
         now.since(Monotonic(active_at)) >= idle
     }
 
+    /// The time since this replica applied records, if it has since its start.
+    pub(crate) fn since_last_record(&self) -> Option<Duration> {
+        let appended_at_ms = self.replica.appended_at_ms.load(Ordering::Relaxed);
+        (appended_at_ms > 0).then(|| self.links.now().since(Monotonic(Duration::from_millis(appended_at_ms))))
+    }
+
     /// Whether this replica follows `leader` in `term`.
     pub(crate) fn is_with(&self, leader: NodeId, term: Term) -> bool {
         let vote = self.vote();

@@ -48,6 +48,8 @@ pub(crate) struct Replica {
     pub changed: Arc<Notify>,
     /// When something was last proposed or applied, in milliseconds of the monotonic clock.
     pub active_at_ms: AtomicU64,
+    /// When records were last applied, on the same clock. 0 if none were since the start.
+    pub appended_at_ms: AtomicU64,
     pub clock: Arc<dyn Clock>,
 }
 
@@ -120,6 +122,7 @@ impl Replica {
             applier_gone: watch::Sender::new(false),
             changed: Arc::new(Notify::new()),
             active_at_ms: AtomicU64::new(0),
+            appended_at_ms: AtomicU64::new(0),
             clock,
         };
         replica.touch();

@@ -122,8 +122,10 @@ impl Host {
     pub async fn hand_over(&self, is_target: &(dyn Fn(NodeId) -> bool + Sync)) -> usize {
         let mut led = self.shards();
         led.retain(|shard| shard.leads());
-        // If the time runs out, idle shards are the ones that wait for an election.
-        led.sort_by_key(|shard| shard.is_quiesced());
+        // If the time runs out, the partitions with the oldest records are the ones that wait for an election.
+        led.sort_by_cached_key(|shard| {
+            (shard.id().is_partition(), shard.since_last_record().unwrap_or(std::time::Duration::MAX))
+        });
         let (shards, candidates): (Vec<_>, Vec<_>) = led
             .into_iter()
             .filter_map(|shard| {

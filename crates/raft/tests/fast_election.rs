@@ -244,6 +244,44 @@ async fn hundreds_of_shards_elect_together_also_those_at_rest() {
     }
 }
 
+/// The partitions with records come last by their IDs, and all have quiesced.
+#[tokio::test(start_paused = true)]
+async fn partitions_with_recent_records_get_a_new_leader_first() {
+    for is_handover in [false, true] {
+        let mut cluster = Cluster::start(3, Config { rest_after_ms: 300, ..patient() }).await;
+        let shards: Vec<ShardId> = (2000..2600).map(ShardId).collect();
+        for shard in &shards {
+            cluster.start_shard(*shard, &[1, 2, 3]).await;
+        }
+        for shard in &shards {
+            assert_eq!(cluster.leader(*shard).await, NodeId(1));
+        }
+        let (unused, used) = shards.split_at(shards.len() - 4);
+        for shard in used {
+            cluster.append(*shard, b"x").await;
+        }
+        let is_quiesced =
+            |shard: &ShardId| cluster.nodes.keys().all(|id| cluster.shard(*id, *shard).is_quiesced());
+        eventually("quiescence", || shards.iter().all(is_quiesced).then_some(())).await;
+        if is_handover {
+            let host = Arc::clone(cluster.host(NodeId(1)));
+            tokio::spawn(async move { host.hand_over(&|_| true).await });
+        } else {
+            cluster.crash(NodeId(1));
+        }
+        let has_moved =
+            |shard: &&ShardId| [2, 3].iter().any(|id| cluster.shard(NodeId(*id), **shard).leadership().is_leader);
+        let moves = used.iter().flat_map(|shard| [2, 3].map(|id| cluster.shard(NodeId(id), *shard)));
+        let mut watches: Vec<_> = moves.map(|shard| shard.watch_leadership()).collect();
+        while !used.iter().all(|shard| has_moved(&shard)) {
+            let changes = watches.iter_mut().map(|watch| Box::pin(watch.changed()));
+            futures::future::select_all(changes).await.0.unwrap();
+        }
+        let moved = unused.iter().filter(has_moved).count();
+        assert!(moved < unused.len() / 2, "handover {is_handover}: {moved} unused partitions came first");
+    }
+}
+
 /// Appends different bodies one after the other, wherever there is a leader. Returns the acknowledged ones
 /// with their offsets.
 async fn append_until(
