@@ -614,7 +614,7 @@ fn raft_config(params: &Params) -> flotilla_raft::Config {
         handover_timeout_ms: 1000,
         cache_shard_bytes: 2_000,
         cache_node_bytes: 10_000,
-        round_interval: crate::rounds::interval(params.seed),
+        gathering_min: crate::rounds::gathering_min(params.seed),
         ..flotilla_raft::Config::default()
     }
 }

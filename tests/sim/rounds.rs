@@ -1,4 +1,4 @@
-//! Entries with several batches. The few producers of a simulation rarely saturate a shard, so some seeds space its rounds.
+//! Entries with several batches. The few producers of a simulation rarely saturate a node, so some seeds always gather batches.
 
 use crate::trace::Trace;
 use flotilla_store::Write;
@@ -13,8 +13,8 @@ const REPAIRED: &str = "rounds: a shared entry was repaired";
 /// The events that the seeds of the test must reach together.
 pub const PROBES: &[&str] = &[SHARED, SKIPPED, TRANSACTIONAL, REPAIRED];
 
-/// The shortest interval between two rounds of a shard.
-pub fn interval(seed: u64) -> Duration {
+/// How long a node gathers small batches.
+pub fn gathering_min(seed: u64) -> Duration {
     if seed % 4 == 1 { Duration::from_millis(100) } else { Duration::ZERO }
 }
 

@@ -51,10 +51,10 @@ pub struct Config {
     pub snapshot_timeout_ms: u64,
     /// Longest time for transferring leadership at shutdown. Default 5000.
     pub handover_timeout_ms: u64,
-    /// The shortest interval between two rounds of small batches. Not a setting: simulations raise it, so that a few
+    /// Small batches are gathered for this long even on an idle node. Not a setting: simulations raise it, so that a few
     /// producers share entries.
     #[serde(skip)]
-    pub round_interval: Duration,
+    pub gathering_min: Duration,
 }
 
 impl Default for Config {
@@ -77,7 +77,7 @@ impl Default for Config {
             call_timeout_ms: 1000,
             snapshot_timeout_ms: 60_000,
             handover_timeout_ms: 5000,
-            round_interval: Duration::ZERO,
+            gathering_min: Duration::ZERO,
         }
     }
 }

@@ -4,7 +4,6 @@ mod round;
 
 pub(crate) use round::{ROUND_BYTES, RoundCallers};
 
-use crate::batching::Rounds;
 use crate::error::ProposeError;
 use crate::types::{Data, Types};
 use flotilla_machine::Outcome;
@@ -91,6 +90,8 @@ pub(crate) struct Gate {
     closed: bool,
     /// Number of commands given to consensus so far.
     given: u64,
+    /// Consensus has applied or rejected the commands below this number.
+    completed: u64,
     /// The newest of them waits for room in consensus' queue.
     is_blocked: bool,
     /// The newest unbroken run of commands that were refused for an expired lease, by number.
@@ -101,9 +102,6 @@ pub(crate) struct Gate {
     queue: VecDeque<Waiting>,
     /// The size of their headers and payloads.
     queue_bytes: usize,
-    /// See [`crate::batching`].
-    pub rounds: Rounds,
-    pub has_hold_timer: bool,
     /// Whether the node gathers the commands in `queue` with those of other shards.
     pub is_gathering: bool,
 }
@@ -124,7 +122,7 @@ impl Gate {
 
     /// Whether no command waits, here or in consensus.
     pub fn is_empty(&self) -> bool {
-        !self.closed && self.queue.is_empty() && self.rounds.is_empty()
+        !self.closed && self.queue.is_empty() && self.completed == self.given
     }
 
     /// Returns true if it was open.
@@ -136,6 +134,10 @@ impl Gate {
     pub fn give(&mut self) -> u64 {
         self.given += 1;
         self.given - 1
+    }
+
+    pub fn complete(&mut self, number: u64) {
+        self.completed = self.completed.max(number + 1);
     }
 
     /// The newest command waits for room in consensus' queue. Until it is queued no other may follow: of

@@ -289,7 +289,6 @@ impl Shard {
         let Waiting { data, caller, waited } = waiting;
         let number = gate.give();
         let proposals = caller.proposals();
-        gate.rounds.submit(number, proposals, self.links.now());
         self.links.metrics.proposals.inc_by(proposals as u64);
         self.links.metrics.proposed_entries.inc();
         let (me, retry, reply_to) = (self.me.clone(), data.clone(), caller.clone());
@@ -297,7 +296,6 @@ impl Shard {
         let reply = Reply::new(move |result: ClientWriteResult<Types>| {
             drop(in_flight);
             let Some(shard) = me.upgrade() else { return };
-            let is_applied = result.is_ok();
             match write_result(result, |to| shard.known(to)) {
                 WriteResult::Answered(answer) => reply_to.answer(answer),
                 WriteResult::LeaseExpired if waited => {
@@ -308,7 +306,7 @@ impl Shard {
                     shard.wait_for_lease(number, Waiting { data: retry, caller: reply_to, waited: true });
                 }
             }
-            shard.complete(number, is_applied);
+            shard.gate.lock().complete(number);
         });
         let raft = self.raft.clone();
         let mut sent: Sent = Box::pin(async move { raft.client_write_ff(data, Some(reply)).await.is_ok() });

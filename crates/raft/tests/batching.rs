@@ -1,4 +1,4 @@
-//! A busy shard holds small proposals for its next round, and followers apply in steps.
+//! A busy node gathers small proposals into rounds, and followers apply in steps.
 
 use crate::harness::{Cluster, SHARD, command, config, offset_of, store_at};
 use bytes::Bytes;
@@ -38,31 +38,24 @@ fn log_end(shard: &Shard) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn proposals_behind_a_busy_round_are_held_within_limits_and_keep_their_order() {
-    // The number of proposals and their size, the wait while nothing commits, the entries in the log by then and in the end.
+async fn a_burst_shares_entries_within_limits_and_waits_for_no_commit() {
+    // The number of proposals and their size, and their entries. The first 8 are not gathered.
     let (old, new) = (FeatureLevel(FeatureLevel::V0_2.0 - 1), FeatureLevel::V0_2);
-    for (case, level, count, bytes, wait, expected, entries) in [
-        ("an idle shard", new, 4, 10, MOMENT, 4, 4),
-        ("a busy shard", new, 20, 10, MOMENT, 4, 5),
-        ("before the upgrade", old, 20, 10, MOMENT, 4, 20),
-        ("a full round", new, 4 + 256 + 3, 10, MOMENT, 5, 6),
-        ("a round above the size of an entry", new, 4 + 3, 50 << 10, MOMENT, 6, 6),
-        ("large batches", new, 6, 128 << 10, MOMENT, 6, 6),
-        ("a round that does not commit", new, 20, 10, Duration::from_millis(105), 5, 5),
+    for (case, level, count, bytes, entries) in [
+        ("an idle node", new, 8, 10, 8),
+        ("a busy node", new, 20, 10, 8 + 1),
+        ("before the upgrade", old, 20, 10, 20),
+        ("a full round", new, 8 + 256 + 3, 10, 8 + 2),
+        ("a round above the size of an entry", new, 8 + 3, 50 << 10, 8 + 2),
+        ("large batches", new, 10, 128 << 10, 10),
     ] {
         let (cluster, leader, shard, followers) = start_at(level).await;
         let before = log_end(&shard);
         followers.iter().for_each(|follower| cluster.net.hold(leader, *follower));
         let proposals: Vec<_> = (0..count).map(|_| propose(&shard, bytes)).collect();
-        sleep(wait).await;
-        assert_eq!(log_end(&shard) - before, expected, "{case}");
-        followers.iter().for_each(|follower| cluster.net.release(leader, *follower));
         sleep(MOMENT).await;
-        assert_eq!(
-            log_end(&shard) - before,
-            entries,
-            "{case}: the next round starts when this one is applied"
-        );
+        assert_eq!(log_end(&shard) - before, entries, "{case}");
+        followers.iter().for_each(|follower| cluster.net.release(leader, *follower));
         for (proposal, offset) in proposals.into_iter().zip(1..) {
             assert_eq!(offset_of(proposal.await), offset, "{case}");
         }
@@ -106,7 +99,7 @@ async fn a_busy_node_gathers_small_batches_until_its_thread_is_idle_or_a_limit_i
 async fn a_sampled_batch_starts_an_entry_and_every_batch_passes_its_stages() {
     let (_cluster, _, shard, _) = start().await;
     let before = log_end(&shard);
-    let _in_flight: Vec<_> = (0..4).map(|_| propose(&shard, 10)).collect();
+    let _in_flight: Vec<_> = (0..8).map(|_| propose(&shard, 10)).collect();
     let context =
         TraceContext { trace: TraceId::new(1).unwrap(), span: SpanId::new(1).unwrap(), sampled: true };
     let journeys = [false, false, true, false, false].map(|is_sampled| {
@@ -118,44 +111,34 @@ async fn a_sampled_batch_starts_an_entry_and_every_batch_passes_its_stages() {
     });
     let body = Bytes::from_static(b"body");
     let proposals = journeys.clone().map(|journey| shard.propose_on(journey, command(&body), body.clone()));
-    for ((proposal, journey), offset) in proposals.into_iter().zip(journeys).zip(5..) {
+    for ((proposal, journey), offset) in proposals.into_iter().zip(journeys).zip(9..) {
         assert_eq!(offset_of(proposal.await), offset);
         for stage in [Stage::Proposed, Stage::Appended, Stage::Quorum, Stage::Applied] {
             assert!(journey.passed(stage).is_some(), "offset {offset}: {stage:?}");
         }
     }
-    assert_eq!(log_end(&shard) - before, 4 + 2);
+    assert_eq!(log_end(&shard) - before, 8 + 2);
 }
 
+/// Each of 16 producers has one batch in flight, as with a long or varying round trip, or slow fsyncs.
 #[tokio::test(start_paused = true)]
-async fn a_long_round_trip_does_not_stop_pipelining() {
-    const ROUND_TRIP: u32 = 20;
-    let (cluster, leader, shard, followers) = start_delayed(ROUND_TRIP * MOMENT).await;
-    let before = log_end(&shard);
-    followers.iter().for_each(|follower| cluster.net.hold(leader, *follower));
-    let mut proposals = Vec::new();
-    for _ in 0..ROUND_TRIP / 4 {
-        proposals.extend((0..4).map(|_| propose(&shard, 10)));
-        sleep(3 * MOMENT).await;
-    }
-    assert!(log_end(&shard) - before >= 4 + 4, "later rounds did not wait for the first");
-    followers.iter().for_each(|follower| cluster.net.release(leader, *follower));
-    for proposal in proposals {
-        offset_of(proposal.await);
-    }
-}
-
-/// A cluster whose leader has only seen rounds of this latency for a while.
-async fn start_delayed(latency: Duration) -> (Cluster, NodeId, Arc<Shard>, Vec<NodeId>) {
+async fn a_batch_does_not_wait_for_earlier_rounds() {
     let (cluster, leader, shard, followers) = start().await;
-    for _ in 0..50 {
+    for latency_ms in [12, 28, 12, 80, 28] {
+        let before = log_end(&shard);
         followers.iter().for_each(|follower| cluster.net.hold(leader, *follower));
-        let proposal = propose(&shard, 10);
-        sleep(latency).await;
+        let mut proposals = Vec::new();
+        for count in 1..=16 {
+            proposals.push(propose(&shard, 10));
+            sleep(MOMENT).await;
+            assert_eq!(log_end(&shard) - before, count, "{latency_ms} ms");
+        }
+        sleep(latency_ms * MOMENT).await;
         followers.iter().for_each(|follower| cluster.net.release(leader, *follower));
-        offset_of(proposal.await);
+        for proposal in proposals {
+            offset_of(proposal.await);
+        }
     }
-    (cluster, leader, shard, followers)
 }
 
 #[tokio::test(start_paused = true)]

@@ -103,6 +103,9 @@ struct Task(Arc<Links>);
 impl Task {
     async fn run(self) {
         let (links, gathering) = (&self.0, &self.0.gathering);
+        if !links.config.gathering_min.is_zero() {
+            tokio::time::sleep(links.config.gathering_min).await;
+        }
         loop {
             let yielded = links.now();
             tokio::task::yield_now().await;
