@@ -269,8 +269,9 @@ async fn partitions_with_recent_records_get_a_new_leader_first() {
         } else {
             cluster.crash(NodeId(1));
         }
-        let has_moved =
-            |shard: &&ShardId| [2, 3].iter().any(|id| cluster.shard(NodeId(*id), **shard).leadership().is_leader);
+        let has_moved = |shard: &&ShardId| {
+            [2, 3].iter().any(|id| cluster.shard(NodeId(*id), **shard).leadership().is_leader)
+        };
         let moves = used.iter().flat_map(|shard| [2, 3].map(|id| cluster.shard(NodeId(id), *shard)));
         let mut watches: Vec<_> = moves.map(|shard| shard.watch_leadership()).collect();
         while !used.iter().all(|shard| has_moved(&shard)) {

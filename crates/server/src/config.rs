@@ -198,10 +198,10 @@ pub struct Limits {
     /// The deadline of a call that brings none. Default 30s.
     #[serde(with = "flotilla_types::duration")]
     pub deadline: Duration,
-    /// Largest HTTP/2 window of one stream: what a producer may send in one round trip. Default 1MiB. It is at most a 24th of
-    /// its connection's, so that many small requests do not close the connection.
+    /// Largest HTTP/2 window of one stream: what a producer may send in one round trip. Default 0, which derives it from
+    /// `receive_bytes`.
     pub stream_window_bytes: ByteSize,
-    /// Largest HTTP/2 window of one connection. Default 24MiB.
+    /// Largest HTTP/2 window of one connection. Default 0, which derives it from `stream_window_bytes` or `receive_bytes`.
     pub connection_window_bytes: ByteSize,
     /// Bytes of requests that all connections together may have sent and the node has not read: what overload may cost in
     /// memory before anything is refused. A connection's window grows from this budget while it limits the client, and
@@ -412,8 +412,8 @@ impl Default for Limits {
             message_bytes: ByteSize(flotilla_types::limits::LARGE_RECORD_MAX_BYTES as u64),
             produce_in_flight_stream: 1024,
             deadline: Duration::from_secs(30),
-            stream_window_bytes: ByteSize(1 << 20),
-            connection_window_bytes: ByteSize(24 << 20),
+            stream_window_bytes: ByteSize(0),
+            connection_window_bytes: ByteSize(0),
             receive_bytes: ByteSize(2 << 30),
             kafka_buffer_bytes: ByteSize(flotilla_kafka::BUFFER_BYTES as u64),
             web_buffer_bytes: ByteSize(256 << 20),

@@ -248,7 +248,8 @@ impl Config {
             ("peer.connection_window_bytes", peer.connection_window_bytes),
         ];
         for (key, value) in windows {
-            if !(65_535..=(1 << 30)).contains(&value.0) {
+            let is_derived = value.0 == 0 && key.starts_with("limits.");
+            if !is_derived && !(65_535..=(1 << 30)).contains(&value.0) {
                 return Err(invalid(key, value, "64KiB to 1GiB"));
             }
         }

@@ -37,6 +37,9 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub fn new(settings: Settings, metrics: &Metrics, clock: Arc<dyn Clock>) -> Self {
+        if let Some(warning) = settings.window_warning() {
+            tracing::warn!("{warning}");
+        }
         let label = settings.listener.label();
         let budget = Budget::new(&settings, metrics.receive_window.get_or_create_owned(&label));
         Self {

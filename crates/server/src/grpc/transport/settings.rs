@@ -1,13 +1,20 @@
 //! The HTTP/2 limits of the client port and the peer port.
 
+use super::window::RATIO;
 use crate::config::{Limits, Peer};
 use crate::listener;
 use flotilla_tls::probe::NodePort;
+use flotilla_types::bytesize::ByteSize;
 use std::time::Duration;
 
 /// Maximum concurrent streams from one node. It exceeds the number of heartbeats that a node may hold for group members
 /// ([`flotilla_broker::Config`]), because each forwarded heartbeat uses a stream.
 const PEER_STREAMS: u32 = 65_536;
+/// Unless a window is configured, a connection's window may grow to this fraction of `limits.receive_bytes`.
+const RECEIVE_DIVISOR: u64 = 8;
+/// The bounds of a derived connection window.
+const DERIVED_WINDOW_MIN: u64 = RATIO << 20;
+const DERIVED_WINDOW_MAX: u64 = 1 << 30;
 
 /// The settings of a port that serves gRPC.
 #[derive(Clone, Debug)]
@@ -41,6 +48,7 @@ pub struct Settings {
 impl Settings {
     /// The settings of the client port, without TLS.
     pub fn client(limits: &Limits) -> Self {
+        let (stream_window, connection_window) = client_windows(limits);
         Self {
             listener: listener::Settings::client(limits),
             identity: None,
@@ -51,8 +59,8 @@ impl Settings {
             keepalive_timeout: limits.keepalive_timeout,
             streams: limits.streams_per_connection,
             header_list_bytes: limits.header_list_bytes.0 as u32,
-            stream_window: limits.stream_window_bytes.0 as u32,
-            connection_window: limits.connection_window_bytes.0 as u32,
+            stream_window: stream_window as u32,
+            connection_window: connection_window as u32,
             receive_bytes: Some(limits.receive_bytes.0),
         }
     }
@@ -76,4 +84,27 @@ impl Settings {
             ..Self::client(limits)
         }
     }
+
+    /// A warning if the connection window keeps streams from reaching their configured window.
+    pub(super) fn window_warning(&self) -> Option<String> {
+        let (stream, connection) = (u64::from(self.stream_window), u64::from(self.connection_window));
+        (self.receive_bytes.is_some() && stream > connection / RATIO).then(|| {
+            format!(
+                "limits.stream_window_bytes = {} is capped at {}, a 24th of the connection window; \
+                 remove it and limits.connection_window_bytes to derive both from limits.receive_bytes",
+                ByteSize(stream),
+                ByteSize(connection / RATIO)
+            )
+        })
+    }
+}
+
+/// The maximum windows of a client's stream and connection.
+fn client_windows(limits: &Limits) -> (u64, u64) {
+    let configured = |size: ByteSize| Some(size.0).filter(|bytes| *bytes > 0);
+    let stream = configured(limits.stream_window_bytes);
+    let derived = stream.map_or(limits.receive_bytes.0 / RECEIVE_DIVISOR, |stream| stream * RATIO);
+    let connection = configured(limits.connection_window_bytes)
+        .unwrap_or(derived.clamp(DERIVED_WINDOW_MIN, DERIVED_WINDOW_MAX));
+    (stream.unwrap_or(connection / RATIO), connection)
 }

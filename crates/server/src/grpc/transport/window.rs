@@ -21,7 +21,7 @@ use tokio::time::{Sleep, sleep};
 /// h2 closes a connection (`ENHANCE_YOUR_CALM`) when too many small DATA frames are unread. A frame under 256 bytes is
 /// charged the difference, against a budget of half the connection's window. The smallest produce request has 20 bytes
 /// and is charged 236. With this ratio, a stream window full of such requests stays within the budget.
-const RATIO: u64 = 24;
+pub(super) const RATIO: u64 = 24;
 /// The lowest stream window. With the default stream limit, [`MIN_WINDOW`] covers it for all streams.
 const STREAM_MIN: u64 = 256;
 /// The stream window that a connection gets while the budget is not low, even if a smaller one would not limit it. It

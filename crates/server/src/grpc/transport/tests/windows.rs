@@ -1,8 +1,10 @@
 //! Tests that receive windows follow use, within the budget.
 
-use super::super::MIN_WINDOW;
+use super::super::{MIN_WINDOW, Settings};
 use super::wire::{CHUNK_BYTES, Node};
+use crate::config::Limits;
 use flotilla_testkit::eventually;
+use flotilla_types::bytesize::ByteSize;
 use futures::future::join_all;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -18,6 +20,40 @@ const SETTLE: Duration = Duration::from_secs(3);
 fn node(connections: u32, shared: usize) -> (Node, u64) {
     let budget = u64::from(connections) * RESERVED + shared as u64;
     (Node::new(|s| (s.listener.connections, s.receive_bytes) = (connections, Some(budget))), budget)
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_setting_determines_what_a_stream_sends_per_round_trip() {
+    // In MiB: the receive bytes, the configured stream and connection windows, and the resulting stream window. Then whether
+    // the node warns.
+    for (receive, stream, connection, expected, warns) in [
+        (96, 0, 0, 1, false),
+        (768, 0, 0, 4, false),
+        (768, 2, 0, 2, false),
+        (768, 8, 0, 8, false),
+        (768, 0, 48, 2, false),
+        (768, 1, 24, 1, false),
+        (768, 8, 24, 1, true),
+    ] {
+        let mib = |count: u64| ByteSize(count << 20);
+        let settings = Settings::client(&Limits {
+            connections: 10,
+            receive_bytes: mib(receive),
+            stream_window_bytes: mib(stream),
+            connection_window_bytes: mib(connection),
+            ..Limits::default()
+        });
+        let case = format!("{receive}, {stream}, {connection}");
+        assert_eq!(settings.window_warning().is_some(), warns, "{case}");
+        let mut node = Node::new(|default| *default = settings);
+        let mut call = node.connect(ROUND_TRIP).await.call("/").await;
+        call.send(2 * expected * MIB, CHUNK_BYTES).await;
+        call.send_for(ROUND_TRIP * 4, CHUNK_BYTES).await;
+        let before = call.sent;
+        call.send_for(ROUND_TRIP * 8, CHUNK_BYTES).await;
+        let share = (call.sent - before) as f64 / (8 * expected * MIB) as f64;
+        assert!((0.55..1.15).contains(&share), "{case}: {share}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ use super::LABEL;
 use crate::config::Limits;
 use crate::metrics::Metrics;
 use bytes::{Bytes, BytesMut};
+use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Clock, Monotonic, TimestampMs};
 use h2::SendStream;
 use h2::client::{ResponseFuture, SendRequest};
@@ -86,7 +87,8 @@ pub struct Node {
 
 impl Node {
     pub fn new(change: impl FnOnce(&mut Settings)) -> Self {
-        let (mut settings, metrics) = (Settings::client(&Limits::default()), Metrics::default());
+        let limits = Limits { connection_window_bytes: ByteSize(24 << 20), ..Limits::default() };
+        let (mut settings, metrics) = (Settings::client(&limits), Metrics::default());
         change(&mut settings);
         let sessions = Arc::new(Sessions::new(settings, &metrics, Arc::new(PausedClock(Instant::now()))));
         Self {
