@@ -307,6 +307,7 @@ impl Broker {
             transactions: transactions.clone(),
             backlogs,
             schemas: schemas.cache.clone(),
+            stages: crate::produce::StageHistograms::default(),
         });
         let queues = Arc::new(QueueManager {
             writer: writer.clone(),

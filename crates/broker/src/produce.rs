@@ -17,6 +17,7 @@ mod request;
 mod schema;
 mod session;
 mod single;
+mod stages;
 mod timestamps;
 mod trace;
 
@@ -29,6 +30,7 @@ pub use request::{Answer, RecordError, Request};
 pub use schema::InvalidRecords;
 pub use session::KafkaSession;
 pub use single::{NewRecord, Sent};
+pub(crate) use stages::StageHistograms;
 pub use trace::ProduceTrace;
 
 use crate::context::Context;
@@ -49,6 +51,7 @@ use flotilla_types::trace::Carried;
 use flotilla_types::{Compression, FeatureLevel, Monotonic, limits};
 use join::Prepared;
 use schema::Validator;
+use stages::Timed;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +63,7 @@ pub(crate) struct Writer {
     pub transactions: Arc<TransactionCoordinator>,
     pub backlogs: Arc<BacklogLimiter>,
     pub schemas: Arc<SchemaCache>,
+    pub stages: StageHistograms,
 }
 
 /// The rules that a Kafka batch may be exempt from.
@@ -211,8 +215,8 @@ impl Writer {
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
         let exemplar = trace.context().map(|context| self.exemplar(context.trace));
-        self.metrics.produce_stage("admit", permit.waited, exemplar);
-        self.metrics.produce_stage("check", checked_at.since(begun), exemplar);
+        self.record_stage(Timed::Admit, permit.waited, exemplar);
+        self.record_stage(Timed::Check, checked_at.since(begun), exemplar);
         let mut append = Append {
             append_time,
             expected_offset: request.expected_offset,

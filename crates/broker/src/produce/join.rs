@@ -2,6 +2,7 @@
 //! ones of the same producer wait behind it. Other producers do not wait.
 
 use super::pending::InFlight;
+use super::stages::Timed;
 use super::{Error, Pending, Writer};
 use crate::context::Context;
 use crate::core::admission::{PartitionPermit, Permit};
@@ -100,7 +101,7 @@ impl Writer {
                 let holder = writer.transactions.join_transaction(&context, &sender, &led, is_kafka).await?;
                 prepared.assign(&holder, &led, false);
                 let exemplar = prepared.journey.place().map(|place| writer.exemplar(place.context.trace));
-                writer.metrics.produce_stage("join", writer.clock.monotonic().since(now), exemplar);
+                writer.record_stage(Timed::Join, writer.clock.monotonic().since(now), exemplar);
                 Ok::<(), transactions::Error>(())
             };
             let joined = tokio::time::timeout(left, joined).await;

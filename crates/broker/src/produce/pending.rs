@@ -2,6 +2,7 @@
 
 use super::in_sync::Required;
 use super::session::TrackedBatch;
+use super::stages::Timed;
 use super::{Answer, Error, ProduceTrace, Writer};
 use crate::core::admission::{PartitionPermit, Permit};
 use crate::transactions::lead::JoinTransaction;
@@ -208,14 +209,14 @@ impl InFlight {
         let exemplar = journey.place().map(|place| writer.exemplar(place.context.trace));
         let note = |stage, from, to| {
             if let (Some(from), Some(to)) = (journey.passed(from), journey.passed(to)) {
-                writer.metrics.produce_stage(stage, Monotonic::since(to, from), exemplar);
+                writer.record_stage(stage, Monotonic::since(to, from), exemplar);
             }
         };
-        note("append", Stage::Proposed, Stage::Appended);
-        note("fsync", Stage::Appended, Stage::Synced);
-        note("replicate", Stage::Appended, Stage::Quorum);
-        note("apply", Stage::Quorum, Stage::Applied);
-        writer.metrics.produce_stage("commit", writer.clock.monotonic().since(self.proposed), exemplar);
+        note(Timed::Append, Stage::Proposed, Stage::Appended);
+        note(Timed::Fsync, Stage::Appended, Stage::Synced);
+        note(Timed::Replicate, Stage::Appended, Stage::Quorum);
+        note(Timed::Apply, Stage::Quorum, Stage::Applied);
+        writer.record_stage(Timed::Commit, writer.clock.monotonic().since(self.proposed), exemplar);
     }
 
     fn answer(&self, outcome: Result<Outcome, ProposeError>) -> Result<Answer, Error> {

@@ -1,5 +1,6 @@
 //! The trace of one batch on this node. Spans are recorded after the response, if the batch was sampled, slow or failed.
 
+use super::stages::Timed;
 use super::{Answer, Request, Writer};
 use crate::context::sample_completed;
 use crate::telemetry::span_ring::PRODUCE;
@@ -123,10 +124,10 @@ impl Writer {
             .or_else(|| sample_completed(&self.tracer, Some(now.since(trace.received)), outcome.err()));
         if outcome.is_ok() {
             let exemplar = begun.map(|begun| self.exemplar(begun.place.context.trace));
-            self.metrics.produce_stage("total", now.since(trace.received), exemplar);
+            self.record_stage(Timed::Total, now.since(trace.received), exemplar);
             self.traffic.record_produce(now.since(trace.received));
             if let Some(applied) = trace.journey().and_then(|journey| journey.passed(Stage::Applied)) {
-                self.metrics.produce_stage("answer", now.since(applied), exemplar);
+                self.record_stage(Timed::Answer, now.since(applied), exemplar);
             }
         }
         let begun = begun?;

@@ -466,11 +466,6 @@ impl Metrics {
         self.group_changes.get_or_create(&CauseLabel { cause }).inc();
     }
 
-    /// Records the duration of a produce stage, and its trace if it is sampled.
-    pub(crate) fn produce_stage(&self, stage: &'static str, took: Duration, exemplar: Option<Exemplar>) {
-        self.produce_stage_seconds.get_or_create(&StageLabel { stage }).note(took, exemplar);
-    }
-
     /// Records the duration of a fetch stage.
     pub(crate) fn fetch_stage(&self, stage: &'static str, took: Duration, exemplar: Option<Exemplar>) {
         self.fetch_stage_seconds.get_or_create(&StageLabel { stage }).note(took, exemplar);
