@@ -212,6 +212,11 @@ impl Node {
         self.broker.core.serving().unwrap().host.shards()
     }
 
+    /// The round trips that have confirmed a leadership.
+    pub fn read_barriers(&self) -> u64 {
+        self.broker.core.serving().unwrap().host.metrics().read_barriers.get()
+    }
+
     /// Moves the wall clock ahead as if that much time had passed, so that retention follows at once.
     pub fn skip(&self, time: Duration) {
         self.clock.advance(time);

@@ -93,7 +93,7 @@ impl TransactionCoordinator {
         join: &JoinTransaction,
     ) -> Result<bool, super::Error> {
         let holder = &join.holder;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         let epoch = resolve(&shard, |all| all.kafka_transaction(sender(holder)).map(|found| found.epoch()))?;
         if !self.local.connections.admit(leadership(&shard), holder, None, connection, epoch == holder.epoch)
         {
@@ -111,7 +111,7 @@ impl TransactionCoordinator {
     ) -> Result<(), Error> {
         let started = self.clock.monotonic();
         let shard = self.transaction_coordinator(&holder.id)?;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         let open = resolve(&shard, |all| all.kafka_epoch_to_end(sender(holder), commit));
         let open = self.counted_transaction(open).map_err(|error| match error.describe().reason {
             Reason::InvalidTxnState if !commit => Error::NothingToAbort,
@@ -170,7 +170,7 @@ impl TransactionCoordinator {
         participant: &Participant,
     ) -> Result<ProducerEpoch, super::Error> {
         let shard = self.transaction_coordinator(&holder.id)?;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         resolve(&shard, |all| {
             let found = all.kafka_transaction(sender(holder))?;
             let (what, is_added) = match participant {

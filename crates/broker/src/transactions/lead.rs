@@ -236,6 +236,12 @@ impl TransactionCoordinator {
         }
     }
 
+    /// Like [`Self::confirmed`], but without a round trip while the lease is valid. The leader responds only after it has
+    /// applied a command, so its state includes everything that a producer can have observed.
+    pub(super) async fn confirm_lease(&self, id: &TransactionalId, shard: &Shard) -> Result<(), Error> {
+        if shard.has_lease() { Ok(()) } else { self.confirmed(id, shard).await }
+    }
+
     /// Proposes and waits for the answer.
     pub(super) async fn rule(
         &self,

@@ -30,6 +30,17 @@ async fn consecutive_transactions_share_an_epoch_in_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_needs_no_read_barrier_while_the_lease_is_valid() {
+    let (node, mut client, producer) = start().await;
+    let before = node.read_barriers();
+    for (sequence, value) in [(0, "a"), (1, "b")] {
+        producer.write(&mut client, sequence, value).await;
+        assert_eq!(client.call(3, &producer.end(true)).await.error_code, 0);
+    }
+    assert_eq!(node.read_barriers(), before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_commit_completes_a_waiting_fetch() {
     let (_node, mut client, producer) = start().await;
     producer.write(&mut client, 0, "a").await;
