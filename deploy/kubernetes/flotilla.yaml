@@ -1,4 +1,4 @@
-# A cluster of three nodes without TLS or authentication, for any namespace. See docs/operating/kubernetes.md.
+# A cluster of three nodes without TLS or authentication, for any namespace. See docs/operating/deploying.md#kubernetes.
 # Before the first start, set the image and replace cluster_id with the output of `uuidgen`.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml

@@ -11,7 +11,7 @@ groups:
       #    [Exit code](docs/operating/configuration.md#node-exit-codes) 2 indicates an invalid configuration, and 70 a failed write
       #    or assertion.
       # 3. Start the node. If it reports that it is quarantined, see [FlotillaQuarantined](#flotillaquarantined). If its disk has
-      #    failed, start it on an empty one, and it [heals](docs/operating/healing.md).
+      #    failed, start it on an empty one, and it [heals](docs/operating/failures.md#replacing-a-disk).
       # 4. If the host is permanently lost, [replace the node](docs/operating/nodes.md#replacing-a-dead-node). If the node has been
       #    removed from the cluster, delete it from the Prometheus targets.
       - alert: FlotillaNodeDown
@@ -24,7 +24,7 @@ groups:
           runbook: docs/operating/alerts.md#flotillanodedown
 
       # A majority of their replicas are down, unreachable or unable to write. The alert also fires if every node in service is
-      # [isolated](docs/operating/nodes.md#isolated-nodes).
+      # [isolated](docs/operating/failures.md#network-partitions).
       #
       # 1. List the partitions and their replicas with `flotilla cluster partitions --leaderless`.
       # 2. Start any nodes that `flotilla cluster nodes` shows as down.
@@ -32,7 +32,7 @@ groups:
       #    node for the reason why it is not ready.
       # 4. If the `healing` check of `flotilla cluster health` lists the partitions, see [FlotillaShardsLost](#flotillashardslost).
       # 5. If a majority of the nodes has permanently lost its data, the last resort is a
-      #    [forced recovery](docs/operating/recovery.md).
+      #    [forced recovery](docs/operating/failures.md#forced-recovery).
       - alert: FlotillaNoLeader
         expr: 'max(flotilla_leaderless_partitions) > 0 or min(flotilla_isolated unless flotilla_quarantined > 0) > 0'
         for: 10s
@@ -44,7 +44,7 @@ groups:
 
       # Unless [FlotillaNoLeader](#flotillanoleader) also fires, the other nodes have taken over its partitions.
       #
-      # 1. Run `flotilla cluster health`. It names the node and the [fault](docs/operating/nodes.md#faulty-nodes).
+      # 1. Run `flotilla cluster health`. It names the node and the [fault](docs/operating/failures.md#faulty-nodes).
       # 2. Repair the network. The node catches up and its leaders return without a restart.
       - alert: FlotillaIsolated
         expr: 'flotilla_isolated > 0'
@@ -63,7 +63,7 @@ groups:
       #    (`flotilla_store_sync_seconds`) or full (`flotilla_disk_state`).
       # 3. A restarted node catches up automatically. Verify that `flotilla_follower_lag_entries` is decreasing. While records are
       #    being produced, each leader limits the catch-up rate to `raft.catch_up_bytes_per_second`.
-      # 4. The partitions of a node that is [healing](docs/operating/healing.md) are under-replicated until their replicas are
+      # 4. The partitions of a node that is [healing](docs/operating/failures.md#replacing-a-disk) are under-replicated until their replicas are
       #    rebuilt. The `healing` check of `flotilla cluster health` shows how many remain.
       - alert: FlotillaUnderReplicated
         expr: 'sum(flotilla_under_replicated_partitions) > 0'
@@ -75,7 +75,7 @@ groups:
           runbook: docs/operating/alerts.md#flotillaunderreplicated
 
       # The label `rack` names the rack. The controller's leader exports the metric if the nodes have at least two
-      # [racks](docs/operating/balancing.md#racks).
+      # [racks](docs/operating/nodes.md#racks).
       #
       # 1. With two racks, add nodes in a third.
       # 2. Otherwise, wait for the balancer to spread the replicas. If the count does not fall, see
@@ -95,7 +95,7 @@ groups:
       # 2. Preserve the node's data directory and log output for diagnosis.
       # 3. Keep the other replicas running. They have all records.
       # 4. If the other replicas of all its shards are healthy, restart the node on an empty data directory. It then
-      #    [rebuilds](docs/operating/healing.md) its replicas. Partitions with a replication factor below 3 would be lost.
+      #    [rebuilds](docs/operating/failures.md#replacing-a-disk) its replicas. Partitions with a replication factor below 3 would be lost.
       - alert: FlotillaShardBroken
         expr: 'sum(flotilla_broken_shards) > 0 or sum(flotilla_raft_shards_broken) > 0'
         for: 0s
@@ -106,7 +106,7 @@ groups:
           runbook: docs/operating/alerts.md#flotillashardbroken
 
       # The node is running but serves no data. The cluster continues without it, so each of its partitions has one replica fewer. A
-      # quarantined member normally [heals](docs/operating/healing.md) automatically, and the alert then resolves.
+      # quarantined member normally [heals](docs/operating/failures.md#replacing-a-disk) automatically, and the alert then resolves.
       #
       # 1. Find the reason in the `quarantine` check of `flotilla cluster health`. If the store is corrupt, check the kernel log and
       #    the disk's SMART data, even if the node has healed.
@@ -114,7 +114,7 @@ groups:
       #
       # | Cause | Action |
       # | --- | --- |
-      # | The controller has no majority | Start the other nodes. If their data is lost too, the last resort is a [forced recovery](docs/operating/recovery.md) |
+      # | The controller has no majority | Start the other nodes. If their data is lost too, the last resort is a [forced recovery](docs/operating/failures.md#forced-recovery) |
       # | A forced recovery has declared the node's data lost | Stop the node, move its data directory away, and start it again |
       # | The feature level is below 3 | [Finalize the upgrade without the node](docs/operating/upgrading.md#upgrading-after-a-disk-loss) |
       # | `heal.automatic` is `false` | Run `flotilla node heal NODE` |
@@ -130,12 +130,12 @@ groups:
           summary: "A node is quarantined because its store may have lost data."
           runbook: docs/operating/alerts.md#flotillaquarantined
 
-      # The node is [healing](docs/operating/healing.md) and is not ready. Until it finishes, its partitions have one replica fewer.
+      # The node is [healing](docs/operating/failures.md#replacing-a-disk) and is not ready. Until it finishes, its partitions have one replica fewer.
       # Adjust the duration to your data volume in `deploy/prometheus/alerts.yml`.
       #
       # 1. Check whether `flotilla_rebuilding_replicas`, or `flotilla_follower_lag_entries` for that peer, is decreasing. If so, the
       #    rebuild is making progress. `flotilla cluster moves` shows the remaining time, and `flotilla cluster balance --rate`
-      #    raises the [limit](docs/operating/balancing.md#limits).
+      #    raises the [limit](docs/operating/nodes.md#rate-limits).
       # 2. Otherwise run `flotilla cluster health`. A rebuild requires a leader for the controller and for each shard.
       # 3. Check whether the node's disk is slow (`flotilla_store_sync_seconds`) or full (`flotilla_disk_state`).
       - alert: FlotillaRebuildSlow
@@ -147,14 +147,14 @@ groups:
           summary: "A node has been rebuilding its replicas for 30 minutes."
           runbook: docs/operating/alerts.md#flotillarebuildslow
 
-      # A node has started with a new store, and these shards [cannot be rebuilt](docs/operating/healing.md#lost-partitions): their
+      # A node has started with a new store, and these shards [cannot be rebuilt](docs/operating/failures.md#lost-partitions): their
       # replication factor is 1 or 2, or another node lost its store too. They reject reads and writes, and are never recreated
       # automatically.
       #
       # 1. Find the partitions, coordinators and nodes in the `healing` check of `flotilla cluster health`.
       # 2. If the node's previous data directory still exists, for example on a volume that was not mounted, stop the node and start
       #    it on that directory. The shards become available again.
-      # 3. Otherwise run `flotilla cluster recover` to plan a [forced recovery](docs/operating/recovery.md), which can lose records.
+      # 3. Otherwise run `flotilla cluster recover` to plan a [forced recovery](docs/operating/failures.md#forced-recovery), which can lose records.
       - alert: FlotillaShardsLost
         expr: 'max(flotilla_lost_shards) > 0'
         for: 0s
@@ -164,13 +164,13 @@ groups:
           summary: "Shards are unavailable because they have no majority without their lost replicas."
           runbook: docs/operating/alerts.md#flotillashardslost
 
-      # An operator has applied a [forced recovery](docs/operating/recovery.md) within the last hour, and shards continue from this
+      # An operator has applied a [forced recovery](docs/operating/failures.md#forced-recovery) within the last hour, and shards continue from this
       # node's replicas.
       #
       # 1. Get the plan from that operator. The node that received the request has logged `starting a forced recovery` with the
-      #    client's address, and the [audit log](docs/operating/logs.md#audit) has the principal.
+      #    client's address, and the [audit log](docs/operating/observing.md#audit) has the principal.
       # 2. Notify the owners of the affected topics and groups.
-      # 3. [Restore the redundancy](docs/operating/recovery.md#afterwards), and repeat recent changes to ACLs and tokens.
+      # 3. [Restore the redundancy](docs/operating/failures.md#after-a-recovery), and repeat recent changes to ACLs and tokens.
       - alert: FlotillaForcedRecovery
         expr: 'increase(flotilla_forced_shards_total[1h]) > 0'
         for: 0s
@@ -201,7 +201,7 @@ groups:
       # Adjust the duration to your data volume in `deploy/prometheus/alerts.yml`.
       #
       # 1. Run `flotilla cluster moves` for the reasons, the rates and the remaining bytes.
-      # 2. If the copies run at the [limit](docs/operating/balancing.md#limits), raise it with `flotilla cluster balance --rate`.
+      # 2. If the copies run at the [limit](docs/operating/nodes.md#rate-limits), raise it with `flotilla cluster balance --rate`.
       # 3. If `flotilla_moves_started_total` keeps growing, check its `reason`. Repeated `disk_usage` moves mean that the cluster
       #    needs more disk space, and repeated `node_down` moves that a node is unstable.
       # 4. To stop the balancer, run `flotilla cluster balance off` and `flotilla cluster moves --cancel all`.
@@ -214,14 +214,14 @@ groups:
           summary: "Replicas have been copied to other nodes for six hours."
           runbook: docs/operating/alerts.md#flotillamovesslow
 
-      # A row or batch failed checksum verification and was not served. The node [repairs](docs/operating/repair.md) the data from
+      # A row or batch failed checksum verification and was not served. The node [repairs](docs/operating/failures.md#corrupt-data) the data from
       # its peers. The alert ends ten minutes after the repair, and persists across restarts while damage remains. It also fires if
-      # a [missing chunk](docs/operating/repair.md#missing-or-damaged-chunks) cannot be copied for a minute.
+      # a [missing chunk](docs/operating/failures.md#missing-or-damaged-chunks) cannot be copied for a minute.
       #
       # 1. Check the kernel log and the disk's SMART data, and run a file system check.
       # 2. Run `flotilla cluster scrub` to find further damage. If it reports any, see
-      #    [Damage that remains](docs/operating/repair.md#damage-that-remains).
-      # 3. If damage recurs, replace the disk. The node [heals](docs/operating/healing.md#replacing-a-disk) when it starts on the
+      #    [Damage that remains](docs/operating/failures.md#damage-that-remains).
+      # 3. If damage recurs, replace the disk. The node [heals](docs/operating/failures.md#replacing-a-disk) when it starts on the
       #    empty disk.
       - alert: FlotillaDamage
         expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
@@ -235,7 +235,7 @@ groups:
       # Damage in data that no client reads stays undetected for longer than `broker.scrub.period`.
       #
       # 1. Compare the size of the node's store with the period multiplied by `broker.scrub.bytes_per_second`. If the store is
-      #    larger, raise one of the two [settings](docs/operating/repair.md#scrubbing).
+      #    larger, raise one of the two [settings](docs/operating/failures.md#scrubbing).
       # 2. Otherwise compare `rate(flotilla_scrub_bytes_total[1h])` with the configured rate. A lower rate indicates a slow or
       #    overloaded disk, or many small partitions.
       - alert: FlotillaScrubOverdue
@@ -253,9 +253,9 @@ groups:
       #
       # | Cause | Action |
       # | --- | --- |
-      # | The disk is full | [Free space](docs/operating/full-disk.md#freeing-space) |
+      # | The disk is full | [Free space](docs/operating/failures.md#full-disks) |
       # | New chunks cannot be copied to a majority | Start the nodes that the message lists, or free space on them |
-      # | A chunk or the log is damaged, or a chunk is missing | See [Damage that remains](docs/operating/repair.md#damage-that-remains) |
+      # | A chunk or the log is damaged, or a chunk is missing | See [Damage that remains](docs/operating/failures.md#damage-that-remains) |
       # | The topic's settings cannot be confirmed | Start the nodes that are down, so that the controller has a leader |
       # | The partition has queue groups or too many chunks | Apply the remedy in the message |
       - alert: FlotillaCompactionFailing
@@ -283,7 +283,7 @@ groups:
           summary: "A disk has a high fsync latency."
           runbook: docs/operating/alerts.md#flotillaslowsync
 
-      # No corruption has been detected, and the node [retries](docs/operating/healing.md#io-errors) the operation.
+      # No corruption has been detected, and the node [retries](docs/operating/failures.md#io-errors) the operation.
       #
       # 1. Find the error in the `disk` check of `flotilla cluster health`.
       # 2. For `Too many open files`, compare `process_open_fds` with `process_max_fds`. For `Permission denied`, check the owner of
@@ -298,7 +298,7 @@ groups:
           summary: "A node cannot read or measure its disk."
           runbook: docs/operating/alerts.md#flotilladiskerrors
 
-      # Less than 15% of the disk is free. [Free some space](docs/operating/full-disk.md) before it reaches the soft limit (10% by
+      # Less than 15% of the disk is free. [Free some space](docs/operating/failures.md#full-disks) before it reaches the soft limit (10% by
       # default), at which the node rejects produce requests.
       - alert: FlotillaDiskLow
         expr: 'flotilla_disk_free_bytes / flotilla_disk_size_bytes < 0.15'
@@ -309,7 +309,7 @@ groups:
           summary: "A disk is nearly full."
           runbook: docs/operating/alerts.md#flotilladisklow
 
-      # See [Full disks](docs/operating/full-disk.md).
+      # See [Full disks](docs/operating/failures.md#full-disks).
       - alert: FlotillaDiskFull
         expr: 'max by (node) (flotilla_disk_state) > 0'
         for: 0s
@@ -371,7 +371,7 @@ groups:
 
       # Adjust the threshold in `deploy/prometheus/alerts.yml` so that it exceeds the longest delivery delay that your producers
       # set. Run `flotilla group explain GROUP` to find the cause, and `flotilla queue stats -g GROUP` to see the
-      # [state](docs/operating/queues.md#queue-depth) of the records:
+      # [state](docs/using/queues.md#queue-depth) of the records:
       #
       # | State | Cause |
       # | --- | --- |
@@ -380,7 +380,7 @@ groups:
       # | `acquired` | Workers are processing the records slowly |
       # | `in_transaction` | A transaction is open. If its producer is stuck, run `flotilla txn abort ID` |
       #
-      # To drop a backlog, [move the group](docs/operating/queues.md#skipping-and-redelivering-records).
+      # To drop a backlog, [move the group](docs/using/queues.md#skipping-and-redelivering-records).
       - alert: FlotillaQueueLate
         expr: 'max by (group, topic) (flotilla_queue_oldest_age_seconds{group!="__dead_letters"}) > 3600'
         for: 5m
@@ -411,7 +411,7 @@ groups:
       #
       # 1. Search the node's log for `dead letters cannot be stored yet` to find the topic, group and reason.
       # 2. Run `flotilla cluster partitions --leaderless` to check whether `TOPIC.GROUP.dlq` has a leader.
-      # 3. Check whether that leader's [disk is nearly full](docs/operating/full-disk.md).
+      # 3. Check whether that leader's [disk is nearly full](docs/operating/failures.md#full-disks).
       - alert: FlotillaDeadLettersNotStored
         expr: 'sum by (node) (increase(flotilla_queue_dead_letter_failures_total[10m])) > 20'
         for: 5m
@@ -439,7 +439,7 @@ groups:
           runbook: docs/operating/alerts.md#flotillatransactionstuck
 
       # `flotilla_produce_errors_total` counts the failures by [error reason](docs/operating/errors.md). For `OVERLOADED`,
-      # `flotilla_shed_total` shows which limit was reached. For `DISK_FULL`, see [Full disks](docs/operating/full-disk.md).
+      # `flotilla_shed_total` shows which limit was reached. For `DISK_FULL`, see [Full disks](docs/operating/failures.md#full-disks).
       - alert: FlotillaProduceFailing
         expr: 'sum(rate(flotilla_produce_errors_total{reason!~"NOT_LEADER|LEADER_NOT_AVAILABLE"}[5m])) > 0.05 * sum(rate(flotilla_produce_requests_total[5m]))'
         for: 5m
@@ -451,7 +451,7 @@ groups:
 
       # 1. Find the slow produce stage in the overview dashboard. A slow `fsync` or `replicate` stage indicates slow disks, `admit`
       #    indicates that the memory limit for in-flight batches is reached, and `append` indicates a busy CPU.
-      # 2. Open the [trace](docs/operating/traces.md) that the exemplar of the highest bucket links to. Slow requests are always
+      # 2. Open the [trace](docs/operating/observing.md#traces) that the exemplar of the highest bucket links to. Slow requests are always
       #    traced.
       - alert: FlotillaProduceSlow
         expr: 'histogram_quantile(0.99, sum by (le) (rate(flotilla_produce_stage_seconds_bucket{stage="total"}[5m]))) > 0.5'
@@ -480,7 +480,7 @@ groups:
           summary: "Unresponsive leaders are causing repeated elections."
           runbook: docs/operating/alerts.md#flotillaelections
 
-      # The node's standard error is [blocked or failing](docs/operating/logs.md#dropped-lines). Requests are not affected.
+      # The node's standard error is [blocked or failing](docs/operating/observing.md#dropped-lines). Requests are not affected.
       #
       # 1. Check the reader of the log, such as journald or the container's log driver, and the free space on its disk.
       # 2. If `log.level` includes `debug` or `trace`, set it to `info`.
@@ -493,13 +493,13 @@ groups:
           summary: "A node has dropped log lines, which may include audit lines."
           runbook: docs/operating/alerts.md#flotillaloglinesdropped
 
-      # The `reason` label identifies the cause. See also [Traces](docs/operating/traces.md).
+      # The `reason` label identifies the cause. See also [Traces](docs/operating/observing.md#traces).
       #
       # | Reason | Cause |
       # | --- | --- |
       # | `rate` | Sampling exceeds `telemetry.traces.max_spans_per_second` |
       # | `queue` | The collector is too slow, is down or throttles the node |
-      # | `export` | The collector rejects spans, or all [retries](docs/operating/collectors.md#failed-exports) failed. The node logs `cannot export traces` with the reason |
+      # | `export` | The collector rejects spans, or all [retries](docs/operating/observing.md#failed-exports) failed. The node logs `cannot export traces` with the reason |
       - alert: FlotillaSpansDropped
         expr: 'sum by (reason) (increase(flotilla_trace_spans_dropped_total[10m])) > 0'
         for: 10m
@@ -513,7 +513,7 @@ groups:
       # `cannot export metrics to the collector` with the reason.
       #
       # 1. If there is no response or the connection is refused, check that the collector at `telemetry.metrics.endpoint` is up and
-      #    accepts the configured OTLP protocol at that address. See [failed exports](docs/operating/collectors.md#failed-exports)
+      #    accepts the configured OTLP protocol at that address. See [failed exports](docs/operating/observing.md#failed-exports)
       #    for other messages.
       # 2. If `data points were rejected`, check the collector's log to find out which.
       # 3. `cannot parse line … of the metrics page` indicates a bug in Flotilla. Report the line, and let Prometheus scrape
@@ -559,7 +559,7 @@ groups:
       # Tokens issued by the cluster and client certificates still work.
       #
       # 1. Find the cause in the node's log or in the `access` check of `flotilla cluster health`.
-      # 2. Restore access to the provider, or correct [`[auth.openid]`](docs/operating/access.md#keys-from-a-url) and restart the
+      # 2. Restore access to the provider, or correct [`[auth.openid]`](docs/operating/security.md#openid-connect) and restart the
       #    node. The node retries automatically.
       - alert: FlotillaOpenidKeysMissing
         expr: 'flotilla_server_openid_refresh_failed == 1 and flotilla_server_openid_keys == 0'
@@ -612,7 +612,7 @@ groups:
           summary: "A node is refused because its build is too old."
           runbook: docs/operating/alerts.md#flotillanodeoutdated
 
-      # The cluster [ignores](docs/operating/clocks.md#cluster-time) a single incorrect clock, but would adopt the incorrect time if
+      # The cluster [ignores](docs/operating/failures.md#clocks) a single incorrect clock, but would adopt the incorrect time if
       # a second node had the same error.
       #
       # 1. Find the node and its clock offset in the `clock` check of `flotilla cluster health`.
@@ -631,7 +631,7 @@ groups:
       # Either the clocks were ahead earlier, or they are behind now. `flotilla cluster health` lists the affected logs.
       #
       # 1. Compare the clocks with a reliable time source, and correct them if they are behind.
-      # 2. Otherwise [reset the log time](docs/operating/clocks.md#log-time) with `flotilla cluster reset-time`.
+      # 2. Otherwise [reset the log time](docs/operating/failures.md#log-time) with `flotilla cluster reset-time`.
       - alert: FlotillaLogTimeAhead
         expr: 'max(flotilla_log_time_ahead_seconds) > 0'
         for: 5m
@@ -654,7 +654,7 @@ groups:
           summary: "A limit is used by 80 % or more."
           runbook: docs/operating/alerts.md#flotillalimitnearlyreached
 
-      # Both have [handed their leaderships over](docs/operating/nodes.md#broken-links), so requests are served. The other nodes
+      # Both have [handed their leaderships over](docs/operating/failures.md#network-partitions), so requests are served. The other nodes
       # carry more load, and the failure of one of them can make partitions unavailable.
       #
       # 1. Run `flotilla cluster health`. The `links` check names both nodes.
@@ -704,7 +704,7 @@ groups:
       # 1. Run `flotilla queue stats TOPIC -g GROUP --by partition` to see the state of the records. Start workers if there are
       #    none.
       # 2. If the group is no longer used, run `flotilla group delete GROUP`, or
-      #    [detach it or limit the delay](docs/operating/access.md#groups-that-hold-a-topic-back).
+      #    [detach it or limit the delay](docs/operating/security.md#groups-that-hold-a-topic-back).
       # 3. If the records are expected to wait that long, increase the topic's retention time.
       # 4. The group `__dead_letters` represents the dead letters in a topic that has a retention time. Replay or purge them, or set
       #    that topic's retention to unlimited.

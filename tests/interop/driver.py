@@ -1,4 +1,4 @@
-"""The conformance driver of the Python package. docs/internals/conformance.md defines its contract."""
+"""The conformance driver of the Python package. tests/harness/conformance/README.md defines its contract."""
 
 import json
 import signal

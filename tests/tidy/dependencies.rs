@@ -4,7 +4,7 @@ use crate::repository::Repository;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The libraries that Flotilla is built on. See `docs/internals/decisions/dependencies.md`.
+/// The libraries that Flotilla is built on. See `docs/internals/architecture.md#crates`.
 const STACK: [&str; 10] = [
     "openraft",
     "tokio",

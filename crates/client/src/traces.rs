@@ -2,7 +2,7 @@
 //!
 //! Tracing is disabled by default, and then costs one branch per record. When it is enabled, the hot path
 //! needs no additional clock reads, and spans are created only after a sampled batch, call or record
-//! completes. `docs/operating/traces.md` lists the span names, parents and attributes.
+//! completes. `docs/operating/observing.md#traces` lists the span names, parents and attributes.
 //!
 //! ```no_run
 //! # #[cfg(feature = "otlp")]

@@ -4,7 +4,7 @@
 //! spans are built from them when it completes and are passed to a [`SpanSink`]. Code that creates spans uses
 //! a [`Tracer`]; the sink handles sampling, limits and export.
 //!
-//! Names, parents and attributes of all spans are in `docs/operating/traces.md`.
+//! Names, parents and attributes of all spans are in `docs/operating/observing.md#traces`.
 
 mod collected;
 mod context;

@@ -1,4 +1,4 @@
-# The values of the Flotilla chart, with their defaults. See docs/operating/kubernetes.md.
+# The values of the Flotilla chart, with their defaults. See docs/operating/deploying.md#kubernetes.
 
 # Required: the output of `uuidgen`. Never change it after the first start.
 clusterId: ""
@@ -52,7 +52,7 @@ tls:
   require: tls
 
 auth:
-  # "off", "optional" or "required"; see docs/operating/access.md.
+  # "off", "optional" or "required"; see docs/operating/security.md#authentication.
   mode: "off"
   # A Secret whose key admin.token has the tokens of administrators.
   adminTokenSecretName: ""

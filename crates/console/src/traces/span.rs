@@ -1,4 +1,4 @@
-//! Interprets the names and attributes of spans. `docs/operating/traces.md` lists them.
+//! Interprets the names and attributes of spans. `docs/operating/observing.md#traces` lists them.
 
 use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::trace::TraceSpan;

@@ -1,4 +1,4 @@
-// The driver for the conformance suite. docs/internals/conformance.md describes its contract.
+// The driver for the conformance suite. tests/harness/conformance/README.md describes its contract.
 
 import { readFileSync, writeFileSync, writeSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";

@@ -166,7 +166,7 @@ async fn bucket_has_secret(site: &Site) -> bool {
     site.bucket.with_objects(|objects| objects.values().any(|object| has_secret(object)))
 }
 
-/// The table "Copies" in `docs/operating/access.md`.
+/// The table "Copies" in `docs/operating/security.md#authentication`.
 #[tokio::test(start_paused = true)]
 async fn every_copy_has_the_rules_of_its_source() {
     let site = start().await;

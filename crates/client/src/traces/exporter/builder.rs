@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings of an [`Exporter`]. Each one overrides the corresponding `OTEL_…` environment variables, which
-/// `docs/operating/collectors.md` lists.
+/// `docs/operating/observing.md#exporting-to-a-collector` lists.
 #[must_use]
 pub struct ExporterBuilder {
     config: Config,

@@ -1,4 +1,4 @@
-// The LZ4 frame format. See docs/internals/decisions/clients.md for why this is not a library.
+// The LZ4 frame format. See proto/clients/README.md for why this is not a library.
 
 const MAGIC = 0x184d2204;
 const FLAGS = { dictionary: 1, contentSize: 8, blockChecksum: 16 };
