@@ -6,7 +6,7 @@
 //! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
 //! leaders through a stream (`receive`) or through any node (`pull`).
 //!
-//! The files form layers, listed from the lowest. A file uses only its own layer and lower ones.
+//! The main files form layers, listed from the lowest. Each uses only its own layer and lower ones.
 //!
 //! | Layer | Files |
 //! | --- | --- |

@@ -2,9 +2,6 @@
 //!
 //! The controller stores them, and its leader runs them (`run`). Any node serves reads from its replica of the controller.
 //!
-//! A schedule produces through the same path as `Send`, so ACLs, quotas, schemas and `max_backlog` need no second
-//! implementation.
-//!
 //! `croner` has the dialect of Vixie cron, including its rules for daylight saving time. The time zone database is bundled,
 //! because container images often lack one and all nodes must agree.
 

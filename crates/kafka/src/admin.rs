@@ -1,7 +1,6 @@
 //! Shared rules of the admin APIs: authorization, duplicates, timeouts and error codes.
 //!
-//! Each item is one call of the broker. The response waits until all reachable nodes have the change, because Kafka clients
-//! send their next request to any node.
+//! Each item is one call of the broker, which validates and audits it as for the gRPC API.
 
 use crate::call::Call;
 use crate::errors::{self, Code, Error};

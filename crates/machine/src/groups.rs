@@ -10,7 +10,6 @@
 //!
 //! Alternatively, all members of a group use Kafka's [`classic`] protocol. A [`mixed`] group has both kinds.
 //!
-//! - Epochs are never reused: a new group starts above the highest epoch of any group that its coordinator has deleted.
 //! - A member that rejoins owns no partitions but keeps its target, so a lost response or the restart of a static member
 //!   moves no partitions. An absent static member keeps its partitions until its session expires, unless they are reassigned.
 //! - A commit is accepted if its epoch is between the assignment's and the member's, and the member has not rejoined since.

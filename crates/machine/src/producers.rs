@@ -3,9 +3,6 @@
 //! This is replicated state: it is in checkpoints and snapshots, and retention does not touch it. Only log
 //! time counts: a producer that has appended nothing for a long time is forgotten, and if there are too many,
 //! the longest idle one is. A producer with an open transaction stays.
-//!
-//! A Kafka producer's sequences continue across transactions, but its last five batches are kept only across a commit. Some
-//! clients reuse the sequence of a failed batch, and the new batch would be acknowledged as a duplicate of the aborted one.
 
 use crate::command::Append;
 use crate::encoding::fields;

@@ -14,9 +14,10 @@
 //! 1. A marker advances the producer to the next epoch even where it has no state. It needs no coordinator term, because each
 //!    transaction has exactly one committed decision.
 //! 2. An empty transaction also increments the epoch. A first batch in flight could otherwise open an abandoned transaction.
-//! 3. A request to end epoch e returns the same response until e + 1 is used, and so does `InitProducer` in epoch e. A
-//!    retried `InitProducer` with a `request_id` never fences its own earlier attempt. A delayed one fences the current
-//!    producer if it has no `request_id`, or if more than eight producers have held the id since.
+//! 3. A request to end epoch e returns the same response until e + 1 is used. Until then, `InitProducer` in epoch e
+//!    returns e + 1 without another increment. A retried `InitProducer` with a `request_id` never fences its own earlier
+//!    attempt. A delayed one fences the current producer if it has no `request_id`, or if more than eight other producers
+//!    have held the id since.
 //! 4. A takeover aborts in epoch e + 1 and starts the new producer in e + 2, so the old producer cannot obtain the new epoch
 //!    by retrying its last request. `PRODUCER_FENCED` means that the epoch predates the current producer.
 //! 5. A timeout has no effect if the epoch has already advanced. Log time expires idle producers and ids.

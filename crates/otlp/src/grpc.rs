@@ -1,7 +1,7 @@
 //! The wire format of a unary gRPC call: message framing, gzip and the status.
 //!
-//! Calls are sent directly over HTTP/2. The HTTP status identifies proxies and OTLP/HTTP ports, and `tonic` panics on
-//! malformed status details, which would let a collector stop a node.
+//! Calls are sent directly over HTTP/2 instead of through `tonic`, because the HTTP status identifies proxies and OTLP/HTTP
+//! ports.
 
 use crate::config::{Compression, Config, Signal};
 use crate::endpoint::Endpoint;

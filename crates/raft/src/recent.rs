@@ -1,8 +1,7 @@
 //! A shard's newest entries in memory, from which replication and the applier read nearly everything.
 //!
-//! Followers drop entries once they are applied. Leaders keep them for lagging replicas, but in at most half of
-//! `raft.cache_node_bytes`. The applied entries of hundreds of shards would otherwise fill the cache, and each new entry
-//! would be read back to be applied.
+//! Leaders keep applied entries in at most half of `raft.cache_node_bytes`. The applied entries of hundreds of shards would
+//! otherwise fill the cache, and each new entry would be read back to be applied.
 
 use crate::types::{Entry, LogId};
 use flotilla_types::Monotonic;

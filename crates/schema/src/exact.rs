@@ -1,6 +1,7 @@
 //! The JSON form of a record value. Its numbers stay text, because `serde_json` would round them to floats.
 //!
-//! Its feature for exact numbers would affect the whole program, so each number is replaced with an index before parsing.
+//! The `serde_json` feature for exact numbers would affect the whole program, so each number is replaced with an index before
+//! parsing.
 
 use crate::decimal::Decimal;
 use crate::document::{Document, closing_quote};

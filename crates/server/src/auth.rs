@@ -3,8 +3,6 @@
 //! A protocol extracts the token from its own messages and converts the error. Metrics and logs are recorded here.
 //! Authorization is up to the broker.
 //!
-//! - A certificate determines the principal only when `auth.mode` is `required`. Clients that already have certificates would
-//!   otherwise be denied before an administrator could create their ACLs.
 //! - ACLs belong to the cluster, so mapping rules apply to all ports.
 //! - ACLs for `*` were written for authenticated principals, so they allow the principal `anonymous` nothing.
 //! - `administrator` is reserved, because audit lines and stored schedules identify the bootstrap token by it.

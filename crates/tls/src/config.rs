@@ -1,9 +1,9 @@
 //! The `[tls]` table of a node.
 //!
-//! There is one mode for all ports and both directions, because separate settings would allow combinations in which nodes
-//! cannot connect. Adjacent modes interoperate, so a rolling restart can move a cluster to the next one. In mode `none`, a
-//! node tries TLS first, so it needs no list of migrated peers, and an invalid certificate is logged before it causes an
-//! outage.
+//! The mode applies to both directions and to every port, unless a Kafka listener overrides it. Separate settings for the
+//! peer port would allow combinations in which nodes cannot connect. Adjacent modes interoperate, so a rolling restart can
+//! move a cluster to the next one. In mode `none`, a node tries TLS first, so it needs no list of migrated peers, and an
+//! invalid certificate is logged before it causes an outage.
 
 use crate::files::{Part, Unusable};
 use serde::{Deserialize, Serialize};

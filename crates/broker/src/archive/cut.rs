@@ -5,9 +5,8 @@
 //! Independent backups of shards could have an effect without its cause, such as a committed offset without the output that
 //! preceded it. Clocks cannot order such events, and clients create dependencies that the cluster does not see.
 //!
-//! A follower can apply an entry before its leader does, so the replica that has applied the most uploads each shard. A shard
-//! counts only if a majority of its voters has no higher term than its leader; otherwise an absent node could have
-//! acknowledged more.
+//! The replica that has applied the most uploads each shard, even if it is a follower. A shard counts only if a majority of
+//! its voters has no higher term than its leader; otherwise an absent node could have acknowledged more.
 //!
 //! A node ends a hold itself after four times the last hold's latency, and at least 100 ms, so a failed coordinator cannot
 //! stop the cluster. If a shard needs a node that was too slow, the attempt is repeated with twice the limit, up to 2 s. It

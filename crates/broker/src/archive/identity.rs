@@ -2,8 +2,8 @@
 //!
 //! The bucket must have what the controller recorded last, and no later restore point that the controller has not announced.
 //!
-//! A URL does not identify a bucket: a mount can be missing, and a copy has the same names and any marker object. Pack names
-//! are random and change in every round, so they do.
+//! A URL does not identify a bucket: a mount can be missing, and a copy has the same names and any marker object. The last
+//! pack does identify it, because pack names are random and change in every round.
 //!
 //! - The rule about later points stops one of two clusters that share a history. Neither can know which is the original, so
 //!   one that loses the archive while it runs stops the other's deletions.

@@ -1,7 +1,7 @@
 //! Selects the small remote chunks of a partition that are replaced with one, so that reads and restores of a slow topic need few
 //! requests at any age.
 //!
-//! Chunks are merged whenever that doubles their size, so their number and their uploads grow logarithmically.
+//! The number of such chunks, and of the uploads of each record, grows only logarithmically.
 
 use flotilla_types::Chunk;
 use flotilla_types::topic::ResolvedSettings;

@@ -3,8 +3,7 @@
 //! A chunk that a sweep finds obsolete is first listed in `garbage/`, under the number of the last point that can still
 //! have it. Every rule is a fact that stays true, so two leaders may sweep at once.
 //!
-//! Expired points are deleted first, and then the packs that are older than every chain of the oldest remaining point. A
-//! chunk is checked again before its deletion, because a forced recovery can make it live again.
+//! Expired points are deleted first, and then the packs that are older than every chain of the oldest remaining point.
 
 use super::findings::{Damaged, Finding, RecordFindings, Verification};
 use super::identity::CONFLICT;

@@ -2,9 +2,6 @@
 //!
 //! One object per partition and point would cost a request for each partition, and reach the limit of 32,768 chunks in 23
 //! days. The cost of packs is that a record is uploaded up to twice: in a pack, and later in a chunk.
-//!
-//! A chain of pieces starts again when the shard has a new base checkpoint, or after a seventh of the retention and at most a
-//! day, so an idle shard does not keep old packs from expiring.
 
 use super::findings::{VERIFICATION, Verification};
 use super::identity::exist;

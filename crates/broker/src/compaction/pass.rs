@@ -10,9 +10,8 @@
 //! 3. Rewrite each chunk that has a superseded record or an expired tombstone, and join small chunks.
 //! 4. Write the mapped range to new chunks, without aborted and superseded records.
 //!
-//! The settings are confirmed with the controller at the start and before each `Seal`, because outdated ones could remove
-//! records from a topic that is no longer compacted. A pass stops at the hard disk limit, but not at the soft one, because it
-//! frees space.
+//! The settings are confirmed with the controller at the start and before each `Seal`. A pass stops at the hard disk limit,
+//! but not at the soft one, because it frees space.
 
 use super::Compactor;
 use super::error::Error;

@@ -4,9 +4,9 @@
 //! application by their names, and to a principal by its ACLs. Leaders check this before they propose a new entry, so it needs
 //! no stored state. The state machines enforce the limits themselves.
 //!
-//! A table usually fills because a program generates names, and many clusters have only one principal. If several principals
-//! may use a name, the smallest counts. Fixed shares would waste the capacity of a cluster with one application, and evicting
-//! offsets would cause reprocessing.
+//! Names identify an application because a table usually fills with generated names, and many clusters have only one
+//! principal. If several principals may use a name, the one with the fewest entries counts. Fixed shares would waste the
+//! capacity of a cluster with one application, and evicting offsets would cause reprocessing.
 
 use super::Core;
 use flotilla_machine::controller::{self, Access, Controller};

@@ -2,9 +2,8 @@
 //!
 //! A fetch is not split at `fetch_max_partitions`, because `min_bytes` and `max_bytes` apply to the whole request.
 //!
-//! Kafka's protocol has no next offset, so a response that covers only a gap gets a transaction marker. kafka-go and
-//! kafka-python 2.0 deliver markers as records, so a marker must not appear in a topic without transactions, and a compacted
-//! gap is skipped to the next record. An empty batch is no alternative: kafka-go returns to offset 1 after one.
+//! An empty batch cannot advance a client over a gap: kafka-go returns to offset 1 after one. A transaction marker can, but
+//! kafka-go and kafka-python 2.0 deliver it as a record.
 
 use super::{FetchedBatch, FetchedPartition, Reader, Request, empty};
 use crate::context::Context;

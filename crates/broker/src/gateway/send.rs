@@ -1,7 +1,6 @@
 //! Stores plain records. The node is an idempotent producer on behalf of the caller.
 //!
-//! Each concurrent batch has its own producer ID and starts a new epoch, which avoids the repair of sequence numbers. The IDs
-//! are random instead of allocated, so sends continue without a controller.
+//! Its producer IDs (see `identities`) are random instead of allocated, so sends continue without a controller.
 
 mod identities;
 mod plan;

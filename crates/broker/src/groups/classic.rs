@@ -3,11 +3,12 @@
 //! Kafka clients connect to the coordinator's leader, so these requests are never forwarded. The rules are in
 //! [`flotilla_machine::groups::classic`]. The leader proposes requests, delivers responses and runs the timers.
 //!
-//! The initial rebalance delay is a reserved member id whose session is the delay, so it needs no further state and survives
-//! a change of the coordinator.
+//! The initial rebalance delay is the session of a reserved member id, so it needs no further state and survives a change of
+//! the coordinator.
 //!
 //! Kafka clients expect no range error from a commit, so an offset beyond the end is accepted. Lag and gRPC members need a
-//! real position, so -2 (earliest) is resolved when it is committed. -1 is not, because most clients use it for "no offset".
+//! real position, so -2 (earliest) is resolved when it is committed. -1 is not resolved to the end, because most clients use
+//! it for "no offset".
 
 pub(super) mod consumer;
 mod describe;

@@ -5,8 +5,8 @@
 //! limit at once. A node without a replica of such a topic does not poll.
 //!
 //! The limit is per partition, so that the leader can decide locally. A group without members counts, because an outage of
-//! all consumers is when backpressure matters most. An unavailable coordinator does not: its groups cannot commit, and
-//! producing should not depend on it.
+//! all consumers is when backpressure matters most. The groups of an unavailable coordinator do not count: they cannot
+//! commit, and producing should not depend on it.
 
 use crate::core::LETTERS_GROUP;
 use crate::core::admission::PartitionPermit;

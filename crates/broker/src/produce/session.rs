@@ -10,8 +10,8 @@
 //! A batch that is stored although its predecessor failed must be retried too. librdkafka would take its success as an
 //! acknowledgement of the predecessor, and report those records without offsets.
 //!
-//! Starting at any sequence is allowed because librdkafka treats a sequence error after an expiry or a recreated topic as
-//! fatal.
+//! Requiring sequence 0 is no alternative: librdkafka treats a sequence error as fatal, and would get one after a producer
+//! has expired or a topic was recreated.
 
 use super::{Answer, Error};
 use crate::transactions::kafka::Connection;

@@ -5,8 +5,7 @@
 //! `inherit` decides whether it may contain a copy of the record.
 //!
 //! A dead letter is appended before its source record is settled. Its message id derives from the group, the record's
-//! position and the entry that dead-lettered it, so a new leader's second append has no effect. A replay also takes two
-//! steps; if it is interrupted between them, the record may be delivered twice.
+//! position and the entry that dead-lettered it, so a new leader's second append has no effect.
 
 pub(super) mod format;
 pub(crate) mod inherit;

@@ -1,6 +1,4 @@
 //! Delivery ids: a worker settles a record with the one that came with it.
-//!
-//! A forced recovery reuses offsets and log indexes, so an id also contains the era of the leader's term.
 
 use bytes::Bytes;
 use flotilla_types::{GroupId, LogIndex, Offset, ShardId, Term};

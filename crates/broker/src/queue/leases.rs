@@ -8,8 +8,9 @@
 //! `Settle` waits for two commits per batch, while a stream with spare credit overlaps them.
 //!
 //! The commit is refused outside its leader's term. A later leader converts the end of a lease with its own clock and
-//! `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only an upper
-//! bound is replicated, the reach. A new leader then releases the records below it that no worker claims within that grace.
+//! `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only the *reach*
+//! is replicated, an upper bound on the delivered offsets. A new leader then releases the records below it that no worker
+//! claims within that grace.
 
 use super::delivery_id::DeliveryId;
 use super::error::Error;

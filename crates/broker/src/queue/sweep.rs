@@ -3,9 +3,6 @@
 //!
 //! A group without a backlog costs nothing beyond a check of its start offset. A surveyed backlog causes no reads and no
 //! proposals until a record is due, so idle shards stay quiescent.
-//!
-//! Expiring a record that was never delivered does not advance the reach, because a new leader would have to release every
-//! record below it.
 
 use super::QueueManager;
 use super::error::Error;

@@ -5,11 +5,6 @@
 //!    record of its key, or doubtful because an earlier leader may have delivered it without replicating the lease.
 //! 2. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
 //! 3. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
-//!
-//! For each class (a priority and tenant, or with key order a key), the table keeps the first records and only an offset for
-//! the rest, so memory does not grow with the backlog. If the canary or the stable side is absent, the other takes over its
-//! share; otherwise each record of a key would wait for a lease duration, and a share of 100% would need stable workers for
-//! its retries.
 
 mod breakers;
 mod leases;

@@ -6,9 +6,9 @@
 //!
 //! Each step is idempotent, so a client can retry the request on any node.
 //!
-//! Without step 1, a worker that ignores a lost lease would commit a duplicate output. Reporting only refusals would save one
-//! of the three log entries, but the report could be lost. The coordinator cannot block a commit for a request that never
-//! reached it, so a client must not commit after a failed call.
+//! Without step 1, a worker that ignores a lost lease would commit a duplicate output. Reporting only refusals to the
+//! coordinator would save one of the three log entries, but the report could be lost. The coordinator cannot block a commit
+//! for a request that never reached it, so a client must not commit after a failed call.
 
 use super::QueueManager;
 use super::error::Error;

@@ -1,7 +1,7 @@
 //! Which schemas a caller may read. Producers and consumers of a topic need no ACL for its schemas.
 //!
 //! To keep this from exposing other subjects, referencing a version or assigning a subject to a topic requires read access to
-//! it.
+//! that subject.
 
 use super::cache::with_indirect;
 use crate::access::Denied;

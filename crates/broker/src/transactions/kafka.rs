@@ -3,7 +3,9 @@
 //! Their requests do not identify a transaction. The coordinator's leader looks up the stored epoch of the current one,
 //! checks that the request is not from an abandoned connection, and continues as for a gRPC producer with that epoch.
 //!
-//! The state machine cannot assign the epoch, because readers identify aborted batches by the checksummed header in the log.
+//! The lookup uses the read lease, and takes a read barrier only without one. The state machine still validates the command
+//! that follows. It cannot assign the epoch itself, because readers identify aborted batches by the checksummed header in the
+//! log.
 //!
 //! The newest connection of each producer (see `connections`) is not replicated, because connections to different nodes have
 //! no order. A new leader rejects connections from before its term, except for an epoch's first transaction and its first
@@ -14,7 +16,6 @@
 //!   aborted. librdkafka then requests a new epoch, which also fences the failed request.
 //! - An offset commit without a member is accepted even if the group has members, because several clients send none. A
 //!   negative offset is rejected, because a deletion cannot be pending.
-//! - A timeout below 100 ms is rounded up, because Kafka has no minimum.
 //!
 //! Kafka has the remaining limits too, with transaction version 1:
 //!

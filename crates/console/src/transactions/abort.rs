@@ -1,7 +1,4 @@
 //! The action that aborts a transaction. Its URL has the producer's epoch, so it cannot affect a later transaction.
-//!
-//! It sends the producer's own abort, because the operator's command has no epoch. In exchange, the producer's error does not
-//! name an operator; the node's log and the audit log do.
 
 use super::view::{self, View};
 use super::{DETAIL, ID, LIST};

@@ -1,11 +1,8 @@
 //! Metadata: lists nodes, topics and leaders, and creates missing topics if that is enabled.
 //!
-//! A node without metadata closes the connection, because an empty response would mean that all topics were deleted.
-//!
-//! An unreachable node stays listed for 30 s. librdkafka's transactional producer looks for a new coordinator only after a
-//! failed attempt to connect to the old one, and blocks if Metadata omits it (librdkafka issue 5511). The period is limited
-//! because admin clients fail if a listed node is unreachable. After a graceful stop, requests that name no topic, as those
-//! of admin clients do, omit the node at once.
+//! An unreachable node stays listed for `OUTAGE_GRACE`, because librdkafka's transactional producer would otherwise block
+//! (librdkafka issue 5511). The period is limited because admin clients fail if a listed node is unreachable. After a
+//! graceful stop, requests that name no topic, as those of admin clients do, omit the node at once.
 //!
 //! In-sync replicas are queried from the leaders on demand, for at most 250 ms, and cached. Storing them in the controller
 //! would cost writes during every outage, and a broadcast would cost traffic while idle. Restart automation acts on a

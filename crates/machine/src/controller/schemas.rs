@@ -3,9 +3,9 @@
 //! Definitions, formats and compatibility levels are opaque here. The leader checks a schema and proposes it with the
 //! revision that it checked against, so replicas agree even if their schema libraries differ.
 //!
-//! Every node has a replica, so validation needs no remote call. The cost is a size limit, because each snapshot contains the
-//! registry. A reused id would make consumers decode records with the wrong schema. After a forced recovery, ids therefore
-//! skip 1,000,000 numbers and versions 1,000, and import mode requires `alter` on the cluster even for one subject.
+//! Every node has a replica, so validation needs no remote call. A reused id would make consumers decode records with the
+//! wrong schema. After a forced recovery, ids therefore skip 1,000,000 numbers and versions 1,000, and import mode requires
+//! `alter` on the cluster even for one subject.
 
 mod delete;
 mod register;

@@ -1,10 +1,8 @@
 //! Computes a group's target assignment. It depends only on the members, the topics and the previous target, so
 //! every replica gets the same one.
 //!
-//! The uniform assignor leaves partitions with their owners where possible. An unassigned partition goes to its previous
-//! owner if that member still reads it, otherwise to a member in the rack of a replica, and otherwise to the member with the
-//! fewest. Members then transfer partitions to those that have at least two fewer. With identical subscriptions, no equally
-//! balanced assignment moves fewer partitions. Chains of transfers through a third member are not searched.
+//! The uniform assignor does not search for chains of transfers through a third member, so with different subscriptions its
+//! result may not be the most balanced one.
 
 mod range;
 mod table;

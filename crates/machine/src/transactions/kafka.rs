@@ -14,10 +14,10 @@
 //! | A takeover through either API | The next multiple of 2^32 | Is fenced |
 //! | `InitProducerId` from Kafka epoch 32,766 on | 0 | Gets a new producer id |
 //!
-//! Markers, forced recovery and the scan for hanging transactions rely on every decision adding 1. The stored cause of an
-//! abort blocks the producer, which would otherwise commit the second half of its transaction. Its own abort does not unblock
-//! it, because that request may be a delayed one. A gRPC producer that takes over also skips to the next multiple, or a
-//! partition would add the fenced producer's batches to the new transaction.
+//! Markers, forced recovery and the scan for hanging transactions rely on every decision adding 1. After an abort that the
+//! producer did not request, its own abort does not unblock it, because that request may be a delayed one. A gRPC producer
+//! that takes over also skips to the next multiple, or a partition would add the fenced producer's batches to the new
+//! transaction.
 
 use super::command::Init;
 use super::outcome::Answer;

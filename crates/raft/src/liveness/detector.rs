@@ -3,10 +3,9 @@
 //! Timeouts count this node's own intervals. A node that was paused or is short of CPU time therefore does not blame its peers.
 //!
 //! Each data connection carries a small probe in every second interval, and any frame or 64 KiB of one counts as progress, so
-//! a backlog or a slow link is no stall. After a gap or a reconnect, only a frame of at least 9,216 bytes counts, because
-//! small ones pass a wrong MTU. Every 16th probe has that size. Time does not count while the receiver throttles the sender
-//! for its own disk. A node that has recently sent a frame of 8 MiB or more may be silent three times as long, and stall a
-//! third longer.
+//! a backlog or a slow link is no stall. Every 16th probe has 9,216 bytes, to reveal a wrong MTU. Time does not count while
+//! the receiver throttles the sender for its own disk. A node that has recently sent a frame of 8 MiB or more may be silent
+//! three times as long, and stall a third longer.
 
 use crate::config::Config;
 use crate::status::Fault;

@@ -1,8 +1,8 @@
 //! Estimates the work of the library's containment check, which cannot be interrupted. The factors are measured, so that
 //! a step takes roughly 0.1 µs.
 //!
-//! Size alone does not bound that work: five `not` with three required names each take over 5 s. The search for a
-//! counterexample can take cubic time but usually ends early, so its estimate has a separate limit.
+//! Size alone does not bound that work: a schema with five `not` keywords, each with three required names, takes over 5 s.
+//! The search for a counterexample can take cubic time but usually ends early, so its estimate has a separate limit.
 
 use super::graph::{Graph, NodeId};
 use super::keywords::members;

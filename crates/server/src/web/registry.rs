@@ -1,9 +1,9 @@
 //! Confluent's Schema Registry REST API, translated to calls of the broker.
 //!
 //! Every unsupported field with a value is an error: dropping an encryption rule, for example, would let other producers
-//! write plaintext. Metadata is not mapped to labels, because in Confluent's registry it is part of a schema's identity.
-//! Unknown query parameters are ignored, because clients add them with each release. One table replaces a router, so that it
-//! also names the spans and metrics, and the access test can prove that it covers every route.
+//! write plaintext. Metadata is not mapped to labels, because in Confluent's registry it is part of a schema's identity. One
+//! table replaces a router, so that it also names the spans and metrics, and the access test can prove that it covers every
+//! route.
 //!
 //! Of 106 cases in Karapace's `tests/integration/test_schema*.py` that need neither Kafka nor rules or metadata, 73 pass if
 //! the wording of messages is ignored. In 13, the rules or the formatting differ: Protobuf compatibility (4), invalid

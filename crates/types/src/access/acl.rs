@@ -1,9 +1,9 @@
 //! An ACL, a change of ACLs, and the result of evaluating them.
 //!
 //! Clients of version 0.2 fail on a deny or an unknown operation, so `ListAcls` returns those only with `exact`. Omitting a
-//! deny overstates access, which is the safer error in an audit. They also fail on the ACL of a subject, because hiding it
-//! would mislead an access review. Patterns allow `*` only at the end, because `group:*-billing` would otherwise be accepted
-//! and match nothing that its author meant.
+//! deny overstates access, which is the safer error in an audit. A client that does not know a resource type fails too,
+//! because hiding that ACL would mislead an access review. Patterns allow `*` only at the end, because `group:*-billing`
+//! would otherwise be accepted and match nothing that its author meant.
 
 use super::{AclOperation, AclOperations, Operation, ResourceClass, ResourcePattern};
 use crate::level::FeatureLevel;

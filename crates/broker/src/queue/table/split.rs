@@ -1,5 +1,6 @@
 //! Divides the ready records between the stable and the canary workers. Only ready records have a side, so per-key order
-//! does not depend on the share.
+//! does not depend on the share. If one side is absent, the other takes over. Each record of a key would otherwise wait
+//! for a lease duration.
 //!
 //! | Record | Side |
 //! | --- | --- |
