@@ -64,8 +64,8 @@ pub enum Error {
     },
     /// The topic is compacted.
     #[error(
-        "topic {0} is compacted, so it cannot have queue groups or store dead letters; use a consumer group, or a \
-         topic with the cleanup policy delete"
+        "topic {0} is compacted, so it cannot store dead letters or have queue groups that hold its retention; \
+         set hold_retention=false, or use a consumer group or a topic with the cleanup policy delete"
     )]
     Compacted(TopicName),
     /// A record without a key was republished to a compacted topic.
