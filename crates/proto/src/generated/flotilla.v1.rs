@@ -93,64 +93,294 @@ impl ErrorAction {
         }
     }
 }
+/// Why a call failed, and the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorReason {
     Unspecified = 0,
+    /// The request is invalid on any cluster. For example, a topic name is too long or has an invalid
+    /// character, or an offset is negative. The message includes the field, its value and the valid values.
+    ///
+    /// If the metadata contains `expected_cluster_id`, the request reached a different cluster and had no
+    /// effect there (see docs/reference/wire-protocol.md#verifying-the-cluster-id). Check `--endpoints` and
+    /// the `client` addresses in `initial_nodes`.
+    ///
+    /// If it contains `wrong_port`, none of the client's endpoints is a client port. The value is what
+    /// responded instead: `http`, `peer`, `grpc` or `other`. The Rust client does not retry, and the CLI exits
+    /// with code 2. A node's own ports report the right number in the `flotilla-port` header of their response
+    /// to `HEAD /flotilla-port`, in plaintext even if TLS is required.
+    ///
+    /// `HealNode` returns this error for a node that is neither quarantined nor waiting to heal, and for the
+    /// only node of a cluster (see docs/operating/failures.md#replacing-a-disk).
+    ///
+    /// `DrainNode`, `RemoveNode`, `MoveReplicas` and a change of the replication factor return it if the
+    /// request cannot complete with the current nodes, for example because too few active nodes would remain.
+    /// The message gives the reason, and nothing has changed.
     InvalidArgument = 1,
+    /// The metadata key identifies the cause:
+    ///
+    /// * `token`: The cluster requires authentication, and the request has no valid token or certificate (see
+    ///   docs/operating/security.md#authentication). The value is `missing`, `malformed`, `unknown`, `expired`
+    ///   or `revoked`. For an OpenID token, it can also be `issuer` (wrong issuer), `audience` (wrong
+    ///   audience), `early` (not valid yet) or `principal` (no valid principal), and `token_source` is
+    ///   `openid` (see docs/operating/security.md#openid-connect). The Rust client generates `too_large` if the
+    ///   token exceeds `limits.header_list_bytes`.
+    /// * `tls`: The TLS settings of the client and the node do not match (see
+    ///   docs/operating/security.md#certificates). The node returns `tls_wanted` or
+    ///   `certificate_wanted`. The Rust client generates `no_tls`, `not_trusted`, `bad_certificate` and
+    ///   `certificate_refused` locally.
     Unauthenticated = 2,
+    /// No ACL allows the request (see docs/operating/security.md#authentication). The metadata entries `principal`, `operation`
+    /// and `resource` identify the missing permission. Grant it with
+    /// `flotilla access grant PRINCIPAL OPERATION RESOURCE`. The response is the same whether or not the
+    /// resource exists. If a deny applies, the entry `denied` names the permission, and no grant helps (see
+    /// docs/operating/security.md#deny).
+    ///
+    /// Managing tokens, ACLs and quotas requires an administrator's token, even if `auth.mode` is not
+    /// `"required"`.
     PermissionDenied = 3,
+    /// The node does not support the method or a value in the request, such as a newer compression codec.
+    /// Upgrade the nodes, or avoid the feature.
+    ///
+    /// If the metadata contains `required_level`, the request requires a higher feature level than the
+    /// cluster's `feature_level` (see docs/operating/upgrading.md). `nodes` lists the nodes that are offline
+    /// or do not support that level.
+    ///
+    /// If the metadata of a fetch error contains `offset` and `next_offset`, the client is too old: it reads
+    /// with read uncommitted isolation and has reached a gap that it cannot skip (see
+    /// docs/reference/wire-protocol.md#gaps-in-offsets). It has received all records before `offset`. Upgrade
+    /// the client, use read committed isolation, or seek to `next_offset`.
     UnsupportedVersion = 4,
-    /// The `resource` entry of the metadata identifies the type of the missing resource.
+    /// A resource does not exist. `resource` in the metadata identifies its type. For partitions, see
+    /// `UNKNOWN_TOPIC_OR_PARTITION`.
+    ///
+    /// If `resource` is `drain`, the drain or removal that the client was following has been cancelled, or was
+    /// never requested. `flotilla cluster nodes` shows the state of each node.
     NotFound = 5,
+    /// A topic or queue group with this name already exists. Inspect it with `flotilla topic describe` or
+    /// `flotilla queue describe`.
+    ///
+    /// A produce request to a topic with a deduplication window returns this error if some, but not all,
+    /// message ids in the batch are duplicates. `record_errors` contains the original `offset` of each
+    /// duplicate. Resend the other records. The Rust client does this automatically.
     AlreadyExists = 6,
+    /// The topic or partition is unknown to the node, or `topic_id` belongs to a deleted topic with the same
+    /// name. A newly created topic may not have propagated to all nodes yet. Refresh the metadata and retry.
     UnknownTopicOrPartition = 10,
-    /// Error.leader identifies the leader, if known.
+    /// The node is not the partition's leader. `Error.leader` identifies the leader, if known; retry there.
+    /// The outcome may be unknown. If `outcome_unknown` is `true`, the node lost leadership after it had
+    /// started the append. Resend the same batch with the same sequence to the new leader.
     NotLeader = 11,
+    /// The partition has no leader, because an election is in progress or a majority of its replicas is
+    /// unreachable. A leader that cannot confirm its leadership with a majority also returns this error for
+    /// reads. Retry with metadata from another node. `flotilla cluster partitions --leaderless` and
+    /// `flotilla cluster nodes` show the affected partitions and nodes.
+    ///
+    /// The error is also returned in these cases:
+    ///
+    /// * A trim timed out waiting for a replay of dead letters into the partition. `blocked_by` is
+    ///   `dead_letter_replay`.
+    /// * The Rust client cannot connect to `address`, and sets `unreachable`. If the address is not one of its
+    ///   endpoints, `advertised_by` is the node that advertises it (see
+    ///   docs/operating/deploying.md#reaching-nodes-from-outside).
+    /// * The target of a leadership transfer is `lag_entries` entries behind, and the partition would not
+    ///   accept writes until it caught up. Retry later.
+    /// * The target of `HealNode` is not running or not reachable. The action is `FAIL`: start the node, then
+    ///   repeat the request.
+    /// * The node that received `GetTopic` or `ListTopics` cannot reach the controller, or did not catch up
+    ///   with it within two seconds. Retry on another node.
+    /// * The node has just started and has not loaded the request's token or ACL yet. Retry.
+    /// * The node cannot verify an OpenID token, because it cannot fetch the provider's keys. Retry, and check
+    ///   the node's log for the cause. The metadata key `token_source` is `openid`.
     LeaderNotAvailable = 12,
+    /// The request's `current_leader_epoch` is older than the node's. Refresh the metadata.
     FencedLeaderEpoch = 13,
+    /// The request's `current_leader_epoch` is newer than the node's, so the node is behind. Retry.
     UnknownLeaderEpoch = 14,
-    /// Error.leader identifies the coordinator, if known.
+    /// The group's coordinator moved while the request was in flight. The request had no effect. Retry on any
+    /// node. `Error.leader` identifies the coordinator, if known.
     NotCoordinator = 15,
+    /// The group's coordinator has no reachable leader, or the cluster is new and has no coordinators yet. The
+    /// request had no effect, so retry it. A new leader is usually elected within a second. It restarts every
+    /// member's session timeout, so members keep their partitions.
     CoordinatorLoading = 16,
+    /// The offset is beyond the end of the log, or below the log start offset because of retention or a trim.
+    /// The metadata contains `log_start_offset` and `high_watermark`. The application must decide whether to
+    /// continue from the start or the end of the log. If the metadata contains `diverging_offset`, a forced
+    /// recovery has truncated the log: continue at that offset (see docs/using/consuming.md#log-truncation).
     OffsetOutOfRange = 20,
+    /// The batch exceeds one of these limits: the topic's `max_batch_bytes`, the node's
+    /// `limits.message_bytes`, the number of records, the size of a record, or the maximum decompressed size
+    /// (see docs/reference/limits.md#records-and-batches). Send smaller batches, or raise the topic's limit.
+    /// It cannot exceed the node's limit, whose default is also its maximum.
+    ///
+    /// The Rust client splits a batch that exceeds `max_batch_bytes`, so only a single record or a
+    /// `send_batch` call above the limit fails.
     BatchTooLarge = 21,
+    /// The checksum does not match, the body is not a serialized `Records` message, or the number of records
+    /// differs from `record_count`. The data was corrupted in transit, or the client encoded it incorrectly,
+    /// for example with a header key or message ID that is not UTF-8. LZ4 frames with linked blocks are also
+    /// rejected, because some LZ4 libraries cannot read them. No records were appended.
     CorruptBatch = 22,
-    /// The batch would not have been appended at expected_offset.
+    /// The batch would not have been appended at `expected_offset`. The metadata contains the actual offset.
+    /// Consume up to that offset, then decide whether to produce the batch again.
     OffsetConflict = 23,
+    /// A disk read or write failed on the node. The outcome may be unknown. Corrupt data is never served, and
+    /// the records remain available on other replicas. A node exits after a failed write, so clients rarely
+    /// receive this error. See the node's log and docs/operating/failures.md#replacing-a-disk.
+    ///
+    /// A quarantined node also returns this error, for example when `HealNode` names another node. Retry on
+    /// another node; the Rust client and the CLI do this automatically.
+    ///
+    /// If the message names an object of the archive, the bucket is unavailable, or the object is missing or
+    /// corrupt. See docs/operating/archive.md#failures.
     StorageFailure = 24,
-    /// The outcome is unknown. Retrying is safe if the request is idempotent.
+    /// The deadline expired before a majority of the replicas responded. The outcome is unknown. Retrying is
+    /// safe if the request is idempotent. A batch may still be appended, so resend it with the same sequence.
     RequestTimedOut = 25,
+    /// The sequence number is not the next expected one and does not match a recent batch. Either an earlier
+    /// batch never arrived, or more than five batches were in flight. The Rust client prevents this error.
+    /// With other clients, records may be missing. Continue with a new producer id.
     OutOfOrderSequence = 30,
+    /// The partition has seen a newer epoch for this producer id. A transactional producer must abort its
+    /// transaction. For a batch outside a transaction, the action is `REINIT_PRODUCER`.
+    ///
+    /// If the producer did not end the transaction itself, the node returns the cause instead (see
+    /// docs/operating/errors.md#reasons-by-cause). It falls back to this error if the coordinator does not
+    /// respond within two seconds, or if the producer has moved on to a later epoch.
     InvalidProducerEpoch = 31,
+    /// Another process has taken over the transactional id. Stop this producer.
     ProducerFenced = 32,
+    /// The producer was idle for so long that its state in the partition expired, and the batch does not start
+    /// at sequence 0. The partition can no longer determine whether the producer's last batches were stored.
+    /// Continue with a new producer id.
     ProducerStateExpired = 33,
+    /// The request is not valid in the transaction's current state. Examples are committing an aborted
+    /// transaction, and sending a non-transactional batch while a transaction is open. Call `InitProducer`
+    /// with the current id and epoch, which ends any open transaction.
     InvalidTxnState = 34,
+    /// The markers of the producer's previous transaction are still being written. The request had no effect.
+    /// Retry after a short backoff.
     ConcurrentTransactions = 35,
+    /// The transaction can no longer be committed. Abort it, seek back to the committed offsets, and start a
+    /// new one. The producer remains valid.
     TransactionAbortable = 36,
+    /// The transaction exceeded its timeout and was aborted. Call `InitProducer` with the current id and
+    /// epoch, then start a new transaction.
     TransactionTimedOut = 37,
+    /// The member's session expired, the member left or was removed, or its epoch is invalid. Its partitions
+    /// may have been reassigned. Stop processing, do not commit offsets, and rejoin with epoch 0.
     UnknownMemberId = 40,
+    /// The meaning and the remedy are those of `UNKNOWN_MEMBER_ID`.
+    ///
+    /// A queue worker receives this error on a stream after it opens another stream for the same partition.
     FencedMemberEpoch = 41,
+    /// This error is returned in three cases:
+    ///
+    /// * The epoch of an offset commit is older than the partition's assignment.
+    /// * An offset commit includes a partition that the member does not own.
+    /// * An offset fetch has an epoch that the group has not reached.
+    ///
+    /// The member is still in the group. Wait for the next heartbeat response, then retry with its epoch if
+    /// the partition is still assigned.
     StaleMemberEpoch = 42,
+    /// Another member is using this instance id. The metadata contains the `instance_id` and that member's
+    /// `member_id`.
+    ///
+    /// After a restart, retry. The previous process is replaced once it has left the group, has been
+    /// disconnected for `broker.groups.reconnect_timeout`, or has missed three heartbeat intervals. If the
+    /// error persists for longer than `timeout_ms` in the metadata, two running processes have the same
+    /// instance id.
     UnreleasedInstanceId = 43,
+    /// The subscription specifies an unknown assignor. The valid assignors are `uniform` and `range`.
     UnsupportedAssignor = 44,
+    /// The group has reached the maximum number of members, `broker.groups.members_max`. Members in excess of
+    /// the partition count receive no partitions in any case.
     GroupMaxSizeReached = 45,
+    /// The request is for a consumer group but the name belongs to a queue group, or the reverse. Both types
+    /// share one namespace, so a new group needs an unused name. `flotilla group list` shows each group's
+    /// type. For a queue group, the message names the command to use instead (see docs/using/queues.md#operating-a-queue).
+    ///
+    /// A gRPC member also gets this error when it joins a group with classic Kafka members (see
+    /// docs/using/consuming.md#kafka-members).
     GroupTypeMismatch = 46,
+    /// The group has members. Stop them, or delete the group with `force`, which fences them. A group's
+    /// offsets for a topic can be deleted only when no member subscribes to that topic. A group with Kafka
+    /// members cannot be reset or filtered, and one with classic members cannot be paused.
     NonEmptyGroup = 47,
+    /// An open transaction has a pending offset commit for one of the partitions. Retry after a short backoff.
     UnstableOffsetCommit = 48,
-    /// The delivery_id does not belong to the latest delivery of the record.
+    /// The delivery id does not belong to the record's latest delivery. The lease has expired, and the record
+    /// is redelivered to another worker. The request settled nothing, so stop processing the record. If this
+    /// error is frequent, increase the group's `lease_duration`, or extend leases during processing (see
+    /// docs/using/queues.md#policy).
+    ///
+    /// Resending a retry or release settlement also returns this error. The metadata then contains
+    /// `applied=true` if the leader can confirm that the first request took effect.
     LeaseExpired = 60,
+    /// The request had no effect, because the record is in one of these states:
+    ///
+    /// * `state=SETTLED`: This worker or another has settled the record. This includes stored dead letters.
+    /// * `state=DEAD`: The record is about to be stored as a dead letter. This state never confirms an
+    ///   acknowledgement.
+    ///
+    /// If you resent a settlement because its response was lost, only `applied=true` in the metadata confirms
+    /// that the first request took effect. Without `applied`, the outcome is unknown (see
+    /// docs/reference/wire-protocol.md#retrying-a-settlement).
     InvalidRecordState = 61,
-    /// A quota or a limit was exceeded. Error.retry_after is set if the wait is known.
+    /// A partition, group or cluster has reached a resource limit. The message identifies the resource and the
+    /// limit. For the limits of group and transaction coordinators, the action is `FAIL`. Client quotas cause
+    /// this error only for requests that cannot wait, and it then has a retry time (see
+    /// docs/operating/security.md#quotas). `Error.retry_after` is set whenever the wait is known.
+    ///
+    /// * **Reserved for other applications:** The named application has nearly filled a shared table (see
+    ///   docs/reference/limits.md#shared-tables).
+    /// * **Producers:** The partition has had too many producers within five minutes. Reuse producers instead
+    ///   of creating one per job, or increase `broker.producers_burst`.
+    /// * **Replicas:** The new partitions do not fit a node's memory (see docs/operating/sizing.md#memory).
+    /// * **Queue groups:** See docs/reference/limits.md#work-queues.
     QuotaExceeded = 70,
-    /// A queue depth or memory limit was reached. Error.retry_after is set.
+    /// Too many bytes or proposals are in flight on the node or partition, and the request has waited for
+    /// capacity: for `broker.admission_wait` without any progress, 20 times as long in total, or until its
+    /// timeout. A partition whose backlog has not advanced for `broker.shed_after` rejects requests
+    /// immediately. The request was not queued. Retry after `retry_after`. `flotilla_shed_total` counts these
+    /// errors by the limit that was reached.
+    ///
+    /// The error is also returned if a majority of the replicas is up but their disks are too slow. The
+    /// partition accepts no writes while fsync takes longer than the leader lease.
+    /// `flotilla_store_sync_seconds` identifies the slow disks.
+    ///
+    /// If the error has the metadata `group_id`, `backlog` and `max_backlog`, that group has reached the
+    /// topic's backlog limit (see docs/using/topics.md#backpressure). `flotilla group explain` shows why it is
+    /// behind.
     Overloaded = 71,
+    /// The topic's replication factor exceeds the number of reachable nodes. Start the missing nodes, or use a
+    /// lower replication factor.
     NotEnoughReplicas = 72,
-    /// Produce requests are rejected. Reads, offset commits and EndTransaction still work.
+    /// The node's disk is nearly full. Produce requests and topic creation are rejected. Reads, offset
+    /// commits, `EndTransaction`, deletion and retention continue to work. See docs/operating/failures.md#full-disks.
     DiskFull = 73,
+    /// A record's schema id is not a version of a subject that the topic accepts, or that version was deleted.
+    /// With `schema_check` set to `id`, a record without an id also gets this reason. Register the schema
+    /// under the topic's subject and use the returned id. If the id is not where the topic's `schema_framing`
+    /// requires it, the message names the place (see docs/using/schemas.md#framing).
     UnknownSchema = 80,
-    /// The record body does not match its schema.
+    /// The whole batch was rejected. `record_errors` lists each invalid record with a reason.
+    ///
+    /// In a topic with a deduplication window, this error means that two records in the batch have the same
+    /// message id. Resend the batch without the duplicates. The Rust client and `flotilla produce` do this
+    /// automatically and report each removed record as a duplicate of the first.
+    ///
+    /// In a topic that requires a schema, the batch fails with `INVALID_ARGUMENT`, and `record_errors` has
+    /// this reason for each value that does not match (see docs/using/schemas.md). The metadata `path` names
+    /// the field. Correct the value.
     InvalidRecord = 81,
+    /// A schema violates the compatibility level of its subject and was not registered.
+    /// `flotilla schema check` lists the breaking changes. Revise the schema, use a new subject, or change the
+    /// level with `flotilla schema update`.
+    ///
+    /// Metrics, the audit log and the `Reason` enum of the Rust client report this reason and `UNKNOWN_SCHEMA`
+    /// as `INVALID_ARGUMENT`.
     IncompatibleSchema = 82,
 }
 impl ErrorReason {
@@ -1389,7 +1619,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the warnings about an intended use of a topic. Changes nothing.
+        /// Returns the warnings about an intended use of a topic. Changes nothing. Older nodes do not
+        /// implement it.
         pub async fn check_topic_usage(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckTopicUsageRequest>,
@@ -1861,7 +2092,8 @@ pub mod admin_server {
             tonic::Response<super::TrimTopicResponse>,
             tonic::Status,
         >;
-        /// Returns the warnings about an intended use of a topic. Changes nothing.
+        /// Returns the warnings about an intended use of a topic. Changes nothing. Older nodes do not
+        /// implement it.
         async fn check_topic_usage(
             &self,
             request: tonic::Request<super::CheckTopicUsageRequest>,
@@ -3459,7 +3691,9 @@ pub mod record_batch {
 pub enum Compression {
     /// No compression.
     Unspecified = 0,
+    /// A single LZ4 frame with independent blocks.
     Lz4 = 1,
+    /// A single Zstandard frame.
     Zstd = 2,
 }
 impl Compression {
@@ -3680,7 +3914,8 @@ pub struct Node {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
-    /// The topics to return. If empty, all topics that the caller is authorized to see are returned.
+    /// The topics to return. If empty, all topics that the caller is authorized to see are returned. A
+    /// listed topic that the caller may not describe causes PERMISSION_DENIED.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// If set, only these topics are returned, which may be none. Unlike with `topics`, a topic that
@@ -4233,7 +4468,12 @@ pub struct HealNodeRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealNodeResponse {}
 /// The first message of a stream confirms the request, and another follows each change. Closing the
-/// stream does not stop the work.
+/// stream does not stop the work. An impossible request fails before the first message.
+///
+/// The stream ends with a retriable error if its node stops, is removed, or cannot reach the
+/// controller for ten seconds. Resume with WatchMoves on another node. Do not repeat the original
+/// request, which would restart a drain that has been cancelled in the meantime. If the drain or
+/// removal is cancelled, the stream fails with NOT_FOUND and `resource=drain`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MoveProgress {
     /// The most partitions and coordinators that were left to move at any time during this stream.
@@ -4731,7 +4971,7 @@ pub mod cluster_client {
             self
         }
         /// Returns the nodes and partition leaders that a client needs for routing, from the node's local
-        /// state.
+        /// state. An unknown topic is omitted, and so may be one that was just created.
         pub async fn get_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
@@ -4900,7 +5140,7 @@ pub mod cluster_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
-        /// set in the response. Requires feature level 4.
+        /// set in the response. Idempotent. Requires feature level 4.
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
@@ -5273,8 +5513,9 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Plans a forced recovery of the shards that have lost their majority, and changes nothing. Any
-        /// surviving node serves it, also while the controller has no leader. The default deadline is about
-        /// an hour. The response lists every affected partition, so raise the client's message size limit.
+        /// surviving node serves it, also while the controller has no leader. The default deadline is
+        /// about an hour. The response lists every affected partition, so raise the client's message size
+        /// limit. A quarantined node returns a retriable error; try the next node. Retries are safe.
         pub async fn plan_recovery(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanRecoveryRequest>,
@@ -5296,10 +5537,10 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "PlanRecovery"));
             self.inner.unary(req, path, codec).await
         }
-        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be undone.
-        /// Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues if the
-        /// client disconnects. After a failure or an unknown outcome, do not retry it: a new plan covers the
-        /// remaining shards.
+        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be
+        /// undone. Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues
+        /// if the client disconnects. After a failure or an unknown outcome, do not retry it: a new plan
+        /// covers the remaining shards. The default deadline is about an hour.
         pub async fn apply_recovery(
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyRecoveryRequest>,
@@ -5421,7 +5662,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "AdoptArchive"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held.
+        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held. In a
+        /// retry after an unknown outcome, that error means success.
         pub async fn release_restore_point(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRestorePointRequest>,
@@ -5499,7 +5741,8 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Makes a restored topic or cluster writable, and resumes its retention. It changes nothing while
-        /// partitions lack replicas, so repeat it until `finished` is set.
+        /// partitions lack replicas, so repeat it until `finished` is set. After an unknown outcome, check
+        /// whether GetArchiveStatus still lists the restore.
         pub async fn finish_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
@@ -5540,7 +5783,7 @@ pub mod cluster_server {
     #[async_trait]
     pub trait Cluster: std::marker::Send + std::marker::Sync + 'static {
         /// Returns the nodes and partition leaders that a client needs for routing, from the node's local
-        /// state.
+        /// state. An unknown topic is omitted, and so may be one that was just created.
         async fn get_metadata(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
@@ -5605,7 +5848,7 @@ pub mod cluster_server {
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::DrainNodeStream>, tonic::Status>;
         /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
-        /// set in the response. Requires feature level 4.
+        /// set in the response. Idempotent. Requires feature level 4.
         async fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
@@ -5736,16 +5979,17 @@ pub mod cluster_server {
             request: tonic::Request<super::ScrubRequest>,
         ) -> std::result::Result<tonic::Response<super::ScrubResponse>, tonic::Status>;
         /// Plans a forced recovery of the shards that have lost their majority, and changes nothing. Any
-        /// surviving node serves it, also while the controller has no leader. The default deadline is about
-        /// an hour. The response lists every affected partition, so raise the client's message size limit.
+        /// surviving node serves it, also while the controller has no leader. The default deadline is
+        /// about an hour. The response lists every affected partition, so raise the client's message size
+        /// limit. A quarantined node returns a retriable error; try the next node. Retries are safe.
         async fn plan_recovery(
             &self,
             request: tonic::Request<super::PlanRecoveryRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status>;
-        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be undone.
-        /// Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues if the
-        /// client disconnects. After a failure or an unknown outcome, do not retry it: a new plan covers the
-        /// remaining shards.
+        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be
+        /// undone. Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues
+        /// if the client disconnects. After a failure or an unknown outcome, do not retry it: a new plan
+        /// covers the remaining shards. The default deadline is about an hour.
         async fn apply_recovery(
             &self,
             request: tonic::Request<super::ApplyRecoveryRequest>,
@@ -5782,7 +6026,8 @@ pub mod cluster_server {
             tonic::Response<super::AdoptArchiveResponse>,
             tonic::Status,
         >;
-        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held.
+        /// Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held. In a
+        /// retry after an unknown outcome, that error means success.
         async fn release_restore_point(
             &self,
             request: tonic::Request<super::ReleaseRestorePointRequest>,
@@ -5809,7 +6054,8 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Makes a restored topic or cluster writable, and resumes its retention. It changes nothing while
-        /// partitions lack replicas, so repeat it until `finished` is set.
+        /// partitions lack replicas, so repeat it until `finished` is set. After an unknown outcome, check
+        /// whether GetArchiveStatus still lists the restore.
         async fn finish_restore(
             &self,
             request: tonic::Request<super::FinishRestoreRequest>,
@@ -7381,7 +7627,8 @@ pub struct ProduceRequest {
     /// Set for transactional writes. The first batch adds the partition to the transaction.
     #[prost(string, optional, tag = "7")]
     pub transactional_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// If set, the batch is appended only if its first record would have this offset.
+    /// If set, the batch is appended only if its first record would have this offset. Otherwise the
+    /// error is OFFSET_CONFLICT, with the next offset in the metadata entry `actual_offset`.
     #[prost(int64, optional, tag = "8")]
     pub expected_offset: ::core::option::Option<i64>,
     /// The W3C trace context of the client's send span.
@@ -7412,6 +7659,11 @@ pub struct ProduceResponse {
     #[prost(bool, tag = "7")]
     pub duplicate: bool,
     /// Schema and size errors of individual records, by index in the batch.
+    ///
+    /// One record that violates its schema fails the batch with INVALID_ARGUMENT and the metadata
+    /// `subject`. Each such record is listed as INVALID_RECORD or UNKNOWN_SCHEMA, with the metadata
+    /// `subject`, `schema_id` and `path` where they apply. After 1 MiB of error text, the remaining
+    /// entries are INVALID_RECORD without details.
     #[prost(message, repeated, tag = "8")]
     pub record_errors: ::prost::alloc::vec::Vec<produce_response::RecordError>,
     /// How long the client should wait before it sends the next batch, to stay within its quota.
@@ -7435,7 +7687,7 @@ pub struct FetchRequest {
     #[prost(int32, tag = "2")]
     pub min_bytes: i32,
     /// The maximum response size. 0 means 3 MiB, which fits the default message size limit of gRPC
-    /// clients.
+    /// clients. The first batch is returned even if it is larger.
     #[prost(int32, tag = "3")]
     pub max_bytes: i32,
     #[prost(int32, tag = "4")]
@@ -7443,7 +7695,8 @@ pub struct FetchRequest {
     #[prost(enumeration = "IsolationLevel", tag = "5")]
     pub isolation_level: i32,
     /// Returns only matching records, so offsets have gaps at both isolation levels. After scanning
-    /// 8 MiB, the server responds with next_offset even if nothing matched.
+    /// 8 MiB, the server responds with next_offset even if nothing matched. min_bytes and max_bytes
+    /// count only matching records. Nodes without filters return UNIMPLEMENTED.
     #[prost(message, optional, tag = "6")]
     pub filter: ::core::option::Option<Filter>,
     /// Set if the client reads Record.offset_delta and accepts gaps in offsets at both isolation
@@ -7471,6 +7724,11 @@ pub struct FetchPartition {
     /// Enables divergence detection. Set it to the leader_epoch of the response that returned
     /// fetch_offset as next_offset, or to the epoch that was committed with the offset. Leave it unset
     /// after a seek.
+    ///
+    /// A client may send the epoch of its last batch instead. While that epoch is from before a
+    /// recovery, next_offset does not skip later aborted batches until a visible batch follows. If
+    /// there are too many to scan in one fetch, it does skip them, and the next fetch reports a
+    /// divergence although no record was lost.
     #[prost(int64, optional, tag = "5")]
     pub last_fetched_epoch: ::core::option::Option<i64>,
     #[prost(int32, tag = "6")]
@@ -7479,7 +7737,8 @@ pub struct FetchPartition {
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Selects records on the leader. A record must match every field that is set. Together, the fields
-/// are limited to 4 KiB and 64 terms.
+/// are limited to 4 KiB and 64 terms. An invalid filter fails with INVALID_ARGUMENT, and the
+/// metadata contains `line` and `column`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Filter {
     /// The record's key is one of these.
@@ -7510,6 +7769,7 @@ pub struct FetchedPartition {
     pub topic: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
     pub partition: i32,
+    /// With OFFSET_OUT_OF_RANGE, log_start_offset and high_watermark contain the valid range.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
     #[prost(int64, tag = "4")]
@@ -7518,7 +7778,8 @@ pub struct FetchedPartition {
     pub last_stable_offset: i64,
     #[prost(int64, tag = "6")]
     pub log_start_offset: i64,
-    /// With read committed isolation, the server has already removed aborted records.
+    /// With read committed isolation, the server has already removed aborted records. The first batch
+    /// can start before fetch_offset.
     #[prost(message, repeated, tag = "7")]
     pub batches: ::prost::alloc::vec::Vec<RecordBatch>,
     /// The offset to fetch next, even if batches is empty. It skips filtered, aborted and compacted
@@ -7527,7 +7788,8 @@ pub struct FetchedPartition {
     pub next_offset: i64,
     /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
     /// fetch_offset. Their offsets are reused for other records. The response has no batches, and
-    /// next_offset equals this offset.
+    /// next_offset equals this offset. It is returned at once, and takes precedence over
+    /// OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
     /// True if records between fetch_offset and next_offset may have been filtered out or removed. Set
@@ -7786,6 +8048,9 @@ pub mod log_client {
         /// of its request. Responses for the same partition and producer arrive in request order, and all
         /// others in completion order. After a half-close, the server responds to all pending requests and
         /// ends the stream.
+        ///
+        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
+        /// awaiting a response.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
@@ -7807,8 +8072,11 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Produce"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available
-        /// or max_wait_ms has elapsed.
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
+        /// the response is full, or max_wait_ms has elapsed.
+        ///
+        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
+        /// else at a random one, so no partition starves. The entries are always in request order.
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
@@ -7829,7 +8097,8 @@ pub mod log_client {
         }
         /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
         /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
-        /// when it has no credit or no active partition left.
+        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
+        /// stops or the token expires.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -7901,12 +8170,18 @@ pub mod log_server {
         /// of its request. Responses for the same partition and producer arrive in request order, and all
         /// others in completion order. After a half-close, the server responds to all pending requests and
         /// ends the stream.
+        ///
+        /// Read responses while you send: the node stops reading from a stream that has 1,024 batches
+        /// awaiting a response.
         async fn produce(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ProduceStream>, tonic::Status>;
-        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available
-        /// or max_wait_ms has elapsed.
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available,
+        /// the response is full, or max_wait_ms has elapsed.
+        ///
+        /// The node fills each response starting at a partition whose batch did not fit an earlier one, or
+        /// else at a random one, so no partition starves. The entries are always in request order.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
@@ -7919,7 +8194,8 @@ pub mod log_server {
             + 'static;
         /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
         /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
-        /// when it has no credit or no active partition left.
+        /// when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
+        /// stops or the token expires.
         async fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
@@ -8374,7 +8650,7 @@ pub mod queue_policy {
         pub max: ::core::option::Option<::prost_types::Duration>,
         #[prost(double, tag = "3")]
         pub multiplier: f64,
-        /// The randomized fraction of each backoff, from 0 to 1.
+        /// The randomized fraction of each backoff, from 0 to 1. A backoff that omits it has no jitter.
         #[prost(double, tag = "4")]
         pub jitter: f64,
     }
@@ -8670,10 +8946,14 @@ pub struct PullRequest {
     pub group_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
+    /// 0 is treated as 1. A response has at most 1,000 records or 3 MiB.
     #[prost(int32, tag = "3")]
     pub max_records: i32,
+    /// How long to wait for the first record. The node's broker.fetch_wait_max limits it. Set a longer
+    /// gRPC deadline.
     #[prost(int32, tag = "4")]
     pub max_wait_ms: i32,
+    /// Overrides the lease duration of the group.
     #[prost(message, optional, tag = "5")]
     pub lease_duration: ::core::option::Option<::prost_types::Duration>,
     /// If true, the worker receives only the group's canary share. Requires feature level 7. Older
@@ -8696,6 +8976,7 @@ pub struct PullResponse {
 pub struct SettleRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
+    /// At most 10,000.
     #[prost(message, repeated, tag = "2")]
     pub settlements: ::prost::alloc::vec::Vec<settle_request::Settlement>,
 }
@@ -9477,7 +9758,8 @@ pub mod queue_client {
             self
         }
         /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
-        /// this call to the partition leader. Leases remain valid after the stream ends.
+        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
+        /// not exist, it is created with the default policy.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ReceiveRequest>,
@@ -9502,7 +9784,19 @@ pub mod queue_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders.
+        /// records from the partition leaders. If the group does not exist, it is created with the default
+        /// policy.
+        ///
+        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
+        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
+        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
+        /// cancelling the call.
+        ///
+        /// An empty response does not prove that the queue is empty. The node skips partitions without a
+        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
+        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
+        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
+        /// drained.
         pub async fn pull(
             &mut self,
             request: impl tonic::IntoRequest<super::PullRequest>,
@@ -9521,7 +9815,8 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Pull"));
             self.inner.unary(req, path, codec).await
         }
-        /// Acknowledges, releases, retries or rejects leased records, or extends their leases.
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
+        /// is OK even if all settlements failed, so check every result.
         pub async fn settle(
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
@@ -9707,7 +10002,8 @@ pub mod queue_client {
             self.inner.unary(req, path, codec).await
         }
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token. This call and the following ones require feature level 15.
+        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
+        /// and the following ones require feature level 15.
         pub async fn cancel(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequest>,
@@ -9726,7 +10022,8 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
-        /// Creates a schedule, which produces with the caller's permissions.
+        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
+        /// `replace`, so do not retry it after an unknown outcome.
         pub async fn create_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateScheduleRequest>,
@@ -9795,7 +10092,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "PauseSchedule"));
             self.inner.unary(req, path, codec).await
         }
-        /// Produces a schedule's record now, in addition to its regular times.
+        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
+        /// not retry it after an unknown outcome.
         pub async fn run_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::RunScheduleRequest>,
@@ -9820,7 +10118,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "RunSchedule"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a schedule. Its records remain.
+        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
+        /// unknown outcome.
         pub async fn delete_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteScheduleRequest>,
@@ -9867,18 +10166,32 @@ pub mod queue_server {
             + std::marker::Send
             + 'static;
         /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
-        /// this call to the partition leader. Leases remain valid after the stream ends.
+        /// this call to the partition leader. Leases remain valid after the stream ends. If the group does
+        /// not exist, it is created with the default policy.
         async fn receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReceiveRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
         /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
-        /// records from the partition leaders.
+        /// records from the partition leaders. If the group does not exist, it is created with the default
+        /// policy.
+        ///
+        /// A lost response costs each of its records one delivery attempt: a retry does not return them,
+        /// and their leases expire. A record that reaches max_deliveries this way is dead-lettered
+        /// although no worker processed it. Keep max_records and lease_duration small, and avoid
+        /// cancelling the call.
+        ///
+        /// An empty response does not prove that the queue is empty. The node skips partitions without a
+        /// reachable leader, and fails only if it cannot query any. The response is also empty if the
+        /// client is throttled, the group is paused, or all remaining records are leased, delayed, or at
+        /// or after the first offset of an open transaction. Use Stats to check whether a queue is
+        /// drained.
         async fn pull(
             &self,
             request: tonic::Request<super::PullRequest>,
         ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status>;
-        /// Acknowledges, releases, retries or rejects leased records, or extends their leases.
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
+        /// is OK even if all settlements failed, so check every result.
         async fn settle(
             &self,
             request: tonic::Request<super::SettleRequest>,
@@ -9949,12 +10262,14 @@ pub mod queue_server {
             tonic::Status,
         >;
         /// Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-        /// next_page_token. This call and the following ones require feature level 15.
+        /// next_page_token, and add up the counts. After an error, retry with the same token. This call
+        /// and the following ones require feature level 15.
         async fn cancel(
             &self,
             request: tonic::Request<super::CancelRequest>,
         ) -> std::result::Result<tonic::Response<super::CancelResponse>, tonic::Status>;
-        /// Creates a schedule, which produces with the caller's permissions.
+        /// Creates a schedule, which produces with the caller's permissions. It is not idempotent without
+        /// `replace`, so do not retry it after an unknown outcome.
         async fn create_schedule(
             &self,
             request: tonic::Request<super::CreateScheduleRequest>,
@@ -9972,7 +10287,8 @@ pub mod queue_server {
             &self,
             request: tonic::Request<super::PauseScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::Schedule>, tonic::Status>;
-        /// Produces a schedule's record now, in addition to its regular times.
+        /// Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
+        /// not retry it after an unknown outcome.
         async fn run_schedule(
             &self,
             request: tonic::Request<super::RunScheduleRequest>,
@@ -9980,7 +10296,8 @@ pub mod queue_server {
             tonic::Response<super::RunScheduleResponse>,
             tonic::Status,
         >;
-        /// Deletes a schedule. Its records remain.
+        /// Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
+        /// unknown outcome.
         async fn delete_schedule(
             &self,
             request: tonic::Request<super::DeleteScheduleRequest>,
@@ -11028,7 +11345,7 @@ pub struct FetchOffsetsRequest {
     /// The partitions to return. If empty, all partitions are returned.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// If true, wait for offsets that are pending in an open transaction.
+    /// If true, a partition whose offset is pending in an open transaction fails with UNSTABLE_OFFSET_COMMIT.
     #[prost(bool, tag = "3")]
     pub require_stable: bool,
     #[prost(int64, optional, tag = "4")]
@@ -11096,8 +11413,8 @@ pub struct Group {
     #[prost(double, optional, tag = "19")]
     pub canary_percent: ::core::option::Option<f64>,
     /// The header that holds a record's priority in a queue group, such as `header:priority`. Its
-    /// value is a digit from 0 to 9, and 9 is delivered first. Any other record has priority 4. This
-    /// field and the next two are not set by ListGroups.
+    /// value is an integer: 9 or more is delivered first, and 0 or less last. Any other record has
+    /// priority 4. This field and the next two are not set by ListGroups.
     #[prost(string, tag = "20")]
     pub priority_by: ::prost::alloc::string::String,
     /// `key` or `header:NAME`, which identifies a record's tenant. Within a priority, the tenant with
@@ -13485,6 +13802,8 @@ pub mod schemas_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    /// Any node serves these calls. Reads reflect every acknowledged change, except as noted for
+    /// GetSchema.
     #[derive(Debug, Clone)]
     pub struct SchemasClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -13588,6 +13907,10 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("flotilla.v1.Schemas", "RegisterSchema"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one version. With an ID or an explicit version, the node first tries its own replica,
+        /// so the call works without the controller. The definition of an ID never changes and can be
+        /// cached. Fetch its references recursively by subject and version. An ID that the caller may not
+        /// read returns NOT_FOUND.
         pub async fn get_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaRequest>,
@@ -13771,6 +14094,10 @@ pub mod schemas_server {
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
         ) -> std::result::Result<tonic::Response<super::Schema>, tonic::Status>;
+        /// Returns one version. With an ID or an explicit version, the node first tries its own replica,
+        /// so the call works without the controller. The definition of an ID never changes and can be
+        /// cached. Fetch its references recursively by subject and version. An ID that the caller may not
+        /// read returns NOT_FOUND.
         async fn get_schema(
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
@@ -13815,6 +14142,8 @@ pub mod schemas_server {
             tonic::Status,
         >;
     }
+    /// Any node serves these calls. Reads reflect every acknowledged change, except as noted for
+    /// GetSchema.
     #[derive(Debug)]
     pub struct SchemasServer<T> {
         inner: Arc<T>,

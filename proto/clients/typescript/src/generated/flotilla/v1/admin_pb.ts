@@ -1934,7 +1934,8 @@ export const Admin: GenService<{
     output: typeof TrimTopicResponseSchema;
   },
   /**
-   * Returns the warnings about an intended use of a topic. Changes nothing.
+   * Returns the warnings about an intended use of a topic. Changes nothing. Older nodes do not
+   * implement it.
    *
    * @generated from rpc flotilla.v1.Admin.CheckTopicUsage
    */

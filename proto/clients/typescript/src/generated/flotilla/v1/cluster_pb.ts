@@ -76,7 +76,8 @@ export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
  */
 export type GetMetadataRequest = Message<"flotilla.v1.GetMetadataRequest"> & {
   /**
-   * The topics to return. If empty, all topics that the caller is authorized to see are returned.
+   * The topics to return. If empty, all topics that the caller is authorized to see are returned. A
+   * listed topic that the caller may not describe causes PERMISSION_DENIED.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -1204,7 +1205,12 @@ export const HealNodeResponseSchema: GenMessage<HealNodeResponse> = /*@__PURE__*
 
 /**
  * The first message of a stream confirms the request, and another follows each change. Closing the
- * stream does not stop the work.
+ * stream does not stop the work. An impossible request fails before the first message.
+ *
+ * The stream ends with a retriable error if its node stops, is removed, or cannot reach the
+ * controller for ten seconds. Resume with WatchMoves on another node. Do not repeat the original
+ * request, which would restart a drain that has been cancelled in the meantime. If the drain or
+ * removal is cancelled, the stream fails with NOT_FOUND and `resource=drain`.
  *
  * @generated from message flotilla.v1.MoveProgress
  */
@@ -2100,7 +2106,7 @@ export const ResetLogTimeResponse_LogSchema: GenMessage<ResetLogTimeResponse_Log
 export const Cluster: GenService<{
   /**
    * Returns the nodes and partition leaders that a client needs for routing, from the node's local
-   * state.
+   * state. An unknown topic is omitted, and so may be one that was just created.
    *
    * @generated from rpc flotilla.v1.Cluster.GetMetadata
    */
@@ -2173,7 +2179,7 @@ export const Cluster: GenService<{
   },
   /**
    * Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
-   * set in the response. Requires feature level 4.
+   * set in the response. Idempotent. Requires feature level 4.
    *
    * @generated from rpc flotilla.v1.Cluster.AddNode
    */
@@ -2334,8 +2340,9 @@ export const Cluster: GenService<{
   },
   /**
    * Plans a forced recovery of the shards that have lost their majority, and changes nothing. Any
-   * surviving node serves it, also while the controller has no leader. The default deadline is about
-   * an hour. The response lists every affected partition, so raise the client's message size limit.
+   * surviving node serves it, also while the controller has no leader. The default deadline is
+   * about an hour. The response lists every affected partition, so raise the client's message size
+   * limit. A quarantined node returns a retriable error; try the next node. Retries are safe.
    *
    * @generated from rpc flotilla.v1.Cluster.PlanRecovery
    */
@@ -2345,10 +2352,10 @@ export const Cluster: GenService<{
     output: typeof RecoveryPlanSchema;
   },
   /**
-   * Applies a recovery plan and returns it. This can lose acknowledged records and cannot be undone.
-   * Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues if the
-   * client disconnects. After a failure or an unknown outcome, do not retry it: a new plan covers the
-   * remaining shards.
+   * Applies a recovery plan and returns it. This can lose acknowledged records and cannot be
+   * undone. Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues
+   * if the client disconnects. After a failure or an unknown outcome, do not retry it: a new plan
+   * covers the remaining shards. The default deadline is about an hour.
    *
    * @generated from rpc flotilla.v1.Cluster.ApplyRecovery
    */
@@ -2401,7 +2408,8 @@ export const Cluster: GenService<{
     output: typeof AdoptArchiveResponseSchema;
   },
   /**
-   * Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held.
+   * Lets a point from before a forced recovery expire. Fails with NOT_FOUND if it is not held. In a
+   * retry after an unknown outcome, that error means success.
    *
    * @generated from rpc flotilla.v1.Cluster.ReleaseRestorePoint
    */
@@ -2434,7 +2442,8 @@ export const Cluster: GenService<{
   },
   /**
    * Makes a restored topic or cluster writable, and resumes its retention. It changes nothing while
-   * partitions lack replicas, so repeat it until `finished` is set.
+   * partitions lack replicas, so repeat it until `finished` is set. After an unknown outcome, check
+   * whether GetArchiveStatus still lists the restore.
    *
    * @generated from rpc flotilla.v1.Cluster.FinishRestore
    */

@@ -191,6 +191,8 @@ export const ErrorActionSchema: GenEnum<ErrorAction> = /*@__PURE__*/
   enumDesc(file_flotilla_v1_errors, 0);
 
 /**
+ * Why a call failed, and the remedy.
+ *
  * @generated from enum flotilla.v1.ErrorReason
  */
 export enum ErrorReason {
@@ -200,246 +202,510 @@ export enum ErrorReason {
   UNSPECIFIED = 0,
 
   /**
+   * The request is invalid on any cluster. For example, a topic name is too long or has an invalid
+   * character, or an offset is negative. The message includes the field, its value and the valid values.
+   *
+   * If the metadata contains `expected_cluster_id`, the request reached a different cluster and had no
+   * effect there (see docs/reference/wire-protocol.md#verifying-the-cluster-id). Check `--endpoints` and
+   * the `client` addresses in `initial_nodes`.
+   *
+   * If it contains `wrong_port`, none of the client's endpoints is a client port. The value is what
+   * responded instead: `http`, `peer`, `grpc` or `other`. The Rust client does not retry, and the CLI exits
+   * with code 2. A node's own ports report the right number in the `flotilla-port` header of their response
+   * to `HEAD /flotilla-port`, in plaintext even if TLS is required.
+   *
+   * `HealNode` returns this error for a node that is neither quarantined nor waiting to heal, and for the
+   * only node of a cluster (see docs/operating/failures.md#replacing-a-disk).
+   *
+   * `DrainNode`, `RemoveNode`, `MoveReplicas` and a change of the replication factor return it if the
+   * request cannot complete with the current nodes, for example because too few active nodes would remain.
+   * The message gives the reason, and nothing has changed.
+   *
    * @generated from enum value: ERROR_REASON_INVALID_ARGUMENT = 1;
    */
   INVALID_ARGUMENT = 1,
 
   /**
+   * The metadata key identifies the cause:
+   *
+   * - `token`: The cluster requires authentication, and the request has no valid token or certificate (see
+   *   docs/operating/security.md#authentication). The value is `missing`, `malformed`, `unknown`, `expired`
+   *   or `revoked`. For an OpenID token, it can also be `issuer` (wrong issuer), `audience` (wrong
+   *   audience), `early` (not valid yet) or `principal` (no valid principal), and `token_source` is
+   *   `openid` (see docs/operating/security.md#openid-connect). The Rust client generates `too_large` if the
+   *   token exceeds `limits.header_list_bytes`.
+   * - `tls`: The TLS settings of the client and the node do not match (see
+   *   docs/operating/security.md#certificates). The node returns `tls_wanted` or
+   *   `certificate_wanted`. The Rust client generates `no_tls`, `not_trusted`, `bad_certificate` and
+   *   `certificate_refused` locally.
+   *
    * @generated from enum value: ERROR_REASON_UNAUTHENTICATED = 2;
    */
   UNAUTHENTICATED = 2,
 
   /**
+   * No ACL allows the request (see docs/operating/security.md#authentication). The metadata entries `principal`, `operation`
+   * and `resource` identify the missing permission. Grant it with
+   * `flotilla access grant PRINCIPAL OPERATION RESOURCE`. The response is the same whether or not the
+   * resource exists. If a deny applies, the entry `denied` names the permission, and no grant helps (see
+   * docs/operating/security.md#deny).
+   *
+   * Managing tokens, ACLs and quotas requires an administrator's token, even if `auth.mode` is not
+   * `"required"`.
+   *
    * @generated from enum value: ERROR_REASON_PERMISSION_DENIED = 3;
    */
   PERMISSION_DENIED = 3,
 
   /**
+   * The node does not support the method or a value in the request, such as a newer compression codec.
+   * Upgrade the nodes, or avoid the feature.
+   *
+   * If the metadata contains `required_level`, the request requires a higher feature level than the
+   * cluster's `feature_level` (see docs/operating/upgrading.md). `nodes` lists the nodes that are offline
+   * or do not support that level.
+   *
+   * If the metadata of a fetch error contains `offset` and `next_offset`, the client is too old: it reads
+   * with read uncommitted isolation and has reached a gap that it cannot skip (see
+   * docs/reference/wire-protocol.md#gaps-in-offsets). It has received all records before `offset`. Upgrade
+   * the client, use read committed isolation, or seek to `next_offset`.
+   *
    * @generated from enum value: ERROR_REASON_UNSUPPORTED_VERSION = 4;
    */
   UNSUPPORTED_VERSION = 4,
 
   /**
-   * The `resource` entry of the metadata identifies the type of the missing resource.
+   * A resource does not exist. `resource` in the metadata identifies its type. For partitions, see
+   * `UNKNOWN_TOPIC_OR_PARTITION`.
+   *
+   * If `resource` is `drain`, the drain or removal that the client was following has been cancelled, or was
+   * never requested. `flotilla cluster nodes` shows the state of each node.
    *
    * @generated from enum value: ERROR_REASON_NOT_FOUND = 5;
    */
   NOT_FOUND = 5,
 
   /**
+   * A topic or queue group with this name already exists. Inspect it with `flotilla topic describe` or
+   * `flotilla queue describe`.
+   *
+   * A produce request to a topic with a deduplication window returns this error if some, but not all,
+   * message ids in the batch are duplicates. `record_errors` contains the original `offset` of each
+   * duplicate. Resend the other records. The Rust client does this automatically.
+   *
    * @generated from enum value: ERROR_REASON_ALREADY_EXISTS = 6;
    */
   ALREADY_EXISTS = 6,
 
   /**
+   * The topic or partition is unknown to the node, or `topic_id` belongs to a deleted topic with the same
+   * name. A newly created topic may not have propagated to all nodes yet. Refresh the metadata and retry.
+   *
    * @generated from enum value: ERROR_REASON_UNKNOWN_TOPIC_OR_PARTITION = 10;
    */
   UNKNOWN_TOPIC_OR_PARTITION = 10,
 
   /**
-   * Error.leader identifies the leader, if known.
+   * The node is not the partition's leader. `Error.leader` identifies the leader, if known; retry there.
+   * The outcome may be unknown. If `outcome_unknown` is `true`, the node lost leadership after it had
+   * started the append. Resend the same batch with the same sequence to the new leader.
    *
    * @generated from enum value: ERROR_REASON_NOT_LEADER = 11;
    */
   NOT_LEADER = 11,
 
   /**
+   * The partition has no leader, because an election is in progress or a majority of its replicas is
+   * unreachable. A leader that cannot confirm its leadership with a majority also returns this error for
+   * reads. Retry with metadata from another node. `flotilla cluster partitions --leaderless` and
+   * `flotilla cluster nodes` show the affected partitions and nodes.
+   *
+   * The error is also returned in these cases:
+   *
+   * - A trim timed out waiting for a replay of dead letters into the partition. `blocked_by` is
+   *   `dead_letter_replay`.
+   * - The Rust client cannot connect to `address`, and sets `unreachable`. If the address is not one of its
+   *   endpoints, `advertised_by` is the node that advertises it (see
+   *   docs/operating/deploying.md#reaching-nodes-from-outside).
+   * - The target of a leadership transfer is `lag_entries` entries behind, and the partition would not
+   *   accept writes until it caught up. Retry later.
+   * - The target of `HealNode` is not running or not reachable. The action is `FAIL`: start the node, then
+   *   repeat the request.
+   * - The node that received `GetTopic` or `ListTopics` cannot reach the controller, or did not catch up
+   *   with it within two seconds. Retry on another node.
+   * - The node has just started and has not loaded the request's token or ACL yet. Retry.
+   * - The node cannot verify an OpenID token, because it cannot fetch the provider's keys. Retry, and check
+   *   the node's log for the cause. The metadata key `token_source` is `openid`.
+   *
    * @generated from enum value: ERROR_REASON_LEADER_NOT_AVAILABLE = 12;
    */
   LEADER_NOT_AVAILABLE = 12,
 
   /**
+   * The request's `current_leader_epoch` is older than the node's. Refresh the metadata.
+   *
    * @generated from enum value: ERROR_REASON_FENCED_LEADER_EPOCH = 13;
    */
   FENCED_LEADER_EPOCH = 13,
 
   /**
+   * The request's `current_leader_epoch` is newer than the node's, so the node is behind. Retry.
+   *
    * @generated from enum value: ERROR_REASON_UNKNOWN_LEADER_EPOCH = 14;
    */
   UNKNOWN_LEADER_EPOCH = 14,
 
   /**
-   * Error.leader identifies the coordinator, if known.
+   * The group's coordinator moved while the request was in flight. The request had no effect. Retry on any
+   * node. `Error.leader` identifies the coordinator, if known.
    *
    * @generated from enum value: ERROR_REASON_NOT_COORDINATOR = 15;
    */
   NOT_COORDINATOR = 15,
 
   /**
+   * The group's coordinator has no reachable leader, or the cluster is new and has no coordinators yet. The
+   * request had no effect, so retry it. A new leader is usually elected within a second. It restarts every
+   * member's session timeout, so members keep their partitions.
+   *
    * @generated from enum value: ERROR_REASON_COORDINATOR_LOADING = 16;
    */
   COORDINATOR_LOADING = 16,
 
   /**
+   * The offset is beyond the end of the log, or below the log start offset because of retention or a trim.
+   * The metadata contains `log_start_offset` and `high_watermark`. The application must decide whether to
+   * continue from the start or the end of the log. If the metadata contains `diverging_offset`, a forced
+   * recovery has truncated the log: continue at that offset (see docs/using/consuming.md#log-truncation).
+   *
    * @generated from enum value: ERROR_REASON_OFFSET_OUT_OF_RANGE = 20;
    */
   OFFSET_OUT_OF_RANGE = 20,
 
   /**
+   * The batch exceeds one of these limits: the topic's `max_batch_bytes`, the node's
+   * `limits.message_bytes`, the number of records, the size of a record, or the maximum decompressed size
+   * (see docs/reference/limits.md#records-and-batches). Send smaller batches, or raise the topic's limit.
+   * It cannot exceed the node's limit, whose default is also its maximum.
+   *
+   * The Rust client splits a batch that exceeds `max_batch_bytes`, so only a single record or a
+   * `send_batch` call above the limit fails.
+   *
    * @generated from enum value: ERROR_REASON_BATCH_TOO_LARGE = 21;
    */
   BATCH_TOO_LARGE = 21,
 
   /**
+   * The checksum does not match, the body is not a serialized `Records` message, or the number of records
+   * differs from `record_count`. The data was corrupted in transit, or the client encoded it incorrectly,
+   * for example with a header key or message ID that is not UTF-8. LZ4 frames with linked blocks are also
+   * rejected, because some LZ4 libraries cannot read them. No records were appended.
+   *
    * @generated from enum value: ERROR_REASON_CORRUPT_BATCH = 22;
    */
   CORRUPT_BATCH = 22,
 
   /**
-   * The batch would not have been appended at expected_offset.
+   * The batch would not have been appended at `expected_offset`. The metadata contains the actual offset.
+   * Consume up to that offset, then decide whether to produce the batch again.
    *
    * @generated from enum value: ERROR_REASON_OFFSET_CONFLICT = 23;
    */
   OFFSET_CONFLICT = 23,
 
   /**
+   * A disk read or write failed on the node. The outcome may be unknown. Corrupt data is never served, and
+   * the records remain available on other replicas. A node exits after a failed write, so clients rarely
+   * receive this error. See the node's log and docs/operating/failures.md#replacing-a-disk.
+   *
+   * A quarantined node also returns this error, for example when `HealNode` names another node. Retry on
+   * another node; the Rust client and the CLI do this automatically.
+   *
+   * If the message names an object of the archive, the bucket is unavailable, or the object is missing or
+   * corrupt. See docs/operating/archive.md#failures.
+   *
    * @generated from enum value: ERROR_REASON_STORAGE_FAILURE = 24;
    */
   STORAGE_FAILURE = 24,
 
   /**
-   * The outcome is unknown. Retrying is safe if the request is idempotent.
+   * The deadline expired before a majority of the replicas responded. The outcome is unknown. Retrying is
+   * safe if the request is idempotent. A batch may still be appended, so resend it with the same sequence.
    *
    * @generated from enum value: ERROR_REASON_REQUEST_TIMED_OUT = 25;
    */
   REQUEST_TIMED_OUT = 25,
 
   /**
+   * The sequence number is not the next expected one and does not match a recent batch. Either an earlier
+   * batch never arrived, or more than five batches were in flight. The Rust client prevents this error.
+   * With other clients, records may be missing. Continue with a new producer id.
+   *
    * @generated from enum value: ERROR_REASON_OUT_OF_ORDER_SEQUENCE = 30;
    */
   OUT_OF_ORDER_SEQUENCE = 30,
 
   /**
+   * The partition has seen a newer epoch for this producer id. A transactional producer must abort its
+   * transaction. For a batch outside a transaction, the action is `REINIT_PRODUCER`.
+   *
+   * If the producer did not end the transaction itself, the node returns the cause instead (see
+   * docs/operating/errors.md#reasons-by-cause). It falls back to this error if the coordinator does not
+   * respond within two seconds, or if the producer has moved on to a later epoch.
+   *
    * @generated from enum value: ERROR_REASON_INVALID_PRODUCER_EPOCH = 31;
    */
   INVALID_PRODUCER_EPOCH = 31,
 
   /**
+   * Another process has taken over the transactional id. Stop this producer.
+   *
    * @generated from enum value: ERROR_REASON_PRODUCER_FENCED = 32;
    */
   PRODUCER_FENCED = 32,
 
   /**
+   * The producer was idle for so long that its state in the partition expired, and the batch does not start
+   * at sequence 0. The partition can no longer determine whether the producer's last batches were stored.
+   * Continue with a new producer id.
+   *
    * @generated from enum value: ERROR_REASON_PRODUCER_STATE_EXPIRED = 33;
    */
   PRODUCER_STATE_EXPIRED = 33,
 
   /**
+   * The request is not valid in the transaction's current state. Examples are committing an aborted
+   * transaction, and sending a non-transactional batch while a transaction is open. Call `InitProducer`
+   * with the current id and epoch, which ends any open transaction.
+   *
    * @generated from enum value: ERROR_REASON_INVALID_TXN_STATE = 34;
    */
   INVALID_TXN_STATE = 34,
 
   /**
+   * The markers of the producer's previous transaction are still being written. The request had no effect.
+   * Retry after a short backoff.
+   *
    * @generated from enum value: ERROR_REASON_CONCURRENT_TRANSACTIONS = 35;
    */
   CONCURRENT_TRANSACTIONS = 35,
 
   /**
+   * The transaction can no longer be committed. Abort it, seek back to the committed offsets, and start a
+   * new one. The producer remains valid.
+   *
    * @generated from enum value: ERROR_REASON_TRANSACTION_ABORTABLE = 36;
    */
   TRANSACTION_ABORTABLE = 36,
 
   /**
+   * The transaction exceeded its timeout and was aborted. Call `InitProducer` with the current id and
+   * epoch, then start a new transaction.
+   *
    * @generated from enum value: ERROR_REASON_TRANSACTION_TIMED_OUT = 37;
    */
   TRANSACTION_TIMED_OUT = 37,
 
   /**
+   * The member's session expired, the member left or was removed, or its epoch is invalid. Its partitions
+   * may have been reassigned. Stop processing, do not commit offsets, and rejoin with epoch 0.
+   *
    * @generated from enum value: ERROR_REASON_UNKNOWN_MEMBER_ID = 40;
    */
   UNKNOWN_MEMBER_ID = 40,
 
   /**
+   * The meaning and the remedy are those of `UNKNOWN_MEMBER_ID`.
+   *
+   * A queue worker receives this error on a stream after it opens another stream for the same partition.
+   *
    * @generated from enum value: ERROR_REASON_FENCED_MEMBER_EPOCH = 41;
    */
   FENCED_MEMBER_EPOCH = 41,
 
   /**
+   * This error is returned in three cases:
+   *
+   * - The epoch of an offset commit is older than the partition's assignment.
+   * - An offset commit includes a partition that the member does not own.
+   * - An offset fetch has an epoch that the group has not reached.
+   *
+   * The member is still in the group. Wait for the next heartbeat response, then retry with its epoch if
+   * the partition is still assigned.
+   *
    * @generated from enum value: ERROR_REASON_STALE_MEMBER_EPOCH = 42;
    */
   STALE_MEMBER_EPOCH = 42,
 
   /**
+   * Another member is using this instance id. The metadata contains the `instance_id` and that member's
+   * `member_id`.
+   *
+   * After a restart, retry. The previous process is replaced once it has left the group, has been
+   * disconnected for `broker.groups.reconnect_timeout`, or has missed three heartbeat intervals. If the
+   * error persists for longer than `timeout_ms` in the metadata, two running processes have the same
+   * instance id.
+   *
    * @generated from enum value: ERROR_REASON_UNRELEASED_INSTANCE_ID = 43;
    */
   UNRELEASED_INSTANCE_ID = 43,
 
   /**
+   * The subscription specifies an unknown assignor. The valid assignors are `uniform` and `range`.
+   *
    * @generated from enum value: ERROR_REASON_UNSUPPORTED_ASSIGNOR = 44;
    */
   UNSUPPORTED_ASSIGNOR = 44,
 
   /**
+   * The group has reached the maximum number of members, `broker.groups.members_max`. Members in excess of
+   * the partition count receive no partitions in any case.
+   *
    * @generated from enum value: ERROR_REASON_GROUP_MAX_SIZE_REACHED = 45;
    */
   GROUP_MAX_SIZE_REACHED = 45,
 
   /**
+   * The request is for a consumer group but the name belongs to a queue group, or the reverse. Both types
+   * share one namespace, so a new group needs an unused name. `flotilla group list` shows each group's
+   * type. For a queue group, the message names the command to use instead (see docs/using/queues.md#operating-a-queue).
+   *
+   * A gRPC member also gets this error when it joins a group with classic Kafka members (see
+   * docs/using/consuming.md#kafka-members).
+   *
    * @generated from enum value: ERROR_REASON_GROUP_TYPE_MISMATCH = 46;
    */
   GROUP_TYPE_MISMATCH = 46,
 
   /**
+   * The group has members. Stop them, or delete the group with `force`, which fences them. A group's
+   * offsets for a topic can be deleted only when no member subscribes to that topic. A group with Kafka
+   * members cannot be reset or filtered, and one with classic members cannot be paused.
+   *
    * @generated from enum value: ERROR_REASON_NON_EMPTY_GROUP = 47;
    */
   NON_EMPTY_GROUP = 47,
 
   /**
+   * An open transaction has a pending offset commit for one of the partitions. Retry after a short backoff.
+   *
    * @generated from enum value: ERROR_REASON_UNSTABLE_OFFSET_COMMIT = 48;
    */
   UNSTABLE_OFFSET_COMMIT = 48,
 
   /**
-   * The delivery_id does not belong to the latest delivery of the record.
+   * The delivery id does not belong to the record's latest delivery. The lease has expired, and the record
+   * is redelivered to another worker. The request settled nothing, so stop processing the record. If this
+   * error is frequent, increase the group's `lease_duration`, or extend leases during processing (see
+   * docs/using/queues.md#policy).
+   *
+   * Resending a retry or release settlement also returns this error. The metadata then contains
+   * `applied=true` if the leader can confirm that the first request took effect.
    *
    * @generated from enum value: ERROR_REASON_LEASE_EXPIRED = 60;
    */
   LEASE_EXPIRED = 60,
 
   /**
+   * The request had no effect, because the record is in one of these states:
+   *
+   * - `state=SETTLED`: This worker or another has settled the record. This includes stored dead letters.
+   * - `state=DEAD`: The record is about to be stored as a dead letter. This state never confirms an
+   *   acknowledgement.
+   *
+   * If you resent a settlement because its response was lost, only `applied=true` in the metadata confirms
+   * that the first request took effect. Without `applied`, the outcome is unknown (see
+   * docs/reference/wire-protocol.md#retrying-a-settlement).
+   *
    * @generated from enum value: ERROR_REASON_INVALID_RECORD_STATE = 61;
    */
   INVALID_RECORD_STATE = 61,
 
   /**
-   * A quota or a limit was exceeded. Error.retry_after is set if the wait is known.
+   * A partition, group or cluster has reached a resource limit. The message identifies the resource and the
+   * limit. For the limits of group and transaction coordinators, the action is `FAIL`. Client quotas cause
+   * this error only for requests that cannot wait, and it then has a retry time (see
+   * docs/operating/security.md#quotas). `Error.retry_after` is set whenever the wait is known.
+   *
+   * - **Reserved for other applications:** The named application has nearly filled a shared table (see
+   *   docs/reference/limits.md#shared-tables).
+   * - **Producers:** The partition has had too many producers within five minutes. Reuse producers instead
+   *   of creating one per job, or increase `broker.producers_burst`.
+   * - **Replicas:** The new partitions do not fit a node's memory (see docs/operating/sizing.md#memory).
+   * - **Queue groups:** See docs/reference/limits.md#work-queues.
    *
    * @generated from enum value: ERROR_REASON_QUOTA_EXCEEDED = 70;
    */
   QUOTA_EXCEEDED = 70,
 
   /**
-   * A queue depth or memory limit was reached. Error.retry_after is set.
+   * Too many bytes or proposals are in flight on the node or partition, and the request has waited for
+   * capacity: for `broker.admission_wait` without any progress, 20 times as long in total, or until its
+   * timeout. A partition whose backlog has not advanced for `broker.shed_after` rejects requests
+   * immediately. The request was not queued. Retry after `retry_after`. `flotilla_shed_total` counts these
+   * errors by the limit that was reached.
+   *
+   * The error is also returned if a majority of the replicas is up but their disks are too slow. The
+   * partition accepts no writes while fsync takes longer than the leader lease.
+   * `flotilla_store_sync_seconds` identifies the slow disks.
+   *
+   * If the error has the metadata `group_id`, `backlog` and `max_backlog`, that group has reached the
+   * topic's backlog limit (see docs/using/topics.md#backpressure). `flotilla group explain` shows why it is
+   * behind.
    *
    * @generated from enum value: ERROR_REASON_OVERLOADED = 71;
    */
   OVERLOADED = 71,
 
   /**
+   * The topic's replication factor exceeds the number of reachable nodes. Start the missing nodes, or use a
+   * lower replication factor.
+   *
    * @generated from enum value: ERROR_REASON_NOT_ENOUGH_REPLICAS = 72;
    */
   NOT_ENOUGH_REPLICAS = 72,
 
   /**
-   * Produce requests are rejected. Reads, offset commits and EndTransaction still work.
+   * The node's disk is nearly full. Produce requests and topic creation are rejected. Reads, offset
+   * commits, `EndTransaction`, deletion and retention continue to work. See docs/operating/failures.md#full-disks.
    *
    * @generated from enum value: ERROR_REASON_DISK_FULL = 73;
    */
   DISK_FULL = 73,
 
   /**
+   * A record's schema id is not a version of a subject that the topic accepts, or that version was deleted.
+   * With `schema_check` set to `id`, a record without an id also gets this reason. Register the schema
+   * under the topic's subject and use the returned id. If the id is not where the topic's `schema_framing`
+   * requires it, the message names the place (see docs/using/schemas.md#framing).
+   *
    * @generated from enum value: ERROR_REASON_UNKNOWN_SCHEMA = 80;
    */
   UNKNOWN_SCHEMA = 80,
 
   /**
-   * The record body does not match its schema.
+   * The whole batch was rejected. `record_errors` lists each invalid record with a reason.
+   *
+   * In a topic with a deduplication window, this error means that two records in the batch have the same
+   * message id. Resend the batch without the duplicates. The Rust client and `flotilla produce` do this
+   * automatically and report each removed record as a duplicate of the first.
+   *
+   * In a topic that requires a schema, the batch fails with `INVALID_ARGUMENT`, and `record_errors` has
+   * this reason for each value that does not match (see docs/using/schemas.md). The metadata `path` names
+   * the field. Correct the value.
    *
    * @generated from enum value: ERROR_REASON_INVALID_RECORD = 81;
    */
   INVALID_RECORD = 81,
 
   /**
+   * A schema violates the compatibility level of its subject and was not registered.
+   * `flotilla schema check` lists the breaking changes. Revise the schema, use a new subject, or change the
+   * level with `flotilla schema update`.
+   *
+   * Metrics, the audit log and the `Reason` enum of the Rust client report this reason and `UNKNOWN_SCHEMA`
+   * as `INVALID_ARGUMENT`.
+   *
    * @generated from enum value: ERROR_REASON_INCOMPATIBLE_SCHEMA = 82;
    */
   INCOMPATIBLE_SCHEMA = 82,

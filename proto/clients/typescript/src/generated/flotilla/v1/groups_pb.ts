@@ -470,7 +470,7 @@ export type FetchOffsetsRequest = Message<"flotilla.v1.FetchOffsetsRequest"> & {
   partitions: TopicPartition[];
 
   /**
-   * If true, wait for offsets that are pending in an open transaction.
+   * If true, a partition whose offset is pending in an open transaction fails with UNSTABLE_OFFSET_COMMIT.
    *
    * @generated from field: bool require_stable = 3;
    */
@@ -635,8 +635,8 @@ export type Group = Message<"flotilla.v1.Group"> & {
 
   /**
    * The header that holds a record's priority in a queue group, such as `header:priority`. Its
-   * value is a digit from 0 to 9, and 9 is delivered first. Any other record has priority 4. This
-   * field and the next two are not set by ListGroups.
+   * value is an integer: 9 or more is delivered first, and 0 or less last. Any other record has
+   * priority 4. This field and the next two are not set by ListGroups.
    *
    * @generated from field: string priority_by = 20;
    */

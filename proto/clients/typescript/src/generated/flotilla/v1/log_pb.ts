@@ -59,7 +59,8 @@ export type ProduceRequest = Message<"flotilla.v1.ProduceRequest"> & {
   transactionalId?: string | undefined;
 
   /**
-   * If set, the batch is appended only if its first record would have this offset.
+   * If set, the batch is appended only if its first record would have this offset. Otherwise the
+   * error is OFFSET_CONFLICT, with the next offset in the metadata entry `actual_offset`.
    *
    * @generated from field: optional int64 expected_offset = 8;
    */
@@ -137,6 +138,11 @@ export type ProduceResponse = Message<"flotilla.v1.ProduceResponse"> & {
   /**
    * Schema and size errors of individual records, by index in the batch.
    *
+   * One record that violates its schema fails the batch with INVALID_ARGUMENT and the metadata
+   * `subject`. Each such record is listed as INVALID_RECORD or UNKNOWN_SCHEMA, with the metadata
+   * `subject`, `schema_id` and `path` where they apply. After 1 MiB of error text, the remaining
+   * entries are INVALID_RECORD without details.
+   *
    * @generated from field: repeated flotilla.v1.ProduceResponse.RecordError record_errors = 8;
    */
   recordErrors: ProduceResponse_RecordError[];
@@ -194,7 +200,7 @@ export type FetchRequest = Message<"flotilla.v1.FetchRequest"> & {
 
   /**
    * The maximum response size. 0 means 3 MiB, which fits the default message size limit of gRPC
-   * clients.
+   * clients. The first batch is returned even if it is larger.
    *
    * @generated from field: int32 max_bytes = 3;
    */
@@ -212,7 +218,8 @@ export type FetchRequest = Message<"flotilla.v1.FetchRequest"> & {
 
   /**
    * Returns only matching records, so offsets have gaps at both isolation levels. After scanning
-   * 8 MiB, the server responds with next_offset even if nothing matched.
+   * 8 MiB, the server responds with next_offset even if nothing matched. min_bytes and max_bytes
+   * count only matching records. Nodes without filters return UNIMPLEMENTED.
    *
    * @generated from field: flotilla.v1.Filter filter = 6;
    */
@@ -275,6 +282,11 @@ export type FetchPartition = Message<"flotilla.v1.FetchPartition"> & {
    * fetch_offset as next_offset, or to the epoch that was committed with the offset. Leave it unset
    * after a seek.
    *
+   * A client may send the epoch of its last batch instead. While that epoch is from before a
+   * recovery, next_offset does not skip later aborted batches until a visible batch follows. If
+   * there are too many to scan in one fetch, it does skip them, and the next fetch reports a
+   * divergence although no record was lost.
+   *
    * @generated from field: optional int64 last_fetched_epoch = 5;
    */
   lastFetchedEpoch?: bigint | undefined;
@@ -299,7 +311,8 @@ export const FetchPartitionSchema: GenMessage<FetchPartition> = /*@__PURE__*/
 
 /**
  * Selects records on the leader. A record must match every field that is set. Together, the fields
- * are limited to 4 KiB and 64 terms.
+ * are limited to 4 KiB and 64 terms. An invalid filter fails with INVALID_ARGUMENT, and the
+ * metadata contains `line` and `column`.
  *
  * @generated from message flotilla.v1.Filter
  */
@@ -372,6 +385,8 @@ export type FetchedPartition = Message<"flotilla.v1.FetchedPartition"> & {
   partition: number;
 
   /**
+   * With OFFSET_OUT_OF_RANGE, log_start_offset and high_watermark contain the valid range.
+   *
    * @generated from field: flotilla.v1.Error error = 3;
    */
   error?: Error | undefined;
@@ -392,7 +407,8 @@ export type FetchedPartition = Message<"flotilla.v1.FetchedPartition"> & {
   logStartOffset: bigint;
 
   /**
-   * With read committed isolation, the server has already removed aborted records.
+   * With read committed isolation, the server has already removed aborted records. The first batch
+   * can start before fetch_offset.
    *
    * @generated from field: repeated flotilla.v1.RecordBatch batches = 7;
    */
@@ -409,7 +425,8 @@ export type FetchedPartition = Message<"flotilla.v1.FetchedPartition"> & {
   /**
    * Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
    * fetch_offset. Their offsets are reused for other records. The response has no batches, and
-   * next_offset equals this offset.
+   * next_offset equals this offset. It is returned at once, and takes precedence over
+   * OFFSET_OUT_OF_RANGE. If the offset has been deleted, this is the log start offset instead.
    *
    * @generated from field: optional int64 diverging_offset = 9;
    */
@@ -802,6 +819,9 @@ export const Log: GenService<{
    * others in completion order. After a half-close, the server responds to all pending requests and
    * ends the stream.
    *
+   * Read responses while you send: the node stops reading from a stream that has 1,024 batches
+   * awaiting a response.
+   *
    * @generated from rpc flotilla.v1.Log.Produce
    */
   produce: {
@@ -810,8 +830,11 @@ export const Log: GenService<{
     output: typeof ProduceResponseSchema;
   },
   /**
-   * Reads record batches. This is a stateless long poll that returns when min_bytes are available
-   * or max_wait_ms has elapsed.
+   * Reads record batches. This is a stateless long poll that returns when min_bytes are available,
+   * the response is full, or max_wait_ms has elapsed.
+   *
+   * The node fills each response starting at a partition whose batch did not fit an earlier one, or
+   * else at a random one, so no partition starves. The entries are always in request order.
    *
    * @generated from rpc flotilla.v1.Log.Fetch
    */
@@ -823,7 +846,8 @@ export const Log: GenService<{
   /**
    * Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
    * is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
-   * when it has no credit or no active partition left.
+   * when it has no credit or no active partition left. It fails with UNAVAILABLE when the node
+   * stops or the token expires.
    *
    * @generated from rpc flotilla.v1.Log.Consume
    */

@@ -112,7 +112,7 @@ export type QueuePolicy_Backoff = Message<"flotilla.v1.QueuePolicy.Backoff"> & {
   multiplier: number;
 
   /**
-   * The randomized fraction of each backoff, from 0 to 1.
+   * The randomized fraction of each backoff, from 0 to 1. A backoff that omits it has no jitter.
    *
    * @generated from field: double jitter = 4;
    */
@@ -679,16 +679,23 @@ export type PullRequest = Message<"flotilla.v1.PullRequest"> & {
   topic: string;
 
   /**
+   * 0 is treated as 1. A response has at most 1,000 records or 3 MiB.
+   *
    * @generated from field: int32 max_records = 3;
    */
   maxRecords: number;
 
   /**
+   * How long to wait for the first record. The node's broker.fetch_wait_max limits it. Set a longer
+   * gRPC deadline.
+   *
    * @generated from field: int32 max_wait_ms = 4;
    */
   maxWaitMs: number;
 
   /**
+   * Overrides the lease duration of the group.
+   *
    * @generated from field: optional google.protobuf.Duration lease_duration = 5;
    */
   leaseDuration?: Duration | undefined;
@@ -750,6 +757,8 @@ export type SettleRequest = Message<"flotilla.v1.SettleRequest"> & {
   groupId: string;
 
   /**
+   * At most 10,000.
+   *
    * @generated from field: repeated flotilla.v1.SettleRequest.Settlement settlements = 2;
    */
   settlements: SettleRequest_Settlement[];
@@ -2140,7 +2149,8 @@ export const StatsResponse_SideStatsSchema: GenMessage<StatsResponse_SideStats> 
 export const Queue: GenService<{
   /**
    * Streams records with credit-based flow control and accepts settlements on the same stream. Send
-   * this call to the partition leader. Leases remain valid after the stream ends.
+   * this call to the partition leader. Leases remain valid after the stream ends. If the group does
+   * not exist, it is created with the default policy.
    *
    * @generated from rpc flotilla.v1.Queue.Receive
    */
@@ -2151,7 +2161,19 @@ export const Queue: GenService<{
   },
   /**
    * Leases records with a long poll, for simple clients. Any node accepts this call and collects
-   * records from the partition leaders.
+   * records from the partition leaders. If the group does not exist, it is created with the default
+   * policy.
+   *
+   * A lost response costs each of its records one delivery attempt: a retry does not return them,
+   * and their leases expire. A record that reaches max_deliveries this way is dead-lettered
+   * although no worker processed it. Keep max_records and lease_duration small, and avoid
+   * cancelling the call.
+   *
+   * An empty response does not prove that the queue is empty. The node skips partitions without a
+   * reachable leader, and fails only if it cannot query any. The response is also empty if the
+   * client is throttled, the group is paused, or all remaining records are leased, delayed, or at
+   * or after the first offset of an open transaction. Use Stats to check whether a queue is
+   * drained.
    *
    * @generated from rpc flotilla.v1.Queue.Pull
    */
@@ -2161,7 +2183,8 @@ export const Queue: GenService<{
     output: typeof PullResponseSchema;
   },
   /**
-   * Acknowledges, releases, retries or rejects leased records, or extends their leases.
+   * Acknowledges, releases, retries or rejects leased records, or extends their leases. The status
+   * is OK even if all settlements failed, so check every result.
    *
    * @generated from rpc flotilla.v1.Queue.Settle
    */
@@ -2245,7 +2268,8 @@ export const Queue: GenService<{
   },
   /**
    * Prevents all future deliveries of records, without a dead letter. Repeat the call with each
-   * next_page_token. This call and the following ones require feature level 15.
+   * next_page_token, and add up the counts. After an error, retry with the same token. This call
+   * and the following ones require feature level 15.
    *
    * @generated from rpc flotilla.v1.Queue.Cancel
    */
@@ -2255,7 +2279,8 @@ export const Queue: GenService<{
     output: typeof CancelResponseSchema;
   },
   /**
-   * Creates a schedule, which produces with the caller's permissions.
+   * Creates a schedule, which produces with the caller's permissions. It is not idempotent without
+   * `replace`, so do not retry it after an unknown outcome.
    *
    * @generated from rpc flotilla.v1.Queue.CreateSchedule
    */
@@ -2285,7 +2310,8 @@ export const Queue: GenService<{
     output: typeof ScheduleSchema;
   },
   /**
-   * Produces a schedule's record now, in addition to its regular times.
+   * Produces a schedule's record now, in addition to its regular times. It is not idempotent, so do
+   * not retry it after an unknown outcome.
    *
    * @generated from rpc flotilla.v1.Queue.RunSchedule
    */
@@ -2295,7 +2321,8 @@ export const Queue: GenService<{
     output: typeof RunScheduleResponseSchema;
   },
   /**
-   * Deletes a schedule. Its records remain.
+   * Deletes a schedule. Its records remain. It is not idempotent, so do not retry it after an
+   * unknown outcome.
    *
    * @generated from rpc flotilla.v1.Queue.DeleteSchedule
    */

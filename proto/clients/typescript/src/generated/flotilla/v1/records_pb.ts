@@ -282,11 +282,15 @@ export enum Compression {
   UNSPECIFIED = 0,
 
   /**
+   * A single LZ4 frame with independent blocks.
+   *
    * @generated from enum value: COMPRESSION_LZ4 = 1;
    */
   LZ4 = 1,
 
   /**
+   * A single Zstandard frame.
+   *
    * @generated from enum value: COMPRESSION_ZSTD = 2;
    */
   ZSTD = 2,

@@ -719,6 +719,9 @@ export const SchemaFormatSchema: GenEnum<SchemaFormat> = /*@__PURE__*/
   enumDesc(file_flotilla_v1_schemas, 0);
 
 /**
+ * Any node serves these calls. Reads reflect every acknowledged change, except as noted for
+ * GetSchema.
+ *
  * @generated from service flotilla.v1.Schemas
  */
 export const Schemas: GenService<{
@@ -734,6 +737,11 @@ export const Schemas: GenService<{
     output: typeof SchemaSchema;
   },
   /**
+   * Returns one version. With an ID or an explicit version, the node first tries its own replica,
+   * so the call works without the controller. The definition of an ID never changes and can be
+   * cached. Fetch its references recursively by subject and version. An ID that the caller may not
+   * read returns NOT_FOUND.
+   *
    * @generated from rpc flotilla.v1.Schemas.GetSchema
    */
   getSchema: {
