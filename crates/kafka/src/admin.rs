@@ -1,4 +1,6 @@
 //! Shared rules of the admin APIs: authorization, duplicates, timeouts and error codes.
+//!
+//! Each item is one call of the broker, which validates and audits it as for the gRPC API.
 
 use crate::call::Call;
 use crate::errors::{self, Code, Error};

@@ -1,4 +1,9 @@
 //! Fetches for Kafka clients: batches in Kafka's format, with permissions and errors per partition.
+//!
+//! A fetch is not split at `fetch_max_partitions`, because `min_bytes` and `max_bytes` apply to the whole request.
+//!
+//! An empty batch cannot advance a client over a gap: kafka-go returns to offset 1 after one. A transaction marker can, but
+//! kafka-go and kafka-python 2.0 deliver it as a record.
 
 use super::{FetchedBatch, FetchedPartition, Reader, Request, empty};
 use crate::context::Context;

@@ -1,4 +1,6 @@
 //! Stores plain records. The node is an idempotent producer on behalf of the caller.
+//!
+//! Its producer IDs (see `identities`) are random instead of allocated, so sends continue without a controller.
 
 mod identities;
 mod plan;

@@ -2,6 +2,26 @@
 //!
 //! Their requests do not identify a transaction. The coordinator's leader looks up the stored epoch of the current one,
 //! checks that the request is not from an abandoned connection, and continues as for a gRPC producer with that epoch.
+//!
+//! The lookup uses the read lease, and takes a read barrier only without one. The state machine still validates the command
+//! that follows. It cannot assign the epoch itself, because readers identify aborted batches by the checksummed header in the
+//! log.
+//!
+//! The newest connection of each producer (see `connections`) is not replicated, because connections to different nodes have
+//! no order. A new leader rejects connections from before its term, except for an epoch's first transaction and its first
+//! offsets in a group. The cost is up to one reconnect per connection and leader change.
+//!
+//! - An abort before the first transaction succeeds, because a client cannot know whether a failed request opened one. After
+//!   a commit, it gets `INVALID_PRODUCER_ID_MAPPING`, because a success could mean that the committed transaction was
+//!   aborted. librdkafka then requests a new epoch, which also fences the failed request.
+//! - An offset commit without a member is accepted even if the group has members, because several clients send none. A
+//!   negative offset is rejected, because a deletion cannot be pending.
+//!
+//! Kafka has the remaining limits too, with transaction version 1:
+//!
+//! - If a client aborts with an unacknowledged request and keeps its epoch, that request can arrive in its next transaction.
+//! - A delayed request is applied if the node has seen no newer connection of that producer for the same coordinator.
+//! - A delayed `InitProducerId` without a producer id fences the current producer.
 
 mod connections;
 mod error;
@@ -93,7 +113,7 @@ impl TransactionCoordinator {
         join: &JoinTransaction,
     ) -> Result<bool, super::Error> {
         let holder = &join.holder;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         let epoch = resolve(&shard, |all| all.kafka_transaction(sender(holder)).map(|found| found.epoch()))?;
         if !self.local.connections.admit(leadership(&shard), holder, None, connection, epoch == holder.epoch)
         {
@@ -111,7 +131,7 @@ impl TransactionCoordinator {
     ) -> Result<(), Error> {
         let started = self.clock.monotonic();
         let shard = self.transaction_coordinator(&holder.id)?;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         let open = resolve(&shard, |all| all.kafka_epoch_to_end(sender(holder), commit));
         let open = self.counted_transaction(open).map_err(|error| match error.describe().reason {
             Reason::InvalidTxnState if !commit => Error::NothingToAbort,
@@ -170,7 +190,7 @@ impl TransactionCoordinator {
         participant: &Participant,
     ) -> Result<ProducerEpoch, super::Error> {
         let shard = self.transaction_coordinator(&holder.id)?;
-        self.confirmed(&holder.id, &shard).await?;
+        self.confirm_lease(&holder.id, &shard).await?;
         resolve(&shard, |all| {
             let found = all.kafka_transaction(sender(holder))?;
             let (what, is_added) = match participant {

@@ -1,5 +1,8 @@
 //! Computes a group's target assignment. It depends only on the members, the topics and the previous target, so
 //! every replica gets the same one.
+//!
+//! The uniform assignor does not search for chains of transfers through a third member, so with different subscriptions its
+//! result may not be the most balanced one.
 
 mod range;
 mod table;

@@ -1,6 +1,11 @@
 //! The failure detector, which holds the only definition of a working node: it has none of the [`Fault`]s.
 //!
 //! Timeouts count this node's own intervals. A node that was paused or is short of CPU time therefore does not blame its peers.
+//!
+//! Each data connection carries a small probe in every second interval, and any frame or 64 KiB of one counts as progress, so
+//! a backlog or a slow link is no stall. Every 16th probe has 9,216 bytes, to reveal a wrong MTU. Time does not count while
+//! the receiver throttles the sender for its own disk. A node that has recently sent a frame of 8 MiB or more may be silent
+//! three times as long, and stall a third longer.
 
 use crate::config::Config;
 use crate::status::Fault;
