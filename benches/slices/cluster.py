@@ -58,6 +58,7 @@ class Cluster:
         conditions: Conditions,
         placement: Placement,
         launchers: Mapping[int, Sequence[str]] | None = None,
+        racks: Sequence[str] = (),
     ) -> None:
         """A node's launcher is a command that executes its arguments."""
         self.launchers = launchers or {}
@@ -77,7 +78,7 @@ class Cluster:
             config = CONFIG.format(
                 node_id=n + 1,
                 cluster_id=cluster_id,
-                data=self._path(n, "data"),
+                data=self.path(n, "data"),
                 initial_nodes=initial_nodes,
                 client=client[n],
                 peer=peer[n],
@@ -86,7 +87,7 @@ class Cluster:
                 kafka=kafka[n],
                 advertised_kafka=self.kafka_addresses[n],
             )
-            self._path(n, "toml").write_text(config)
+            self.path(n, "toml").write_text(config + (f'rack = "{racks[n]}"\n' if racks else ""))
 
         self.environment = dict(build.environment)
         if conditions.fsync_delay_ms:
@@ -108,9 +109,9 @@ class Cluster:
         """The JSON output of a command of this build's CLI."""
         return json.loads(output_of(self.command(*words, "-o", "json"), placement))
 
-    def bench(self, *words: object, placement: Placement = "anywhere") -> Mapping[str, Any]:
-        """The report of `flotilla bench` at its maximum rate."""
-        report: dict[str, Any] = self.flotilla("bench", *words, "--rate", 0, placement=placement)
+    def bench(self, *words: object, placement: Placement = "anywhere", rate: int = 0) -> Mapping[str, Any]:
+        """The report of `flotilla bench`, by default at its maximum rate."""
+        report: dict[str, Any] = self.flotilla("bench", *words, "--rate", rate, placement=placement)
         if report["failed"] or report["unknown"]:
             raise BenchmarkError(f"{self.build.name} rejected or lost records: {report}")
         return report
@@ -151,35 +152,42 @@ class Cluster:
     def await_ready(self) -> None:
         wait_until(self._is_ready, f"the nodes of {self.build.name}")
 
+    def kill(self, n: int) -> None:
+        self.processes[n].kill()
+        self.processes[n].wait()
+
+    def start(self, n: int, *flags: str) -> None:
+        """Starts a stopped node, without waiting for it."""
+        self.processes[n] = self._start(n, *flags)
+
     def restart(self, n: int, graceful: bool = False) -> None:
         self.processes[n].send_signal(SIGTERM if graceful else SIGKILL)
         self.processes[n].wait()
-        self.processes[n] = self._start(n)
+        self.start(n)
         wait_until(self._is_ready, f"a node of {self.build.name} to restart")
 
     def replace_disk(self, n: int) -> None:
         """Restarts a node without its data, and waits until it has healed."""
-        self.processes[n].kill()
-        self.processes[n].wait()
-        shutil.rmtree(self._path(n, "data"))
-        self.processes[n] = self._start(n)
+        self.kill(n)
+        shutil.rmtree(self.path(n, "data"))
+        self.start(n)
         wait_until(self._is_ready, f"a node of {self.build.name} to heal")
 
     def command(self, *words: object) -> list[object]:
         return [self.build.directory / "flotilla", "--endpoints", ",".join(self.addresses), "--no-progress", *words]
 
-    def _path(self, n: int, suffix: str) -> Path:
+    def path(self, n: int, suffix: str) -> Path:
         return self.directory / f"node-{n + 1}.{suffix}"
 
     def _start(self, n: int, *flags: str) -> subprocess.Popen[str]:
         settings = (word for setting in self.build.settings for word in ("--set", setting))
-        command = [self.build.directory / "flotilla-server", "--config", self._path(n, "toml"), *settings, *flags]
-        return self.run.start([*self.launchers.get(n, ()), *command], self.placement, self.environment, self._path(n, "log"))
+        command = [self.build.directory / "flotilla-server", "--config", self.path(n, "toml"), *settings, *flags]
+        return self.run.start([*self.launchers.get(n, ()), *command], self.placement, self.environment, self.path(n, "log"))
 
     def _is_ready(self) -> bool:
         for n, process in enumerate(self.processes):
             if process.poll() is not None:
-                raise BenchmarkError(f"node {n + 1} of {self.build.name} exited:\n{self._path(n, 'log').read_text()[-2000:]}")
+                raise BenchmarkError(f"node {n + 1} of {self.build.name} exited:\n{self.path(n, 'log').read_text()[-2000:]}")
         try:
             return all(self.get(n, "/readyz")[0] == 200 for n in NODES)
         except OSError:

@@ -195,3 +195,38 @@ def _lookups(options: Options, cluster: Cluster) -> Figures:
     ]
     yield f"GetJob behind {backlog:,} jobs: p50 in ms", cluster.build.name, median(times)
     yield f"GetJob behind {backlog:,} jobs: maximum in ms", cluster.build.name, max(times)
+
+
+def urgent(options: Options) -> Figures:
+    """the time until a worker has an urgent job or one of a new tenant, behind 1,000,000 others"""
+    for build in options.builds:
+        with options.run("disk") as run:
+            yield from _overtaking(options, Cluster(run, build, options.conditions, "anywhere"))
+
+
+def _overtaking(options: Options, cluster: Cluster) -> Figures:
+    topic, name, samples = cluster.create_topic(1), cluster.build.name, range(options.size(100, quick=5))
+    cluster.flotilla(
+        "queue", "create", topic, "-g", "workers", "--priority-by", "header:priority", "--fair-by", "header:tenant"
+    )
+    cluster.bench("produce", topic, "--records", options.size(1_000_000, quick=10_000), "--size", 100, "--duration", "4m")
+    with _library().connect(cluster.addresses) as connection:
+        producer, receiver = connection.producer(), connection.receiver(topic, group="workers")
+
+        def overtake(**headers: str) -> float:
+            """The worker takes one job at a time."""
+            start = time.monotonic()
+            offset = producer.send(topic, "x", headers=headers).result().offset
+            while time.monotonic() < start + TIMEOUT_SECONDS:
+                received = receiver.receive(max_jobs=1)
+                elapsed = time.monotonic() - start
+                receiver.ack(received)
+                if any(job.offset == offset for job in received):
+                    return elapsed * 1000
+            raise BenchmarkError(f"job {offset} did not overtake the backlog")
+
+        yield "urgent, while the leader first reads the backlog: ms", name, overtake(priority="9")
+        yield "urgent: p50 in ms", name, median(overtake(priority="9") for _ in samples)
+        yield "new tenant: p50 in ms", name, median(overtake(tenant=str(number)) for number in samples)
+        cluster.kill(cluster.leader_ids(topic)[0] - 1)
+        yield "urgent, after the leader is killed: ms", name, overtake(priority="9")
