@@ -69,7 +69,7 @@ pub(super) fn run(
         }
         // A payload that was flushed before it moved is stored twice. Under load, RocksDB soon compacts such tables itself.
         if std::mem::replace(&mut written, reader.db().latest_sequence_number()) == written {
-            families[0].1.compact_large_rows(config.blob_min_bytes.0 + ROW_OVERHEAD_BYTES);
+            families[0].1.compact_large_rows(config.blob_min_bytes.0.saturating_add(ROW_OVERHEAD_BYTES));
         }
         let in_blobs = blobs.reclaim(&families[0].1)?;
         let in_tables: u64 = families.iter().map(|(.., garbage)| garbage).sum();

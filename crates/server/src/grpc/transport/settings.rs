@@ -1,6 +1,5 @@
 //! The HTTP/2 limits of the client port and the peer port.
 
-use super::window::RATIO;
 use crate::config::{Limits, Peer};
 use crate::listener;
 use flotilla_tls::probe::NodePort;
@@ -10,6 +9,12 @@ use std::time::Duration;
 /// Maximum concurrent streams from one node. It exceeds the number of heartbeats that a node may hold for group members
 /// ([`flotilla_broker::Config`]), because each forwarded heartbeat uses a stream.
 const PEER_STREAMS: u32 = 65_536;
+/// The ratio of a connection's window to a stream's window.
+///
+/// h2 closes a connection (`ENHANCE_YOUR_CALM`) when too many small DATA frames are unread. A frame under 256 bytes is
+/// charged the difference, against a budget of half the connection's window. The smallest produce request has 20 bytes
+/// and is charged 236. With this ratio, a stream window full of such requests stays within the budget.
+pub(super) const RATIO: u64 = 24;
 /// Unless a window is configured, a connection's window may grow to this fraction of `limits.receive_bytes`.
 const RECEIVE_DIVISOR: u64 = 8;
 /// The bounds of a derived connection window.

@@ -6,7 +6,7 @@
 
 use super::activity::Activity;
 use super::budget::{Budget, Grant, MIN_WINDOW};
-use super::settings::Settings;
+use super::settings::{RATIO, Settings};
 use bytes::Bytes;
 use flotilla_types::Monotonic;
 use h2::server::{Builder, Connection};
@@ -16,12 +16,6 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Sleep, sleep};
 
-/// The ratio of a connection's window to a stream's window.
-///
-/// h2 closes a connection (`ENHANCE_YOUR_CALM`) when too many small DATA frames are unread. A frame under 256 bytes is
-/// charged the difference, against a budget of half the connection's window. The smallest produce request has 20 bytes
-/// and is charged 236. With this ratio, a stream window full of such requests stays within the budget.
-pub(super) const RATIO: u64 = 24;
 /// The lowest stream window. With the default stream limit, [`MIN_WINDOW`] covers it for all streams.
 const STREAM_MIN: u64 = 256;
 /// The stream window that a connection gets while the budget is not low, even if a smaller one would not limit it. It
