@@ -260,7 +260,8 @@ impl Shard {
         let has_begun = self.replica.has_begun(term);
         let membership = metrics.membership_config.membership();
         Leadership {
-            leader: metrics.current_leader.map(node),
+            // A leader that has removed itself and then restarts keeps its committed vote, so openraft still names it.
+            leader: metrics.current_leader.map(node).filter(|leader| leads || *leader != self.links.node),
             term: Term(term),
             is_leader: leads && has_begun && !self.is_stopped() && self.broken().is_none(),
             is_isolated: leads && self.isolated.load(Ordering::Acquire),

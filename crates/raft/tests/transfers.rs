@@ -45,6 +45,17 @@ async fn a_transfer_is_refused_if_its_target_stops_voting_before_it_starts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_leader_that_restarts_before_its_transfer_is_replaced() {
+    let (mut cluster, leader) = start().await;
+    change(&leader, SetVoters(first([TARGET, NodeId(3)]))).await.unwrap();
+    cluster.kill(LEADER);
+    cluster.revive(LEADER).await;
+    cluster.start_shard(SHARD, &[1, 2, 3]).await;
+    assert_ne!(cluster.shard(LEADER, SHARD).leadership().leader, Some(LEADER));
+    assert_eq!(offset(&cluster.append(SHARD, b"y").await), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn either_a_transfer_or_the_concurrent_removal_of_its_target_succeeds() {
     let mut winners = BTreeSet::new();
     for head_start in -40..40 {
