@@ -6,7 +6,8 @@
 //! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
 //! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
 //! the transaction of a rejected request ended. `hanging` aborts transactions that a forced recovery left open.
-//! `settlements` tracks the requests that add queue settlements. `kafka` serves Kafka producers.
+//! `settlements` tracks the requests that add queue settlements. `waiters` holds those that wait for the end of
+//! their id's previous transaction. `kafka` serves Kafka producers.
 //!
 //! `EndTransaction` returns when the decision is committed, and the markers follow. The next join or `InitProducer` of that
 //! id waits for them, and fails with `CONCURRENT_TRANSACTIONS` after three quarters of its deadline. The cost is that the
@@ -29,6 +30,7 @@ pub(crate) mod open;
 mod request;
 mod routing;
 pub(crate) mod settlements;
+mod waiters;
 
 pub use crate::groups::Holder;
 pub use error::Error;
@@ -50,7 +52,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 /// Changes that may wait to be told of; more are dropped, oldest first: what must be done follows from the
 /// replicated state, to which the task behind them looks now and then.
@@ -96,8 +98,7 @@ impl Deref for TransactionCoordinator {
 pub(crate) struct Local {
     /// Something is there for the task behind all transactions.
     pub work: Notify,
-    /// Moves with every decision of a coordinator that this node has.
-    pub news: watch::Sender<u64>,
+    waiters: waiters::Waiters,
     /// Of producers' batches that wait for their coordinator's word.
     pub joins: Joins,
     connections: kafka::Connections,
@@ -121,7 +122,7 @@ impl Default for Local {
     fn default() -> Self {
         Self {
             work: Notify::new(),
-            news: watch::Sender::new(0),
+            waiters: waiters::Waiters::default(),
             joins: Joins::default(),
             connections: kafka::Connections::default(),
             state: Mutex::default(),
@@ -136,6 +137,7 @@ impl Local {
         let mut any = false;
         for change in changes {
             any = true;
+            self.waiters.wake(&change.id);
             if state.changes.len() >= CHANGES_MAX {
                 state.changes.pop_front();
                 state.missed = true;
@@ -144,7 +146,6 @@ impl Local {
         }
         drop(state);
         if any {
-            self.news.send_modify(|number| *number += 1);
             self.work.notify_one();
         }
     }
@@ -176,7 +177,7 @@ impl Local {
         state.timers.retain(|(of, _)| *of != shard);
         drop(state);
         // Calls that wait here must look elsewhere.
-        self.news.send_modify(|number| *number += 1);
+        self.waiters.wake_all();
     }
 
     fn next_due(&self) -> Option<Monotonic> {

@@ -40,7 +40,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 82..=83, ..] => FeatureLevel::KAFKA_ASSIGNMENT,
         [1, 12..=13, ..] => FeatureLevel::COMPACTION,
         [1, 14..=16 | 123..=124 | 128..=135, ..] => FeatureLevel::V0_2,
-        [1, 84..=85 | 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
+        [1, 84..=85 | 107 | 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

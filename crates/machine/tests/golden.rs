@@ -864,3 +864,17 @@ fn the_abort_of_an_epoch_has_a_stable_encoding() {
     bytes.extend([2, 3, 4].into_iter().flat_map(u64::to_le_bytes));
     assert_eq!(Command::decode(&bytes).unwrap(), command);
 }
+
+#[test]
+fn a_completion_with_another_command_has_a_stable_encoding() {
+    let (id, producer, epoch) = (TransactionalId::new("t").unwrap(), ProducerId(2), ProducerEpoch(3));
+    let next = Box::new(transactions::Command::Abort { id: id.clone(), now: 4 });
+    let command = Command::Transaction(transactions::Command::CompleteAndApply { id, producer, epoch, next });
+    let mut completion = vec![107, 1, 0, 0, 0, b't'];
+    completion.extend([2, 3].into_iter().flat_map(u64::to_le_bytes));
+    let abort = [&[100, 1, 0, 0, 0, b't'][..], &4_u64.to_le_bytes()].concat();
+    let bytes = [&[1][..], &completion, &abort].concat();
+    assert_eq!(command.encode(), bytes);
+    assert_eq!(Command::decode(&bytes).unwrap(), command);
+    assert!(Command::decode(&[&[1][..], &completion, &completion, &abort].concat()).is_err(), "nested");
+}

@@ -14,7 +14,7 @@ use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::transactions::{Answer as Decided, Change, Command, Decision, State};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Begun, SpanIds, SpanKind};
-use flotilla_types::{GroupId, Mutant, NodeId, ShardId, TransactionalId, planted};
+use flotilla_types::{FeatureLevel, GroupId, Mutant, NodeId, ShardId, TransactionalId, planted};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -196,10 +196,17 @@ impl TransactionCoordinator {
                     Traced::new(Begun { place, ..begun })
                 });
             }
+            let members = partitions.len() + groups.len();
             let tell = async {
                 tokio::join!(self.tell_partitions(decision, partitions), self.tell_groups(decision, groups))
             };
             let (partitions, groups) = traced(call.clone(), tell).await;
+            if partitions.len() + groups.len() == members && self.has_level(FeatureLevel::V0_3) {
+                self.local.waiters.offer(id, decision).await;
+                if look(&coordinator, |all| all.get(id)?.decision()).ok().flatten() != Some(decision) {
+                    return;
+                }
+            }
             if !partitions.is_empty() || !groups.is_empty() {
                 pause = PAUSE_MIN;
                 let now = self.clock.wall();

@@ -188,18 +188,18 @@ impl TransactionCoordinator {
         F: Future<Output = Result<T, Error>>,
     {
         let begun = self.clock.monotonic();
-        let mut news = self.local.news.subscribe();
         // The caller must hear before its own patience is over.
         let left = || (patience * 3 / 4).saturating_sub(self.clock.monotonic().since(begun));
         loop {
-            while !left().is_zero() {
-                news.mark_unchanged();
+            let mut offer = None;
+            while offer.is_none() && !left().is_zero() {
+                let mut waiter = self.local.waiters.register(id);
                 let shard = self.transaction_coordinator(id)?;
                 let is_ending = |of: &rules::Transaction| of.state().is_ending();
                 if !look(&shard, |transactions| transactions.get(id).is_some_and(is_ending))? {
                     break;
                 }
-                let _ = tokio::time::timeout(left().min(LOOK_AGAIN), news.changed()).await;
+                offer = tokio::time::timeout(left().min(LOOK_AGAIN), waiter.woken()).await.ok().flatten();
             }
             let shard = self.transaction_coordinator(id)?;
             match step(shard).await {
@@ -249,7 +249,9 @@ impl TransactionCoordinator {
         shard: &Shard,
         command: Command,
     ) -> Result<Decided, Error> {
-        let proposal = self.propose_as(step(&command), shard, Entry::Transaction(command));
+        let name = step(&command);
+        let command = self.local.waiters.with_completion(id, command);
+        let proposal = self.propose_as(name, shard, Entry::Transaction(command));
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(Applied::Transaction(outcome))) => {
                 outcome.answer.map_err(|refusal: Refusal| Error::Rules(Box::new(refusal)))

@@ -59,6 +59,8 @@ pub enum Command {
         groups: BTreeSet<GroupId>,
         now: TimestampMs,
     },
+    /// Completes a transaction whose markers are all written, and then applies `next`, which has another kind.
+    CompleteAndApply { id: TransactionalId, producer: ProducerId, epoch: ProducerEpoch, next: Box<Command> },
     /// Forgets ids that were idle for too long, a bounded number at once.
     Forget {
         /// Ids that were idle for longer than this are forgotten, in milliseconds.
@@ -110,6 +112,7 @@ mod kind {
     pub const CONFIRM_SETTLEMENTS: u8 = 104;
     pub const INIT_KAFKA: u8 = 105;
     // 106 is a command for groups.
+    pub const COMPLETE_AND_APPLY: u8 = 107;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -133,6 +136,7 @@ impl Command {
         match self {
             Self::Init(init) | Self::InitKafka(init) => init.now,
             Self::RegisterSettlements(registration) => registration.now,
+            Self::CompleteAndApply { next, .. } => next.now(),
             Self::Join { now, .. }
             | Self::ConfirmSettlements { now, .. }
             | Self::End { now, .. }
@@ -163,6 +167,10 @@ impl Command {
             Self::Settled { id, epoch, partitions, groups, now } => {
                 put!(out, kind::SETTLED, id, epoch, partitions, groups, now);
             }
+            Self::CompleteAndApply { id, producer, epoch, next } => {
+                put!(out, kind::COMPLETE_AND_APPLY, id, producer, epoch);
+                next.encode_to(out);
+            }
             Self::Forget { retention_ms, now } => put!(out, kind::FORGET, retention_ms, now),
             Self::RegisterSettlements(registration) => put!(out, kind::REGISTER_SETTLEMENTS, registration),
             Self::ConfirmSettlements { id, producer, epoch, digest, now } => {
@@ -182,6 +190,15 @@ impl Command {
             kind::ABORT => take!(r, Abort { id, now }),
             kind::ABORT_EPOCH => take!(r, AbortEpoch { id, producer, epoch, now }),
             kind::SETTLED => take!(r, Settled { id, epoch, partitions, groups, now }),
+            kind::COMPLETE_AND_APPLY => {
+                let (id, producer, epoch) = (Field::take(r)?, Field::take(r)?, Field::take(r)?);
+                let next = match u8::take(r)? {
+                    kind::COMPLETE_AND_APPLY => None,
+                    kind => Self::take(kind, r)?,
+                };
+                let next = Box::new(next.ok_or(Bad("an invalid command after a completion"))?);
+                Self::CompleteAndApply { id, producer, epoch, next }
+            }
             kind::FORGET => take!(r, Forget { retention_ms, now }),
             kind::REGISTER_SETTLEMENTS => Self::RegisterSettlements(Box::new(Field::take(r)?)),
             kind::CONFIRM_SETTLEMENTS => take!(r, ConfirmSettlements { id, producer, epoch, digest, now }),

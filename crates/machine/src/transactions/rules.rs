@@ -49,6 +49,13 @@ impl Transactions {
             Command::Settled { id, epoch, partitions, groups, now: _ } => {
                 Ok(self.settled(step, id, *epoch, partitions, groups))
             }
+            Command::CompleteAndApply { id, producer, epoch, next } => {
+                if let Some(of) = self.all.get(id).filter(|of| of.head.producer == *producer) {
+                    let (partitions, groups) = (of.partitions.keys().copied().collect(), of.groups.clone());
+                    self.settled(step, id, *epoch, &partitions, &groups);
+                }
+                self.apply(step, next)
+            }
             Command::Forget { retention_ms, now: _ } => Ok(self.forget(step, *retention_ms)),
         }
     }

@@ -1,9 +1,9 @@
 //! The coordinator alone: each state with each call, and bad input.
 
-use super::world::{World, epoch, id, shard};
-use flotilla_machine::transactions::{Answer, Command as T, Init, Refusal, State};
+use super::world::{TOPIC, World, epoch, id, shard};
+use flotilla_machine::transactions::{Answer, Command as T, Init, Participant, Refusal, State};
 use flotilla_types::error::Describe;
-use flotilla_types::{ProducerEpoch, ProducerId, Reason};
+use flotilla_types::{PartitionId, ProducerEpoch, ProducerId, Reason};
 
 fn reason(refusal: &Refusal) -> Reason {
     refusal.describe().reason
@@ -119,4 +119,48 @@ fn ids_go_when_they_were_idle_for_long_by_the_logs_time() {
     assert_eq!(forget(100_000), Answer::Forgotten { ids: 1, more: false });
     let transactions = world.coordinator.shard.coordinator().unwrap().transactions();
     assert_eq!(transactions.iter().map(|(id, _)| id).collect::<Vec<_>>(), [&open], "it is not idle");
+}
+
+#[test]
+fn a_command_completes_only_the_transaction_that_it_names() {
+    // The differences from the decided transaction's producer and epoch, and from the next one's epoch.
+    for (case, (other_producer, later_epoch, later_join), is_joined, state, partitions) in [
+        ("the decided transaction", (0, 0, 0), true, State::Ongoing, vec![1, 2]),
+        ("with a refused command", (0, 0, 1), false, State::CompleteCommit, vec![]),
+        ("another producer", (1, 0, 0), false, State::PrepareCommit, vec![0, 1]),
+        ("another epoch", (0, 1, 0), false, State::PrepareCommit, vec![0, 1]),
+    ] {
+        let (mut world, copier) = (World::new(), id("copier"));
+        let me = world.take(&copier);
+        world.join(&copier, me, 0).unwrap();
+        world.join(&copier, me, 1).unwrap();
+        world.join_group(&copier, me).unwrap();
+        let next = world.end(&copier, me, true).unwrap();
+        let participant =
+            |n: u32| Participant { shard: shard(n as usize), topic: TOPIC, partition: PartitionId(n) };
+        let command = T::CompleteAndApply {
+            id: copier.clone(),
+            producer: ProducerId(me.0.get() + other_producer),
+            epoch: ProducerEpoch(me.1.get() + later_epoch),
+            next: Box::new(T::Join {
+                id: copier.clone(),
+                producer: next.0,
+                epoch: ProducerEpoch(next.1.get() + later_join),
+                partitions: vec![participant(1), participant(2)],
+                groups: [].into(),
+                now: world.time,
+            }),
+        };
+        for attempt in 1..=2 {
+            assert_eq!(
+                world.transact(command.clone()).answer.is_ok(),
+                is_joined,
+                "{case}, attempt {attempt}"
+            );
+            let found = world.of(&copier);
+            assert_eq!(found.state(), state, "{case}, attempt {attempt}");
+            assert!(found.partitions().keys().copied().eq(partitions.iter().map(|n| shard(*n))), "{case}");
+            assert_eq!(found.groups().is_empty(), state != State::PrepareCommit, "{case}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ use crate::produce::{KafkaRequest, KafkaSession};
 use crate::testing::{Cluster, context, create, group_heartbeat, offset_commit};
 use crate::transactions::Holder;
 use crate::transactions::kafka::Error;
+use crate::transactions::lead::look;
 use flotilla_types::error::Describe;
 use flotilla_types::record::kafka::testing;
 use flotilla_types::{
@@ -334,5 +335,50 @@ async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
         assert_eq!(reason(broker.describe_kafka_transaction(context, &id("t")).await), expected);
         let producers = broker.describe_kafka_producers(context, &topic(), PartitionId(0)).await;
         assert_eq!(producers.unwrap_err().reason, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_request_shares_an_entry_with_the_completion_of_the_previous_transaction() {
+    for (next, state) in [
+        ("nothing", State::CompleteCommit),
+        ("a partition", State::Ongoing),
+        ("a group", State::Ongoing),
+        ("a new epoch", State::Empty),
+        ("a takeover through gRPC", State::Empty),
+        ("a stale connection", State::CompleteCommit),
+        ("a request that is cancelled", State::CompleteCommit),
+    ] {
+        let cluster = start(3).await;
+        cluster.until("the level", |all| all.brokers().all(|node| node.has_level(FeatureLevel::V0_3))).await;
+        let stale = Client::start(&cluster, TIMEOUT_MS).await;
+        let client = stale.reconnect();
+        client.add(&[0, 1, 2]).await.unwrap();
+        client.send(&cluster, 0, 0).await.unwrap();
+        for node in cluster.ids() {
+            // The markers take longer than the next request.
+            cluster.delay_requests(node, Duration::from_millis(100));
+        }
+        client.end(true).await.unwrap();
+        let transactions = &client.broker.transactions;
+        let coordinator = transactions.transaction_coordinator(&id("t")).unwrap();
+        let applied = || coordinator.progress().applied.unwrap().index.get();
+        let decided = applied();
+        match next {
+            "a partition" => client.add(&[0]).await.unwrap(),
+            "a group" => client.add_group().await.unwrap(),
+            "a new epoch" => drop(client.bump().await.unwrap()),
+            "a takeover through gRPC" => drop(hold(&cluster, client.broker.node(), "t").await),
+            "a stale connection" => assert!(matches!(stale.add(&[0]).await, Err(Error::StaleConnection))),
+            "a request that is cancelled" => {
+                tokio::time::timeout(Duration::from_millis(1), client.add(&[0])).await.unwrap_err();
+            }
+            _ => {}
+        }
+        let current = || look(&coordinator, |all| all.get(&id("t")).unwrap().state()).unwrap();
+        cluster.until(next, |_| current() == state && transactions.local.waiters.is_empty()).await;
+        until_seen(&cluster, 0, 1, 1).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(applied() - decided, 1, "{next}");
     }
 }
