@@ -86,6 +86,9 @@ impl Deref for Writer {
 impl Writer {
     pub async fn admit(&self, bytes: usize, timeout: Duration) -> Result<Permit, Error> {
         self.check_node_limit(bytes)?;
+        if let Some(permit) = self.admission.try_admit(bytes) {
+            return Ok(permit);
+        }
         let begun = self.clock.monotonic();
         let mut permit =
             self.admission.admit(bytes, self.effective_timeout(timeout)).await.map_err(Error::from);
@@ -341,7 +344,17 @@ impl Writer {
                 checked => return Ok((request, checked?)),
             }
         }
-        let when_full = if is_kafka { WhenFull::Wait } else { WhenFull::Reject };
+        self.check_on_pool(request, rules, validator).await
+    }
+
+    #[crate::boxed]
+    async fn check_on_pool(
+        &self,
+        request: Request,
+        rules: Rules,
+        validator: Option<Validator>,
+    ) -> Result<(Request, Checked), Error> {
+        let when_full = if request.header.is_kafka() { WhenFull::Wait } else { WhenFull::Reject };
         let work = move || check::check(&request, rules, validator).map(|checked| (request, checked));
         self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",

@@ -1,4 +1,4 @@
-//! Messages as bytes: `tonic-prost`'s codec, with a buffer that has the message's size from the start.
+//! The Protobuf codec of all calls. It encodes into a buffer that has the message's size from the start.
 //!
 //! A buffer that grows is copied each time, and a message with batches is large.
 
@@ -9,7 +9,6 @@ use prost::Message;
 use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{Codec as Coding, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic_prost::ProstDecoder;
 
 /// The codec of every call. The generated code names it.
 #[derive(Debug)]
@@ -36,13 +35,13 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        BoundedDecoder(ProstDecoder::default())
+        BoundedDecoder(PhantomData)
     }
 }
 
 /// Decodes a message, unless it is a request with too many list elements.
 #[derive(Debug)]
-pub struct BoundedDecoder<U>(ProstDecoder<U>);
+pub struct BoundedDecoder<U>(PhantomData<U>);
 
 impl<U: Message + Default> Decoder for BoundedDecoder<U> {
     type Item = U;
@@ -50,7 +49,9 @@ impl<U: Message + Default> Decoder for BoundedDecoder<U> {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         elements::check(std::any::type_name::<U>(), buffer.chunk())?;
-        self.0.decode(buffer)
+        // Takes no copy. Reading field by field is cheaper from `Bytes` than through tonic's buffer.
+        let message = buffer.copy_to_bytes(buffer.remaining());
+        U::decode(message).map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 }
 

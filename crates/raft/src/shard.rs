@@ -265,8 +265,8 @@ impl Shard {
             term: Term(term),
             is_leader: leads && has_begun && !self.is_stopped() && self.broken().is_none(),
             is_isolated: leads && self.isolated.load(Ordering::Acquire),
-            voters: membership.voter_ids().map(node).collect(),
-            learners: membership.non_write_voter_ids().map(node).collect(),
+            voters: Arc::new(membership.voter_ids().map(node).collect()),
+            learners: Arc::new(membership.non_write_voter_ids().map(node).collect()),
         }
     }
 

@@ -3,6 +3,7 @@
 use flotilla_types::{LogId, LogIndex, NodeId, Offset, ShardId, Term};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The leader and the replicas of a shard, as far as this node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,8 +17,9 @@ pub struct Leadership {
     /// This node leads but cannot reach a majority, which may have elected another leader. It refuses requests and
     /// does not advertise itself until the majority is back.
     pub is_isolated: bool,
-    pub voters: BTreeSet<NodeId>,
-    pub learners: BTreeSet<NodeId>,
+    /// Both sets are shared, because every request copies this struct.
+    pub voters: Arc<BTreeSet<NodeId>>,
+    pub learners: Arc<BTreeSet<NodeId>>,
 }
 
 impl Leadership {

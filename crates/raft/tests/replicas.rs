@@ -113,7 +113,7 @@ async fn voters_change_by_learner_promotion_and_removal() {
     change(&leader, SetVoters(first(voters.clone()))).await.unwrap();
     cluster.host(gone).destroy_shard(SHARD).await.unwrap();
     assert_eq!(cluster.stores[&gone].shards().unwrap(), []);
-    eventually("the new voters", || (leader.leadership().voters == voters).then_some(())).await;
+    eventually("the new voters", || (*leader.leadership().voters == voters).then_some(())).await;
     assert!(leader.leadership().learners.is_empty());
     leader.transfer_leadership(NodeId(4)).await.unwrap();
     assert_eq!(offset(&cluster.append(SHARD, b"y").await), 50);

@@ -26,6 +26,7 @@ pub mod log;
 mod messaging;
 mod moves;
 mod nodes;
+mod on_wake;
 mod produce;
 pub mod queue;
 mod recovery;
@@ -55,6 +56,7 @@ use flotilla_proto::v1::schemas_server::SchemasServer;
 use flotilla_proto::v1::transactions_server::TransactionsServer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use on_wake::OnWake;
 use std::sync::Arc;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
@@ -80,10 +82,13 @@ pub struct Api {
     pub service_name: Arc<str>,
 }
 
+/// See [`Api::stream_end`].
+type StreamEnd = OnWake<BoxFuture<'static, &'static str>>;
+
 impl Api {
     /// Ends when a caller's stream has to, with the reason: the node reaches `phase`, or the caller's token or
     /// certificate has ended. Whoever opens the stream again with one that is no longer valid is refused there.
-    fn stream_end(&self, context: &Context, phase: Phase) -> BoxFuture<'static, &'static str> {
+    fn stream_end(&self, context: &Context, phase: Phase) -> StreamEnd {
         let (broker, phases, context) = (Arc::clone(&self.broker), self.phases.clone(), context.clone());
         let end = async move {
             tokio::select! {
@@ -91,7 +96,7 @@ impl Api {
                 () = broker.token_ended(&context) => TOKEN_ENDED,
             }
         };
-        end.boxed()
+        OnWake::new(end.boxed())
     }
 }
 

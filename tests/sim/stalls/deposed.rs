@@ -25,7 +25,7 @@ pub async fn run(clients: &Clients) -> Result<(), String> {
     let shard =
         cluster.running(leader).and_then(|(_, host)| host.shard(id)).ok_or("a leader has no replica")?;
     let mut followers: Vec<NodeId> =
-        shard.leadership().voters.into_iter().filter(|node| *node != leader).collect();
+        shard.leadership().voters.iter().copied().filter(|node| *node != leader).collect();
     let variant = cluster.params.seed % 4;
     start_fault(cluster, "replaced leader", leader);
     match variant {

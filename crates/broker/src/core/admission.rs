@@ -175,6 +175,11 @@ impl Admission {
         Ok(self.permit(bytes, node))
     }
 
+    /// Like [`Admission::admit`], but does not wait.
+    pub(crate) fn try_admit(&self, bytes: usize) -> Option<Permit> {
+        Some(self.permit(bytes, self.node.try_acquire(bytes)?))
+    }
+
     /// Like [`Admission::admit`], but waits without a time limit.
     pub(crate) async fn reserve(&self, bytes: usize) -> Permit {
         self.permit(bytes, self.node.acquire(bytes).await)
@@ -200,6 +205,11 @@ impl Admission {
                 "time without progress in the partition",
                 format!("{:?}", self.limits.shed_after),
             ));
+        }
+        if let Some(bytes) = gate.bytes.try_acquire(bytes)
+            && let Some(batch) = gate.batches.try_acquire(1)
+        {
+            return Ok(self.partition_permit(gate, bytes, batch, started));
         }
         let bytes = self
             .take(&gate.bytes, bytes, timeout, "shard_bytes", "produce bytes in flight of the partition")

@@ -10,7 +10,7 @@ impl Core {
     pub fn members(&self) -> BTreeSet<NodeId> {
         let Some(controller) = self.shard(ShardId::CONTROLLER) else { return BTreeSet::new() };
         let leadership = controller.leadership();
-        &leadership.voters | &leadership.learners
+        &*leadership.voters | &*leadership.learners
     }
 
     /// Nodes in this node's `initial_nodes` that the cluster was created without, and that have never joined.

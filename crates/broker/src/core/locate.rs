@@ -49,7 +49,7 @@ impl Core {
         let own = Some(self.info.id);
         let settled =
             leadership.wait_for(|now| now.can_serve() || now.leader.is_some_and(|_| now.leader != own));
-        if tokio::time::timeout(ELECTION_WAIT, settled).await.is_err() {
+        if Box::pin(tokio::time::timeout(ELECTION_WAIT, settled)).await.is_err() {
             return located;
         }
         self.locate(routes, topic, partition, id)

@@ -19,6 +19,9 @@ impl Core {
             Principal::Anonymous => None,
         };
         let routes = self.routes.load();
+        if routes.access.quotas().is_empty() {
+            return Duration::ZERO;
+        }
         let limit = routes.access.quotas().find(
             principal.map(|name| flotilla_types::principal::rule_name(name)),
             caller.client_id.as_deref(),
@@ -41,11 +44,12 @@ impl Core {
 
     /// The same, but no longer than `limit`. Returns the remaining throttle time.
     pub async fn await_quota_for(&self, caller: &Context, used: Used, limit: Duration) -> Duration {
-        let begun = self.clock.monotonic();
         let mut throttle = self.charge(caller, used, 0);
-        if !throttle.is_zero() {
-            self.metrics.quota_waits.get_or_create(&BoundLabel { bound: used.name() }).inc();
+        if throttle.is_zero() {
+            return throttle;
         }
+        let begun = self.clock.monotonic();
+        self.metrics.quota_waits.get_or_create(&BoundLabel { bound: used.name() }).inc();
         while !throttle.is_zero() {
             let left = limit.saturating_sub(self.clock.monotonic().since(begun));
             if left.is_zero() {

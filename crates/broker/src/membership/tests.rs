@@ -103,7 +103,7 @@ impl Fixture {
                 let is_moving =
                     broker.core.read_controller(|c| c.replica_sets().get(&shard).is_none_or(|s| s.is_moving));
                 let has_voters =
-                    broker.core.shard(shard).is_none_or(|shard| shard.leadership().voters == nodes);
+                    broker.core.shard(shard).is_none_or(|shard| *shard.leadership().voters == nodes);
                 let is_live = matches!(stored, Some(ReplicaRecord::Live(_)));
                 !is_moving.unwrap() && has_voters && is_live == nodes.contains(&broker.node())
             })

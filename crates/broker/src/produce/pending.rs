@@ -49,7 +49,7 @@ enum State {
 pub(super) struct InFlight {
     writer: Arc<Writer>,
     shard: Arc<Shard>,
-    proposal: Option<Pin<Box<Proposal>>>,
+    proposal: Option<Proposal>,
     held: Option<(Permit, PartitionPermit)>,
     size: (u32, usize),
     journey: Arc<Journey>,
@@ -141,12 +141,12 @@ impl InFlight {
         patience: Duration,
         join: Option<JoinTransaction>,
     ) -> Self {
-        let proposed = writer.clock.monotonic();
+        let proposed = journey.passed(Stage::Proposed).unwrap_or_else(|| writer.clock.monotonic());
         let timer = Box::pin(tokio::time::sleep(patience.min(ISOLATION_INTERVAL)));
         Self {
             writer,
             shard,
-            proposal: Some(Box::pin(proposal)),
+            proposal: Some(proposal),
             held: Some(held),
             size,
             journey,
@@ -257,7 +257,7 @@ impl Future for InFlight {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         let proposal = this.proposal.as_mut().expect("not polled after it was ready");
-        let answer = if let Poll::Ready(outcome) = proposal.as_mut().poll(context) {
+        let answer = if let Poll::Ready(outcome) = Pin::new(proposal).poll(context) {
             this.proposal = None;
             this.held = None;
             this.answer(outcome)

@@ -15,7 +15,6 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::consume_request::Request;
 use flotilla_types::error::Describe;
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use subscription::{KEEPALIVE_INTERVAL, Step, Subscription};
@@ -47,7 +46,7 @@ struct Stream {
     api: Api,
     context: Context,
     requests: Streaming<v1::ConsumeRequest>,
-    closing: BoxFuture<'static, &'static str>,
+    closing: crate::grpc::StreamEnd,
     has_half_closed: bool,
     /// The current step. It has its own task, because it may hold a slot of the read pool, and the stream is not polled
     /// while the client does not read.

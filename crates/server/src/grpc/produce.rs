@@ -9,7 +9,8 @@
 
 mod answers;
 
-use crate::grpc::{Api, TOKEN_ENDED, count, transactions};
+use crate::grpc::on_wake::OnWake;
+use crate::grpc::{Api, StreamEnd, TOKEN_ENDED, count, transactions};
 use crate::shutdown::Phase;
 use answers::{Answers, Key};
 use bytes::Bytes;
@@ -20,30 +21,36 @@ use flotilla_proto::convert::{self, Invalid, errors, records};
 use flotilla_proto::v1;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, TRACE_ID, TraceState};
-use flotilla_types::{Failure, PartitionId};
-use futures::future::BoxFuture;
+use flotilla_types::{PartitionId, TopicName};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use std::pin::Pin;
+use std::task::{self, Poll, ready};
 use std::time::Duration;
 use tonic::{Status, Streaming};
 
 /// What the reader hands over: a batch that has its place, or one that was refused at once.
 struct Taken {
-    key: Key,
     correlation_id: u64,
     partition: PartitionId,
     answer: Answer,
     trace: Option<Box<ProduceTrace>>,
+    throttle_time: Duration,
 }
 
 /// The batches of a stream, each when it has its place.
-type Takes = BoxStream<'static, Result<Taken, Status>>;
+type Takes = BoxStream<'static, Result<(Key, Taken), Status>>;
 
 enum Answer {
     Pending(Pending),
-    /// With its throttle time. It is sent when the earlier batches of its key have their responses.
-    Forwarded(Duration, Result<Forwarded, Rejected>),
-    Refused(Failure),
+    /// A rejection, or a forwarded batch. That is sent when the earlier batches of its key have their responses.
+    Other(Forwarded),
+}
+
+impl Answer {
+    fn rejected(rejected: impl Into<Rejected>) -> Self {
+        Self::Other(std::future::ready(Err(rejected.into())).boxed())
+    }
 }
 
 /// Serves a stream until the client half-closes and everything is answered.
@@ -57,7 +64,7 @@ pub(super) fn serve(
     let open = Open::new(&api);
     let reader = Reader { api: api.clone(), context, requests };
     let stream = Stream {
-        taken: Some(reader.taken()),
+        taken: Some(OnWake::new(reader.taken())),
         answers: Answers::new(),
         bound,
         closing,
@@ -65,11 +72,7 @@ pub(super) fn serve(
         api,
         open,
     };
-    futures::stream::unfold(stream, |mut stream| async move {
-        let next = stream.next().await?;
-        Some((next, stream))
-    })
-    .boxed()
+    stream.boxed()
 }
 
 /// A stream in the gauge.
@@ -90,10 +93,10 @@ impl Drop for Open {
 
 struct Stream {
     /// What the client sends. `None` once it has half-closed, or its side broke.
-    taken: Option<Takes>,
-    answers: Answers<Known>,
+    taken: Option<OnWake<Takes>>,
+    answers: Answers<Taken>,
     bound: usize,
-    closing: BoxFuture<'static, &'static str>,
+    closing: StreamEnd,
     /// How the client's side ended; said after the last answer.
     failed: Option<Status>,
     api: Api,
@@ -110,36 +113,34 @@ struct Known {
     throttle_time: Duration,
 }
 
-impl Stream {
-    async fn next(&mut self) -> Option<Result<v1::ProduceResponse, Status>> {
+impl futures::Stream for Stream {
+    type Item = Result<v1::ProduceResponse, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
         loop {
-            let done_reading = self.taken.is_none();
-            if done_reading && self.answers.is_empty() {
-                return self.failed.take().map(Err);
+            if let Poll::Ready(Some(known)) = this.answers.poll_next_unpin(cx) {
+                return Poll::Ready(Some(Ok(this.response(known))));
             }
-            // Room among the answers first: what is read is proposed at once.
-            let has_room = self.answers.len() < self.bound;
-            tokio::select! {
-                biased;
-                Some(known) = self.answers.next(), if !self.answers.is_empty() => {
-                    return Some(Ok(self.response(known)));
-                }
-                taken = next_of(self.taken.as_mut()), if has_room && !done_reading => match taken {
-                    Some(Ok(taken)) => self.answers.push(taken.key.clone(), known(taken)),
-                    ended => {
-                        self.taken = None;
-                        self.failed = ended.and_then(Result::err);
-                    }
+            match &mut this.taken {
+                None if this.answers.is_empty() => return Poll::Ready(this.failed.take().map(Err)),
+                // Room among the answers first: what is read is proposed at once.
+                Some(taken) if this.answers.len() < this.bound => match taken.poll_next_unpin(cx) {
+                    Poll::Ready(Some(Ok((key, taken)))) => this.answers.push(key, taken),
+                    Poll::Ready(ended) => (this.taken, this.failed) = (None, ended.and_then(Result::err)),
+                    Poll::Pending => break,
                 },
-                why = &mut self.closing => {
-                    // Whatever was not answered may or may not be stored; the client asks elsewhere.
-                    self.taken = None;
-                    return Some(Err(Status::unavailable(why)));
-                }
+                _ => break,
             }
         }
+        let why = ready!(this.closing.poll_unpin(cx));
+        // Whatever was not answered may or may not be stored; the client asks elsewhere.
+        this.taken = None;
+        Poll::Ready(Some(Err(Status::unavailable(why))))
     }
+}
 
+impl Stream {
     fn response(&self, known: Known) -> v1::ProduceResponse {
         let mut response = v1::ProduceResponse {
             correlation_id: known.correlation_id,
@@ -180,28 +181,17 @@ impl Stream {
     }
 }
 
-async fn next_of(taken: Option<&mut Takes>) -> Option<Result<Taken, Status>> {
-    match taken {
-        Some(taken) => taken.next().await,
-        None => std::future::pending().await,
-    }
-}
+impl Future for Taken {
+    type Output = Known;
 
-fn known(taken: Taken) -> BoxFuture<'static, Known> {
-    let Taken { correlation_id, partition, answer, trace, .. } = taken;
-    async move {
-        let (result, trace, throttle_time) = match answer {
-            Answer::Pending(mut pending) => {
-                let (trace, throttle_time) = (pending.take_trace(), pending.throttle_time());
-                (pending.await.map_err(Rejected::from), trace, throttle_time)
-            }
-            Answer::Forwarded(throttle_time, Ok(forwarded)) => (forwarded.await, None, throttle_time),
-            Answer::Forwarded(throttle_time, Err(rejected)) => (Err(rejected), None, throttle_time),
-            Answer::Refused(failure) => (Err(failure.into()), trace, Duration::ZERO),
+    fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Known> {
+        let result = match &mut self.answer {
+            Answer::Pending(pending) => ready!(pending.poll_unpin(cx)).map_err(Rejected::from),
+            Answer::Other(other) => ready!(other.poll_unpin(cx)),
         };
-        Known { correlation_id, partition, result, trace, throttle_time }
+        let Self { correlation_id, partition, throttle_time, .. } = *self;
+        Poll::Ready(Known { correlation_id, partition, result, trace: self.trace.take(), throttle_time })
     }
-    .boxed()
 }
 
 /// The client's side of a stream.
@@ -235,36 +225,42 @@ impl Reader {
     }
 }
 
-async fn take(api: &Api, context: &Context, wire: v1::ProduceRequest) -> Taken {
+async fn take(api: &Api, context: &Context, wire: v1::ProduceRequest) -> (Key, Taken) {
     let broker = &api.broker;
     let correlation_id = wire.correlation_id;
     let partition = PartitionId(u32::try_from(wire.partition).unwrap_or(0));
     let producer = wire.batch.as_ref().and_then(|batch| batch.producer_id);
-    let key = Key { topic: wire.topic.as_str().into(), partition: wire.partition, producer };
+    let topic = convert::topic_name(&wire.topic);
+    let key = Key { partition: wire.partition, producer, topic: topic.as_ref().ok().cloned() };
     let state = TraceState::read(&wire.tracestate);
     let carried = Carried::read(wire.traceparent.as_bytes());
     let trace = broker.start_produce_trace(carried, state);
-    let (answer, trace) = match request_from_wire(wire) {
-        Err(invalid) => (Answer::Refused(invalid.describe()), Some(trace)),
+    let (answer, trace, throttle_time) = match request_from_wire(wire, topic) {
+        Err(invalid) => (Answer::rejected(invalid.describe()), Some(trace), Duration::ZERO),
         Ok(request) if context.forwarding => {
             let request = produce::Request { body: Bytes::copy_from_slice(&request.body), ..request };
             let (throttle_time, forwarded) = broker.forward_produce(context, request, carried).await;
-            (Answer::Forwarded(throttle_time, forwarded), None)
+            (forwarded.map_or_else(Answer::rejected, Answer::Other), None, throttle_time)
         }
-        Ok(request) => match broker.admit(request.body.len(), request.timeout).await {
-            Err(error) => (Answer::Refused(error.describe()), Some(trace)),
+        Ok(mut request) => match broker.admit(request.body.len(), request.timeout).await {
+            Err(error) => (Answer::rejected(error.describe()), Some(trace), Duration::ZERO),
             Ok(permit) => {
                 // The node keeps recent batches. Without a copy, each would keep the whole buffer that it was read into.
-                let body = Bytes::copy_from_slice(&request.body);
-                let request = produce::Request { body, trace: Some(trace), ..request };
-                (Answer::Pending(broker.produce(context, request, permit).await), None)
+                request.body = Bytes::copy_from_slice(&request.body);
+                request.trace = Some(trace);
+                let mut pending = broker.produce(context, request, permit).await;
+                let (trace, throttle_time) = (pending.take_trace(), pending.throttle_time());
+                (Answer::Pending(pending), trace, throttle_time)
             }
         },
     };
-    Taken { key, correlation_id, partition, answer, trace }
+    (key, Taken { correlation_id, partition, answer, trace, throttle_time })
 }
 
-fn request_from_wire(wire: v1::ProduceRequest) -> Result<produce::Request, Invalid> {
+fn request_from_wire(
+    wire: v1::ProduceRequest,
+    topic: Result<TopicName, Invalid>,
+) -> Result<produce::Request, Invalid> {
     let transactional_id = wire.transactional_id.filter(|id| !id.is_empty());
     let transactional_id = transactional_id.map(|id| transactions::id(&id)).transpose()?;
     let timeout_ms = count("timeout_ms", wire.timeout_ms)?;
@@ -273,7 +269,7 @@ fn request_from_wire(wire: v1::ProduceRequest) -> Result<produce::Request, Inval
     let batch = wire.batch.ok_or_else(|| Invalid::missing("batch"))?;
     let sent = records::batch_from_wire(batch)?;
     Ok(produce::Request {
-        topic: convert::topic_name(&wire.topic)?,
+        topic: topic?,
         partition: convert::partition_id(wire.partition)?,
         topic_id: convert::topic_id(wire.topic_id.as_deref())?,
         header: sent.batch.header,

@@ -4,6 +4,7 @@
 
 mod activity;
 mod budget;
+mod coalescing;
 pub(crate) mod frames;
 mod incoming;
 mod keepalive;

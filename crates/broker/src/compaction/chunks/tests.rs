@@ -144,7 +144,7 @@ impl Fixture {
     }
 
     async fn voters(&self) -> BTreeSet<NodeId> {
-        self.leader().await.1.leadership().voters
+        (*self.leader().await.1.leadership().voters).clone()
     }
 
     async fn health_finding(&self) -> Option<String> {

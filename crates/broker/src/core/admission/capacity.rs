@@ -89,6 +89,17 @@ impl Capacity {
         if let Some(permit) = self.try_acquire(amount) {
             return Some(permit);
         }
+        self.wait_while_advancing(amount, interval, timeout).await
+    }
+
+    /// Boxed, so that its timer does not enlarge the future of every request.
+    #[crate::boxed]
+    async fn wait_while_advancing(
+        &self,
+        amount: usize,
+        interval: Duration,
+        timeout: Duration,
+    ) -> Option<Share> {
         let mut acquire = std::pin::pin!(self.acquire(amount));
         let mut left = timeout.min(interval.saturating_mul(INTERVALS_MAX));
         loop {
@@ -103,7 +114,7 @@ impl Capacity {
         }
     }
 
-    fn try_acquire(&self, amount: usize) -> Option<Share> {
+    pub fn try_acquire(&self, amount: usize) -> Option<Share> {
         let amount = self.clamp(amount);
         (!self.pool.has_waiters.load(Ordering::SeqCst) && self.pool.take(amount))
             .then(|| Share { pool: Arc::clone(&self.pool), amount })

@@ -105,7 +105,7 @@ impl Fixture {
             cluster.brokers().filter(|broker| members.contains(&broker.node())).all(|broker| {
                 let leadership = broker.core.shard(ShardId::CONTROLLER).unwrap().leadership();
                 let is_moving = broker.core.read_controller(Controller::controller_set).unwrap().is_moving;
-                !is_moving && leadership.voters == voters && leadership.learners == learners
+                !is_moving && *leadership.voters == voters && *leadership.learners == learners
             })
         };
         self.cluster.until("the controller's membership", is_settled).await;

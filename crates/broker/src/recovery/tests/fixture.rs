@@ -94,7 +94,7 @@ impl Fixture {
     pub async fn settled_on(&self, shard: ShardId, nodes: &[u32]) {
         let nodes = ids(nodes);
         let is_settled = |broker: &Arc<Broker>| {
-            let voters = broker.core.shard(shard).map(|replica| replica.leadership().voters);
+            let voters = broker.core.shard(shard).map(|replica| (*replica.leadership().voters).clone());
             broker.core.replica_set(shard).is_none_or(|set| !set.is_moving)
                 && voters.as_ref() == nodes.contains(&broker.node()).then_some(&nodes)
         };

@@ -17,7 +17,7 @@ fn first(nodes: &[u32]) -> BTreeSet<ReplicaId> {
 async fn with_learner(orders_on: &[u32]) -> (Fixture, ShardId) {
     let (fixture, orders) = Fixture::with_orders(4, orders_on).await;
     let is_learner = |cluster: &Cluster| {
-        cluster.broker(NodeId(4)).core.shard(ShardId::CONTROLLER).unwrap().leadership().learners == ids(&[4])
+        *cluster.broker(NodeId(4)).core.shard(ShardId::CONTROLLER).unwrap().leadership().learners == ids(&[4])
     };
     fixture.cluster.until("a learner", is_learner).await;
     replicate().await;
@@ -70,7 +70,7 @@ async fn a_learner_can_be_the_only_survivor() {
     fixture.cluster.until("the record on the learner", has_record).await;
     replicate().await;
     fixture.lose(&[1, 2]).await;
-    assert_eq!(fixture.broker().core.shard(orders).unwrap().leadership().voters, ids(&[1]));
+    assert_eq!(*fixture.broker().core.shard(orders).unwrap().leadership().voters, ids(&[1]));
 
     let plan = fixture.recover(&[1, 2, 3]).await;
     assert_eq!(sources_of(&plan), ["controller from 4", "coordinator 1 empty on 4", "orders/0 from 4"]);

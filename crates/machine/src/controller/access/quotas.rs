@@ -38,6 +38,10 @@ impl Quotas {
         self.0.values().map(BTreeMap::len).sum()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The most specific value of one limit, or `None` if it is unlimited.
     pub fn find<'a>(
         &self,

@@ -1,62 +1,59 @@
 //! Answers that are awaited together and come out in send order per key.
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
+use flotilla_types::TopicName;
 use futures::stream::FuturesUnordered;
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use futures::{FutureExt, Stream, StreamExt};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 /// Whose answers keep their order: one producer's in one partition.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    pub(super) topic: Arc<str>,
     pub(super) partition: i32,
     pub(super) producer: Option<i64>,
+    /// `None` if the name is invalid.
+    pub(super) topic: Option<TopicName>,
 }
 
 /// Futures of which, for each key, only the oldest is awaited: a later one is not known before it.
-pub(super) struct Answers<T> {
+pub(super) struct Answers<F> {
     /// With one that never ends: `FuturesUnordered` wakes its own task when it has polled all that it has. An answer that
     /// is awaited alone would cost a second look, and the scheduler wakes another thread for that.
-    heads: FuturesUnordered<BoxFuture<'static, (Key, T)>>,
+    heads: FuturesUnordered<Head<F>>,
     /// Behind the head of each key that has one; present, maybe empty, while the head is awaited.
-    behind: HashMap<Key, VecDeque<BoxFuture<'static, T>>>,
+    behind: BTreeMap<Key, VecDeque<F>>,
     len: usize,
 }
 
-impl<T: Send + 'static> Answers<T> {
+/// The oldest answer of a key. An empty one is never ready.
+struct Head<F>(Option<(Key, F)>);
+
+impl<F: Future + Unpin> Future for Head<F> {
+    type Output = (Key, F::Output);
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Some((key, answer)) = &mut self.0 else { return Poll::Pending };
+        answer.poll_unpin(cx).map(|known| (key.clone(), known))
+    }
+}
+
+impl<F> Answers<F> {
     pub(super) fn new() -> Self {
-        let heads: FuturesUnordered<BoxFuture<'static, (Key, T)>> = FuturesUnordered::new();
-        heads.push(Box::pin(std::future::pending()));
-        Self { heads, behind: HashMap::new(), len: 0 }
+        Self { heads: FuturesUnordered::from_iter([Head(None)]), behind: BTreeMap::new(), len: 0 }
     }
 
     /// One more, after all others of its key. The caller bounds how many there are.
-    pub(super) fn push(&mut self, key: Key, answer: BoxFuture<'static, T>) {
+    pub(super) fn push(&mut self, key: Key, answer: F) {
         self.len += 1;
-        match self.behind.get_mut(&key) {
-            Some(behind) => behind.push_back(answer),
-            None => {
-                self.behind.insert(key.clone(), VecDeque::new());
-                self.heads.push(Box::pin(async move { (key, answer.await) }));
+        match self.behind.entry(key) {
+            Entry::Occupied(behind) => behind.into_mut().push_back(answer),
+            Entry::Vacant(behind) => {
+                self.heads.push(Head(Some((behind.key().clone(), answer))));
+                behind.insert(VecDeque::new());
             }
         }
-    }
-
-    /// The next that is known. `None` if there are none at all. May be dropped at any time.
-    pub(super) async fn next(&mut self) -> Option<T> {
-        if self.len == 0 {
-            return None;
-        }
-        let (key, known) = self.heads.next().await?;
-        self.len -= 1;
-        match self.behind.get_mut(&key).and_then(VecDeque::pop_front) {
-            Some(answer) => self.heads.push(Box::pin(async move { (key, answer.await) })),
-            None => {
-                self.behind.remove(&key);
-            }
-        }
-        Some(known)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -68,16 +65,34 @@ impl<T: Send + 'static> Answers<T> {
     }
 }
 
+impl<F: Future + Unpin> Stream for Answers<F> {
+    type Item = F::Output;
+
+    /// The next answer that is known. `None` if there are none at all.
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<F::Output>> {
+        if self.is_empty() {
+            return Poll::Ready(None);
+        }
+        let (key, known) = ready!(self.heads.poll_next_unpin(cx)).expect("one head never ends");
+        self.len -= 1;
+        match self.behind.get_mut(&key).and_then(VecDeque::pop_front) {
+            Some(answer) => self.heads.push(Head(Some((key, answer)))),
+            None => _ = self.behind.remove(&key),
+        }
+        Poll::Ready(Some(known))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt;
+    use futures::future::BoxFuture;
     use std::sync::atomic::{AtomicU32, Ordering};
-    use std::task::{Context, Poll, Wake, Waker};
+    use std::task::{Wake, Waker};
     use tokio::sync::oneshot;
 
     fn key(partition: i32) -> Key {
-        Key { topic: "t".into(), partition, producer: Some(1) }
+        Key { partition, producer: Some(1), topic: TopicName::new("t").ok() }
     }
 
     fn answer(number: u32) -> (oneshot::Sender<()>, BoxFuture<'static, u32>) {

@@ -48,7 +48,7 @@ struct Stream {
     api: Api,
     context: Context,
     requests: Streaming<v1::ReceiveRequest>,
-    closing: BoxFuture<'static, &'static str>,
+    closing: crate::grpc::StreamEnd,
     /// Absent until its first message.
     worker: Option<Worker>,
 }

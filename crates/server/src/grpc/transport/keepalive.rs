@@ -2,6 +2,7 @@
 
 use super::activity::Activity;
 use super::settings::Settings;
+use crate::grpc::on_wake::OnWake;
 use h2::{Ping, PingPong};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,14 +15,14 @@ pub(super) struct Keepalive {
     interval: Duration,
     timeout: Duration,
     /// Expires when the next ping may be due or, if one is in flight, when it times out.
-    timer: Pin<Box<Sleep>>,
+    timer: OnWake<Pin<Box<Sleep>>>,
     is_in_flight: bool,
 }
 
 impl Keepalive {
     pub fn new(pings: PingPong, settings: &Settings) -> Self {
         let (interval, timeout) = (settings.keepalive_interval, settings.keepalive_timeout);
-        Self { pings, interval, timeout, timer: Box::pin(sleep(interval)), is_in_flight: false }
+        Self { pings, interval, timeout, timer: OnWake::new(Box::pin(sleep(interval))), is_in_flight: false }
     }
 
     /// Ready when a ping has not been acknowledged in time.
@@ -29,9 +30,9 @@ impl Keepalive {
         loop {
             if self.is_in_flight && self.pings.poll_pong(cx).is_ready() {
                 self.is_in_flight = false;
-                self.timer.set(sleep(self.interval));
+                self.timer.inner_mut().set(sleep(self.interval));
             }
-            ready!(self.timer.as_mut().poll(cx));
+            ready!(Pin::new(&mut self.timer).poll(cx));
             if self.is_in_flight {
                 return Poll::Ready(());
             }
@@ -41,7 +42,7 @@ impl Keepalive {
                 // Fails only if the connection has ended.
                 self.pings.send_ping(Ping::opaque()).ok();
             }
-            self.timer.set(sleep(if self.is_in_flight { self.timeout } else { left }));
+            self.timer.inner_mut().set(sleep(if self.is_in_flight { self.timeout } else { left }));
         }
     }
 }

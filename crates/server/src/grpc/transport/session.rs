@@ -2,16 +2,17 @@
 
 use super::activity::{Activity, InFlight};
 use super::budget::Budget;
+use super::coalescing::Coalescing;
 use super::incoming::Incoming;
 use super::keepalive::Keepalive;
 use super::outgoing;
 use super::settings::Settings;
 use super::window::Window;
+use crate::grpc::on_wake::OnWake;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_types::Clock;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use futures::FutureExt as _;
 use http::{Request, Response};
 use prometheus_client::metrics::counter::Counter;
 use std::convert::Infallible;
@@ -67,7 +68,7 @@ impl Sessions {
             .max_concurrent_streams(self.settings.streams)
             .max_header_list_size(self.settings.header_list_bytes)
             .max_send_buffer_size(SEND_BUFFER)
-            .handshake::<_, Bytes>(io);
+            .handshake::<_, Bytes>(Coalescing::new(io));
         let mut connection = handshake.await?;
         let pings = connection.ping_pong().expect("the handle is taken only once");
         let mut keepalive = Keepalive::new(pings, &self.settings);
@@ -79,10 +80,10 @@ impl Sessions {
                 }
             }
         });
-        // The set polls `ending` only when it is woken. Polling `closing` takes a lock that all connections share.
-        let mut ending = FuturesUnordered::from_iter([ending]);
+        // Polling `closing` takes a lock that all connections share.
+        let mut ending = OnWake::new(ending.fuse());
         poll_fn(|cx| {
-            if ending.poll_next_unpin(cx) == Poll::Ready(Some(())) {
+            if ending.poll_unpin(cx).is_ready() {
                 connection.graceful_shutdown();
             }
             while let Poll::Ready(accepted) = connection.poll_accept(cx) {

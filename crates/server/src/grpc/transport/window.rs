@@ -7,6 +7,7 @@
 use super::activity::Activity;
 use super::budget::{Budget, Grant, MIN_WINDOW};
 use super::settings::{RATIO, Settings};
+use crate::grpc::on_wake::OnWake;
 use bytes::Bytes;
 use flotilla_types::Monotonic;
 use h2::server::{Builder, Connection};
@@ -52,7 +53,7 @@ pub(super) struct Window<'a> {
     /// The start of the measurement for growth, and of the one for shrinking.
     growth: Sample,
     review: Sample,
-    review_timer: Pin<Box<Sleep>>,
+    review_timer: OnWake<Pin<Box<Sleep>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +99,7 @@ impl<'a> Window<'a> {
             horizon: HORIZON_MIN,
             growth: sample,
             review: sample,
-            review_timer: Box::pin(sleep(REVIEW_INTERVAL)),
+            review_timer: OnWake::new(Box::pin(sleep(REVIEW_INTERVAL))),
         }
     }
 
@@ -128,8 +129,8 @@ impl<'a> Window<'a> {
             && self.grow(connection)
         {
             true
-        } else if !self.grant.is_minimal() && self.review_timer.as_mut().poll(cx).is_ready() {
-            self.review_timer.set(sleep(REVIEW_INTERVAL));
+        } else if !self.grant.is_minimal() && Pin::new(&mut self.review_timer).poll(cx).is_ready() {
+            self.review_timer.inner_mut().set(sleep(REVIEW_INTERVAL));
             self.shrink(connection);
             true
         } else {
@@ -188,7 +189,7 @@ impl<'a> Window<'a> {
         self.stream = stream;
         self.set_target(connection, target);
         self.review = self.growth;
-        self.review_timer.set(sleep(REVIEW_INTERVAL));
+        self.review_timer.inner_mut().set(sleep(REVIEW_INTERVAL));
         true
     }
 
