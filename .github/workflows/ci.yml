@@ -1,15 +1,18 @@
-# Runs the check for every push and pull request, and publishes a release for a tag v*. See docs/CONTRIBUTING.md.
+# Runs the check for every push and pull request, and the long tests every week. Publishes a release for a tag v*.
+# See docs/CONTRIBUTING.md.
 name: CI
 
 on:
   push:
   pull_request:
+  schedule:
+    - cron: 17 2 * * 6
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -21,7 +24,7 @@ jobs:
       image: rust:1.95-bookworm
       # Reaps the orphaned processes of tests.
       options: --init
-    env:
+    env: &check-environment
       # A standard runner guarantees only 14 GB of disk space.
       CARGO_INCREMENTAL: 0
       PIP_NO_CACHE_DIR: 1
@@ -29,12 +32,14 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
+      - &setup-node
+        uses: actions/setup-node@v6
         with:
           node-version: 20
           package-manager-cache: false
       # It provides nextest, Helm, actionlint and cargo-deny.
-      - uses: mamba-org/setup-micromamba@v2
+      - &setup-micromamba
+        uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -47,7 +52,8 @@ jobs:
             /usr/local/cargo/registry
           # No restore-keys: Cargo never deletes the builds of earlier dependencies, so the cache would keep growing.
           key: check-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/*', '.github/workflows/ci.yml') }}
-      - name: Prepare the container
+      - &prepare-container
+        name: Prepare the container
         # Git rejects a repository that belongs to another user.
         run: |
           chown -R "$(id -u)" .
@@ -59,6 +65,46 @@ jobs:
       - name: Keep only the dependencies in the cache
         run: cargo clean --workspace --target-dir ~/.cache/flotilla/target
 
+  long-tests:
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          # Each job takes every fourth piece.
+          - scripts/soak list | sed -n 1~4p | xargs scripts/soak once
+          - scripts/soak list | sed -n 2~4p | xargs scripts/soak once
+          - scripts/soak list | sed -n 3~4p | xargs scripts/soak once
+          - scripts/soak list | sed -n 4~4p | xargs scripts/soak once
+          - scripts/sim --seeds 2000
+          - scripts/mutants
+          - scripts/fuzz 300
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container:
+      image: rust:1.95-bookworm
+      # Faults are injected with loop devices, namespaces and cgroups.
+      options: --init --privileged
+    env: *check-environment
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+      - *setup-node
+      - *setup-micromamba
+      - *prepare-container
+      - run: apt-get install -y --no-install-recommends default-jdk-headless maven
+      - run: ${{ matrix.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: failures-${{ strategy.job-index }}
+          path: |
+            ~/.local/state/flotilla/soak
+            tests/fuzz/corpus
+
   package:
     if: startsWith(github.ref, 'refs/tags/v')
     runs-on: ubuntu-24.04
@@ -69,10 +115,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 20
-          package-manager-cache: false
+      - *setup-node
       - name: Prepare the container
         run: chown -R "$(id -u)" .
       - run: scripts/release "$GITHUB_REF_NAME"

@@ -1,6 +1,7 @@
 //! A rolling upgrade from the previous release, under load from the clients of both versions.
 
 mod applications;
+mod resources;
 
 use applications::{Application, Client};
 use flotilla_proto::v1::TopicConfig;
@@ -12,6 +13,7 @@ use flotilla_tests::provided;
 use flotilla_tests::wire::Wire;
 use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
 use flotilla_types::{FeatureLevel, LevelRange};
+use resources::{Files, Resources};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -36,15 +38,24 @@ fn start(cluster: &mut Cluster, id: u32, build: &Binaries) {
     cluster.node(id).start();
 }
 
+/// What must work after each step.
+struct Workload {
+    records: Running,
+    resources: Option<Resources>,
+}
+
 /// One step of the documented procedure.
-async fn replace(cluster: &mut Cluster, load: &Running, id: u32, build: &Binaries) {
+async fn replace(cluster: &mut Cluster, load: &Workload, id: u32, build: &Binaries) {
     if cluster.node(id).runs() {
         stop(cluster, id).await;
     }
     start(cluster, id, build);
     cluster.node(id).wait_ready(PROGRESS).await;
     flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m", "").succeeded();
-    load.acknowledges(RECORDS, PROGRESS).await;
+    load.records.acknowledges(RECORDS, PROGRESS).await;
+    if let Some(resources) = &load.resources {
+        resources.verify(cluster);
+    }
 }
 
 async fn logged(cluster: &mut Cluster, id: u32, text: &str) {
@@ -61,7 +72,8 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let old = provided::previous_release();
     let new = binaries::plain();
     let latest = FeatureLevel::LATEST.get();
-    let mut cluster = Cluster::new(3, "");
+    let files = Files::new(&old);
+    let mut cluster = Cluster::new(3, &files.as_ref().map(Files::settings).unwrap_or_default());
     for node in &mut cluster.nodes {
         node.use_build(&old, &[]);
         node.init = "--init";
@@ -71,13 +83,18 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
         .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())
         .await;
     let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
-    let load = Running::start(&cluster, paced).await;
-    load.acknowledges(RECORDS, PROGRESS).await;
+    let resources = match &files {
+        Some(files) => Some(Resources::create(&cluster, &old, files).await),
+        None => None,
+    };
+    let load = Workload { records: Running::start(&cluster, paced).await, resources };
+    load.records.acknowledges(RECORDS, PROGRESS).await;
     let old_level = initial_level(&cluster);
-    let mut applications = vec![Application::start(&cluster, &old, Client::Cli).await];
+    let mut applications =
+        vec![Application::start(&cluster, &old, Client::Cli, load.resources.as_ref()).await];
     if old_level >= PACKAGES_LEVEL {
         for client in [Client::Python, Client::TypeScript] {
-            applications.push(Application::start(&cluster, &old, client).await);
+            applications.push(Application::start(&cluster, &old, client, load.resources.as_ref()).await);
         }
     }
     if old_level == latest {
@@ -98,7 +115,7 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     for application in applications {
         application.finish(&cluster).await;
     }
-    let history = load.stop().await;
+    let history = load.records.stop().await;
     println!("figure: {} records acknowledged during the upgrade", history.acknowledged());
     scan(&cluster, TOPIC, PARTITIONS, &history).await;
     scan_replicas(&cluster, TOPIC, PARTITIONS, &[1, 2, 3], &history).await;
@@ -119,7 +136,7 @@ fn initial_level(cluster: &Cluster) -> u32 {
 }
 
 /// Upgrades to a build with a higher feature level.
-async fn raise_level(cluster: &mut Cluster, load: &Running, old: &Binaries, old_level: u32) {
+async fn raise_level(cluster: &mut Cluster, load: &Workload, old: &Binaries, old_level: u32) {
     let (new, latest) = (binaries::plain(), FeatureLevel::LATEST.get());
     let old_levels = LevelRange::up_to(FeatureLevel(old_level));
 
@@ -150,7 +167,7 @@ async fn raise_level(cluster: &mut Cluster, load: &Running, old: &Binaries, old_
     assert_eq!(upgrade(cluster, "finalize --without 1")["level"], latest);
     start(cluster, 1, old);
     logged(cluster, 1, &format!("the cluster is at feature level {latest}: upgrade node 1")).await;
-    load.acknowledges(RECORDS, PROGRESS).await;
+    load.records.acknowledges(RECORDS, PROGRESS).await;
     let status = flotilla(cluster, "cluster upgrade status", "").succeeded();
     assert!(status.out.contains("node 1 is refused until it is upgraded"), "{status:?}");
     replace(cluster, load, 1, new).await;

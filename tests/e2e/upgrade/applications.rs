@@ -1,5 +1,6 @@
 //! Applications that use the clients of the old release: a producer, a group consumer and a queue worker for each.
 
+use super::resources::Resources;
 use flotilla_testkit::until;
 use flotilla_tests::binaries::{self, Binaries};
 use flotilla_tests::cluster::Cluster;
@@ -25,7 +26,7 @@ pub enum Client {
 
 impl Client {
     fn topic(self) -> String {
-        format!("{self:?}").to_lowercase()
+        format!("app-{self:?}").to_lowercase()
     }
 
     /// `role` is `produce`, `consume` or `work`.
@@ -68,14 +69,22 @@ pub struct Application {
 }
 
 impl Application {
-    /// Returns when the consumer and the worker receive records.
-    pub async fn start(cluster: &Cluster, old: &Binaries, client: Client) -> Self {
+    /// Returns when the consumer and the worker receive records. With `resources`, the topic is tiered and the clients
+    /// are subject to ACLs.
+    pub async fn start(
+        cluster: &Cluster,
+        old: &Binaries,
+        client: Client,
+        resources: Option<&Resources>,
+    ) -> Self {
         let topic = client.topic();
-        flotilla(cluster, &format!("topic create {topic} --partitions 3"), "").succeeded();
+        let tiering = resources.map_or("", |_| " --local-retention 1s");
+        flotilla(cluster, &format!("topic create {topic} --partitions 3{tiering}"), "").succeeded();
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let start = |role: &str, input: std::process::Stdio| {
             let mut command = client.command(old, role);
             command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(input);
+            command.envs(resources.map(|resources| ("FLOTILLA_TOKEN", &resources.token)));
             Going::spawn(&mut command, cluster.path(), &format!("{topic}-{role}"))
         };
         let producer = start("produce", reader.into());
