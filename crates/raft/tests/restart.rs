@@ -151,7 +151,7 @@ async fn a_change_of_voters_that_is_half_done_is_seen_and_finished_by_the_next_l
     change(&next, LeaveJoint).await.unwrap();
     eventually("the new voters alone", || {
         let now = next.leadership();
-        (!next.membership().is_joint && now.voters == voters).then_some(())
+        (!next.membership().is_joint && *now.voters == voters).then_some(())
     })
     .await;
     cluster.append(SHARD, b"y").await;

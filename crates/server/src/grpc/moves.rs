@@ -143,7 +143,7 @@ impl Api {
             .boxed()
         };
         let calls = self.calls.clone();
-        let updates = progress::updates(first, Box::new(poll), end);
+        let updates = progress::updates(first, Box::new(poll), end.boxed());
         updates.map(move |update| update.map_err(|failure| calls.refuse(call, &context, &failure))).boxed()
     }
 }

@@ -87,6 +87,7 @@ impl<F: Future + Unpin> Stream for Answers<F> {
 mod tests {
     use super::*;
     use futures::future::BoxFuture;
+    use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::task::{Wake, Waker};
     use tokio::sync::oneshot;
