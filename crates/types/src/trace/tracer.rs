@@ -114,19 +114,14 @@ impl Tracer {
 
     /// Whether anything is recorded at all.
     pub const fn is_on(&self) -> bool {
-        !cfg!(feature = "untraced") && self.0.is_some()
-    }
-
-    /// Always `None` in a build without traces, which shows what they cost.
-    fn inner(&self) -> Option<&Arc<Inner>> {
-        self.0.as_ref().filter(|_| !cfg!(feature = "untraced"))
+        self.0.is_some()
     }
 
     /// Decides whether a request is traced. If it has a context, the caller's sampling decision applies.
     /// Otherwise it is sampled at random with `ratio` (0 to 1), or with the sink's ratio if `ratio` is 0.
     /// Returns `None` if the request is not traced.
     pub fn begin(&self, parent: Option<TraceContext>, ratio: f64) -> Option<Begun> {
-        let inner = self.inner()?;
+        let inner = self.0.as_ref()?;
         match parent {
             Some(parent) if parent.sampled => self.begin_as(Some(parent), Origin::Parent),
             None => {
@@ -145,7 +140,7 @@ impl Tracer {
     /// Traces a request regardless of the caller's sampling decision, if the sink admits it. The span is a
     /// child of `parent`, or a root span.
     pub fn begin_as(&self, parent: Option<TraceContext>, origin: Origin) -> Option<Begun> {
-        let inner = self.inner()?;
+        let inner = self.0.as_ref()?;
         inner.sink.admits(origin).then(|| Begun {
             place: parent.map_or_else(|| inner.root(), |parent| inner.child(parent)),
             origin,
@@ -155,7 +150,7 @@ impl Tracer {
     /// Like [`Tracer::begin_as`], but starts a root span in a trace with a known id, to which several nodes
     /// may add spans.
     pub fn begin_in(&self, trace: TraceId, origin: Origin) -> Option<Begun> {
-        let inner = self.inner()?;
+        let inner = self.0.as_ref()?;
         inner.sink.admits(origin).then(|| {
             let context = TraceContext { trace, span: inner.span_id(), sampled: true };
             Begun { place: SpanIds { context, parent: None }, origin }
@@ -164,12 +159,12 @@ impl Tracer {
 
     /// The ids of a new child of `parent`; `None` if tracing is off.
     pub fn child(&self, parent: TraceContext) -> Option<SpanIds> {
-        self.inner().filter(|_| parent.sampled).map(|inner| inner.child(parent))
+        self.0.as_ref().filter(|_| parent.sampled).map(|inner| inner.child(parent))
     }
 
     /// Converts a monotonic time to nanoseconds since the Unix epoch; 0 if tracing is off.
     pub fn unix(&self, at: Monotonic) -> u64 {
-        self.inner().map_or(0, |inner| inner.unix(at))
+        self.0.as_ref().map_or(0, |inner| inner.unix(at))
     }
 
     /// Converts a start and an end time for [`Span::new`].
@@ -179,24 +174,24 @@ impl Tracer {
 
     /// A request that takes at least this long is recorded afterwards.
     pub fn slow(&self) -> Option<Duration> {
-        self.inner().and_then(|inner| inner.sink.slow())
+        self.0.as_ref().and_then(|inner| inner.sink.slow())
     }
 
     /// The current time on the clock that times spans; zero if tracing is off.
     pub fn now(&self) -> Monotonic {
-        self.inner().map_or(Monotonic::default(), |inner| inner.clock.monotonic())
+        self.0.as_ref().map_or(Monotonic::default(), |inner| inner.clock.monotonic())
     }
 
     /// Passes a finished span to the sink.
     pub fn record(&self, span: Span) {
-        if let Some(inner) = self.inner() {
+        if let Some(inner) = self.0.as_ref() {
             inner.sink.record(span);
         }
     }
 
     /// Counts a context that was malformed.
     pub fn malformed(&self) {
-        if let Some(inner) = self.inner() {
+        if let Some(inner) = self.0.as_ref() {
             inner.sink.malformed();
         }
     }
