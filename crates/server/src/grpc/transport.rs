@@ -10,6 +10,7 @@ mod incoming;
 mod keepalive;
 mod large;
 mod outgoing;
+mod payload;
 mod preface;
 mod session;
 mod settings;

@@ -1,6 +1,7 @@
 //! Sends a response at the pace of the client's windows.
 
 use super::frames::Frames;
+use super::payload::{Payload, Payloads};
 use bytes::Bytes;
 use flotilla_broker::memory::Transfer;
 use futures::StreamExt;
@@ -17,7 +18,8 @@ use tonic::body::Body;
 /// Runs `handler` and sends its response. Drops the handler or the body as soon as the client resets the stream.
 pub(super) async fn respond(
     handler: impl Future<Output = Result<Response<Body>, Infallible>>,
-    mut sender: SendResponse<Bytes>,
+    mut sender: SendResponse<Payload>,
+    payloads: Payloads,
 ) -> Result<(), h2::Error> {
     let Ok(response) = {
         let mut handler = pin!(handler);
@@ -30,8 +32,8 @@ pub(super) async fn respond(
     let (mut head, mut body) = response.into_parts();
     if let Some(frames) = Frames::take(&mut head.extensions) {
         drop(body);
-        return Box::pin(send_records(sender.send_response(Response::from_parts(head, ()), false)?, frames))
-            .await;
+        let stream = sender.send_response(Response::from_parts(head, ()), false)?;
+        return Box::pin(send_records(stream, frames, payloads)).await;
     }
     let mut is_end = body.is_end_stream();
     let mut stream = sender.send_response(Response::from_parts(head, ()), is_end)?;
@@ -50,7 +52,7 @@ pub(super) async fn respond(
                         poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
                     }
                     is_end = body.is_end_stream();
-                    stream.send_data(data, is_end)?;
+                    stream.send_data(payloads.wrap(data), is_end)?;
                 }
                 Err(frame) => return stream.send_trailers(frame.into_trailers().unwrap_or_default()),
             },
@@ -58,7 +60,7 @@ pub(super) async fn respond(
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Err(status.into());
             }
-            None => return stream.send_data(Bytes::new(), true),
+            None => return stream.send_data(payloads.wrap(Bytes::new()), true),
         }
     }
     Ok(())
@@ -66,8 +68,9 @@ pub(super) async fn respond(
 
 /// Passes h2 only what the windows allow, so that a client that does not read is noticed.
 async fn send_records(
-    mut stream: SendStream<Bytes>,
+    mut stream: SendStream<Payload>,
     Frames { mut body, memory }: Frames,
+    payloads: Payloads,
 ) -> Result<(), h2::Error> {
     let transfer = Transfer::default();
     let status = loop {
@@ -86,7 +89,7 @@ async fn send_records(
                 poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
                 let part = data.split_to(stream.capacity().min(data.len()));
                 transfer.advance(part.len());
-                stream.send_data(part, false)?;
+                stream.send_data(payloads.wrap(part), false)?;
             }
             Ok::<_, h2::Error>(())
         };
@@ -106,7 +109,7 @@ async fn send_records(
 }
 
 /// Ready when the client's windows and the send buffer are not full.
-fn poll_capacity(stream: &mut SendStream<Bytes>, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+fn poll_capacity(stream: &mut SendStream<Payload>, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
     while stream.capacity() == 0 {
         ready!(stream.poll_capacity(cx)).unwrap_or_else(|| Err(Reason::STREAM_CLOSED.into()))?;
     }

@@ -2,15 +2,15 @@
 
 use super::activity::{Activity, InFlight};
 use super::budget::Budget;
-use super::coalescing::Coalescing;
+use super::coalescing::{Coalescing, LongQueues};
 use super::incoming::Incoming;
 use super::keepalive::Keepalive;
 use super::outgoing;
+use super::payload::{Payload, Payloads};
 use super::settings::Settings;
 use super::window::Window;
 use crate::grpc::on_wake::OnWake;
 use crate::metrics::Metrics;
-use bytes::Bytes;
 use flotilla_types::Clock;
 use futures::FutureExt as _;
 use http::{Request, Response};
@@ -32,6 +32,7 @@ const SEND_BUFFER: usize = 1 << 20;
 pub(super) struct Sessions {
     settings: Settings,
     budget: Budget,
+    long_queues: LongQueues,
     idle_closed: Counter,
     clock: Arc<dyn Clock>,
 }
@@ -46,6 +47,7 @@ impl Sessions {
         Self {
             settings,
             budget,
+            long_queues: LongQueues::default(),
             idle_closed: metrics.connections_idle_closed.get_or_create_owned(&label),
             clock,
         }
@@ -63,12 +65,13 @@ impl Sessions {
     {
         let activity = Arc::new(Activity::new(Arc::clone(&self.clock)));
         let mut window = Window::new(&self.settings, &self.budget, &activity);
+        let payloads = Payloads::default();
         let handshake = window
             .builder()
             .max_concurrent_streams(self.settings.streams)
             .max_header_list_size(self.settings.header_list_bytes)
             .max_send_buffer_size(SEND_BUFFER)
-            .handshake::<_, Bytes>(Coalescing::new(io));
+            .handshake::<_, Payload>(Coalescing::new(io, payloads.clone(), self.long_queues.clone()));
         let mut connection = handshake.await?;
         let pings = connection.ping_pong().expect("the handle is taken only once");
         let mut keepalive = Keepalive::new(pings, &self.settings);
@@ -89,8 +92,8 @@ impl Sessions {
             while let Poll::Ready(accepted) = connection.poll_accept(cx) {
                 let Some((request, sender)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
                 let in_flight = InFlight::new(&activity);
-                let response =
-                    outgoing::respond(handler(request.map(|body| Incoming::new(body, &activity))), sender);
+                let request = request.map(|body| Incoming::new(body, &activity));
+                let response = outgoing::respond(handler(request), sender, payloads.clone());
                 #[expect(
                     clippy::disallowed_methods,
                     reason = "the task ends with its stream or its connection"

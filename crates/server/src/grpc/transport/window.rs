@@ -6,9 +6,9 @@
 
 use super::activity::Activity;
 use super::budget::{Budget, Grant, MIN_WINDOW};
+use super::payload::Payload;
 use super::settings::{RATIO, Settings};
 use crate::grpc::on_wake::OnWake;
-use bytes::Bytes;
 use flotilla_types::Monotonic;
 use h2::server::{Builder, Connection};
 use std::pin::Pin;
@@ -117,7 +117,7 @@ impl<'a> Window<'a> {
     /// the connection's task, so growth needs no wakeup of its own.
     pub fn adjust<Io: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
-        connection: &mut Connection<Io, Bytes>,
+        connection: &mut Connection<Io, Payload>,
         cx: &mut Context<'_>,
     ) {
         if self.settings.receive_bytes.is_none() {
@@ -145,7 +145,7 @@ impl<'a> Window<'a> {
     /// send further SETTINGS until then.
     fn confirm<Io: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
-        connection: &mut Connection<Io, Bytes>,
+        connection: &mut Connection<Io, Payload>,
         lowered_at: Monotonic,
     ) -> bool {
         if connection.set_initial_window_size(self.capped(self.stream)).is_err() {
@@ -159,7 +159,7 @@ impl<'a> Window<'a> {
     }
 
     /// Returns whether the windows have grown.
-    fn grow<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Bytes>) -> bool {
+    fn grow<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Payload>) -> bool {
         let previous = self.growth;
         let wanted = if self.growth.restart(self.activity, self.horizon) >= self.stream / 2 {
             STREAM_START.max(self.stream * GROWTH_FACTOR)
@@ -194,7 +194,7 @@ impl<'a> Window<'a> {
     }
 
     /// While the budget is low, lowers a stream window that is unused or that costs more than its share.
-    fn shrink<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Bytes>) {
+    fn shrink<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Payload>) {
         self.release(connection);
         let used = self.review.restart(self.activity, self.horizon * UNUSED_HORIZONS);
         // The last step takes effect on the grant only after the client has used up the larger connection window.
@@ -209,7 +209,7 @@ impl<'a> Window<'a> {
     }
 
     /// Returns the bytes that the client can no longer fill. It must have acknowledged any lower stream window.
-    fn release<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Bytes>) {
+    fn release<Io: AsyncRead + AsyncWrite + Unpin>(&mut self, connection: &mut Connection<Io, Payload>) {
         let unread = self.activity.unread_bytes();
         // Unread data may consist of small frames, so the ratio applies to it too.
         let target = (self.stream.max(unread) * RATIO).clamp(u64::from(MIN_WINDOW), self.target);
@@ -219,7 +219,7 @@ impl<'a> Window<'a> {
 
     fn set_target<Io: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
-        connection: &mut Connection<Io, Bytes>,
+        connection: &mut Connection<Io, Payload>,
         target: u64,
     ) {
         connection.set_target_window_size(target as u32);
