@@ -6,7 +6,7 @@ use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{ended, flotilla, run};
 use flotilla_types::FeatureLevel;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -89,6 +89,10 @@ fn assert_whole(cluster: &Cluster, format: u32) {
         expected.extend(["jobs", "shared", "tiered", "trimmed"]);
         assert_level_15_state(cluster);
     }
+    if format >= 3 + FeatureLevel::V0_3.get() {
+        expected.extend(["tasks", "tasks.mail.dlq"]);
+        assert_level_16_state(cluster);
+    }
     expected.sort_unstable();
     assert_eq!(names, expected, "what was deleted stays away");
     let lag = run(cluster, &words("group lag billing --by group -o json"), "").json();
@@ -110,8 +114,7 @@ fn assert_level_15_state(cluster: &Cluster) {
     assert!(offsets.lines().map(str::parse::<u32>).eq((0..200).map(Ok)), "{offsets}");
     let repeated = flotilla(cluster, "produce trimmed -f %i,%v\\n -o json", "id-1,again\n").json();
     assert_eq!(repeated["duplicates"], 1, "a message id outlives its record");
-    let token = cluster.nodes[0].data.join(TOKEN_FILE);
-    for (command, field, value) in [
+    let fields = [
         ("queue describe -g render", "/priority_by", json!("header:priority")),
         ("queue describe -g render", "/max_in_flight_per_tenant", json!(5)),
         ("queue stats jobs -g render", "/0/total", json!(2)),
@@ -119,10 +122,32 @@ fn assert_level_15_state(cluster: &Cluster) {
         ("schedule list", "/0/state", json!("PAUSED")),
         ("access password list", "/0/principal", json!("billing")),
         ("quota list", "/0/requests_per_second", json!(1000)),
-    ] {
+    ];
+    assert_fields(cluster, &fields);
+}
+
+fn assert_level_16_state(cluster: &Cluster) {
+    let jobs = "queue jobs tasks -g mail";
+    let fields = [
+        (jobs, "/0/last_error", json!("malformed")),
+        (jobs, "/1/state", json!("CANCELLED")),
+        (jobs, "/2/state", json!("RUNNING")),
+        (jobs, "/3/state", json!("DELAYED")),
+        ("queue describe -g mail", "/settings/hold_retention", json!("false")),
+        ("schedule list", "/1/expire_after", json!("1h")),
+        ("access list", "/0/denied", json!(["write"])),
+        ("quota list", "/1/client_id", json!("nightly")),
+    ];
+    assert_fields(cluster, &fields);
+}
+
+/// Each row has a command, a JSON pointer into its output, and the expected value.
+fn assert_fields(cluster: &Cluster, fields: &[(&str, &str, Value)]) {
+    let token = cluster.nodes[0].data.join(TOKEN_FILE);
+    for (command, field, value) in fields {
         let found =
             flotilla(cluster, &format!("{command} -o json --token-file {}", token.display()), "").json();
-        assert_eq!(found.pointer(field), Some(&value), "{command}: {found}");
+        assert_eq!(found.pointer(field), Some(value), "{command}: {found}");
     }
 }
 
