@@ -262,3 +262,25 @@ async fn every_line_is_one_json_object_and_names_its_trace() {
     assert!(told.iter().any(|line| text(line, "message") == "stopped"), "who stops says so last");
     cluster.assert_healthy();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_and_values_are_not_logged_at_any_level() {
+    let mut cluster = Cluster::start(1, "[log]\nlevel = \"trace\"\n").await;
+    for (line, input) in [
+        ("topic create jobs", ""),
+        ("queue create jobs -g render --fair-by key --max-deliveries 1", ""),
+        ("produce jobs -z none -f %k,%v\\n", "classified-1,classified\nclassified-2,classified\n"),
+        ("queue cancel jobs -g render --key classified-1", ""),
+        ("queue receive jobs -g render --exec false -n 1", ""),
+        ("schedule create daily --topic jobs --every 1d --value classified", ""),
+        ("schedule run daily", ""),
+        ("consume jobs --until-end", ""),
+    ] {
+        command::flotilla(&cluster, line, input).succeeded();
+    }
+    cluster.node(1).terminate();
+    cluster.node(1).wait_exit(PROGRESS).await.expect("the node stops");
+    let log = std::fs::read_to_string(cluster.nodes[0].log()).expect("the log is text");
+    assert!(log.contains(" TRACE ") && log.contains("daily"));
+    assert_eq!(log.lines().find(|line| line.contains("classified")), None);
+}

@@ -5,7 +5,7 @@ use crate::metrics::{CallLabel, ErrorLabels, Metrics};
 use flotilla_broker::telemetry::exemplar::Exemplar;
 use flotilla_broker::{Traced, sample_completed, traced_now};
 use flotilla_types::trace::{Carried, Span, SpanKind, TRACEPARENT, TraceContext, Tracer};
-use flotilla_types::{Clock, Failure, Monotonic};
+use flotilla_types::{Clock, Failure, Monotonic, Reason};
 use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 
@@ -47,11 +47,19 @@ impl<'a> Observation<'a> {
         let (call, now) = (self.name(), self.clock.monotonic());
         let exemplar = self.trace.as_ref().map(|trace| Exemplar::now(trace.context().trace, self.clock));
         metrics.call_seconds.get_or_create(&CallLabel { call }).note(now.since(self.started), exemplar);
+        let redacted = failure.and_then(|failure| self.redact(failure));
+        let failure = redacted.as_ref().or(failure);
         let trace = self.record_span(now, status, failure);
         if let Some(failure) = failure {
             metrics.call_errors.get_or_create(&ErrorLabels { call, reason: failure.reason.name() }).inc();
             traced_now(trace, || tracing::debug!(call, client = %client.address, "{failure}"));
         }
+    }
+
+    /// The errors of JSON parsers and schema encoders quote their input, which can be the value of a record.
+    fn redact(&self, failure: &Failure) -> Option<Failure> {
+        (failure.reason == Reason::InvalidArgument && self.name().starts_with("POST "))
+            .then(|| Failure::new(failure.reason, "invalid request; its response has the details"))
     }
 
     fn record_span(

@@ -1,5 +1,6 @@
 //! The HTTP API for records and queues.
 
+use super::console::log;
 use super::web::{exchange, rest};
 use super::*;
 use crate::web::api::{OPENAPI, ROUTES};
@@ -12,6 +13,14 @@ async fn ok(node: &Node, line: &str) -> Value {
     let (status, body) = rest(node, line, &[]).await;
     assert_eq!(status, 200, "{line}: {body}");
     body
+}
+
+async fn create_avro_topic(node: &Node) {
+    let schema = json!({"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}).to_string();
+    ok(node, &format!("POST /subjects/t-value/versions {}", json!({"schema": schema}))).await;
+    let mut create = flotilla_broker::testing::create("t");
+    create.config.schema_subject = flotilla_types::schema::SubjectName::new("t-value").ok();
+    node.broker.create_topic(&flotilla_broker::testing::administrator(), create).await.unwrap();
 }
 
 /// Checks that the document declares each field of `value`, and that the required ones are present.
@@ -155,13 +164,24 @@ async fn jobs_are_found_rescheduled_cancelled_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_value_is_quoted_in_the_response_but_not_in_the_log() {
+    log::capture();
+    let dev = dev().await;
+    create_avro_topic(&dev.node).await;
+    for body in [r#"{"records":[{"value":{"n":"classified"}}]}"#, r#"{"records":"classified"}"#] {
+        let position = log::position();
+        let (status, response) = rest(&dev.node, &format!("POST {RECORDS} {body}"), &[]).await;
+        assert!(status == 400 && response.to_string().contains("classified"), "{response}");
+        let logged = log::since(position);
+        assert!(logged.contains("INVALID_ARGUMENT") && !logged.contains("classified"), "{logged}");
+    }
+    dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_schema_encodes_and_decodes_json() {
     let dev = dev().await;
-    let schema = json!({"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}).to_string();
-    ok(&dev.node, &format!("POST /subjects/t-value/versions {}", json!({"schema": schema}))).await;
-    let mut create = flotilla_broker::testing::create("t");
-    create.config.schema_subject = flotilla_types::schema::SubjectName::new("t-value").ok();
-    dev.node.broker.create_topic(&flotilla_broker::testing::administrator(), create).await.unwrap();
+    create_avro_topic(&dev.node).await;
     let send = |values: &str| format!("POST {RECORDS} {{\"records\":[{values}]}}");
     let (status, body) = rest(&dev.node, &send(r#"{"value":{"n":1}},{"value":{"n":"x"}}"#), &[]).await;
     assert!(status == 400 && body["error"]["message"].as_str().unwrap().starts_with("record 1:"), "{body}");

@@ -138,6 +138,7 @@ async fn the_schema_encodes_json_unless_it_is_resent_unedited() {
         assert_eq!((record.value, record.schema_id), (Some(value), schema_id));
     }
     fill(&mut admin, FORM, &[("value", r#"{"id": "x"}"#)]).await.expect(400, "does not match schema order@1");
+    assert!(!log::since(0).contains("does not match schema order@1"), "such an error can quote the value");
     fill(&mut admin, FORM, &[("value", "/w=="), ("value_format", "base64")]).await.expect(400, "record 0: ");
     site.stop().await;
 }
