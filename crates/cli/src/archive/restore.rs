@@ -178,7 +178,7 @@ fn expiry_warning(expiring: &ExpiringTopic) -> String {
     let which = if expiring.all_records {
         "all restored records".to_owned()
     } else {
-        format!("the records from before {}", rfc3339(expiring.before))
+        format!("any records from before {}", rfc3339(expiring.before))
     };
     format!("when the restore is finished, the retention of topic {} deletes {which}", expiring.topic)
 }
