@@ -78,7 +78,7 @@ def page(results: Results, chart: str) -> str:
         "<!-- Written by scripts/bench. To change the text, edit benches/slices/page.py. -->",
         _wrap(
             f"{_conditions(results)} The figures compare servers under equal conditions, and do not predict the performance of "
-            "dedicated machines. [`flotilla bench`](../operating/load.md) measures your own cluster."
+            "dedicated machines. [`flotilla bench`](../operating/observing.md#load-testing) measures your own cluster."
         ),
         "## Comparison with other servers",
         f"![Flotilla's advantage over each server; the tables have the same figures]({chart})",
