@@ -247,7 +247,7 @@ impl ReadMemory {
     }
 
     /// Keeps no reservation, because two nodes that forward to each other would wait for each other's memory.
-    pub(crate) async fn await_capacity(&self, bytes: usize) -> Result<(), Exhausted> {
+    pub async fn await_capacity(&self, bytes: usize) -> Result<(), Exhausted> {
         self.reserve(Stage::Response, bytes, IfFull::Wait).await.map(drop)
     }
 

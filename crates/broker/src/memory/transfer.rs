@@ -27,6 +27,15 @@ impl Transfer {
     pub fn advance(&self, bytes: usize) {
         self.sent.fetch_add(bytes, Relaxed);
     }
+
+    /// Removes bytes that will not be sent.
+    pub fn cancel(&self, bytes: usize) {
+        self.queued.fetch_sub(bytes, Relaxed);
+    }
+
+    fn unsent(&self) -> usize {
+        self.queued.load(Relaxed).saturating_sub(self.sent.load(Relaxed))
+    }
 }
 
 impl ReadMemory {
@@ -34,10 +43,10 @@ impl ReadMemory {
     pub async fn await_stall(&self, transfer: &Transfer) {
         loop {
             let sent = transfer.sent.load(Relaxed);
-            let unsent = transfer.queued.load(Relaxed).saturating_sub(sent);
+            let unsent = transfer.unsent();
             tokio::time::sleep(INTERVAL).await;
             let required = unsent.div_ceil(INTERVALS_MAX).min(SUFFICIENT_BYTES);
-            let is_slow = || transfer.sent.load(Relaxed) - sent < required;
+            let is_slow = || transfer.sent.load(Relaxed) - sent < required && transfer.unsent() > 0;
             while is_slow() {
                 if tokio::time::timeout(INTERVAL, self.await_starvation()).await.is_ok() && is_slow() {
                     tracing::warn!(

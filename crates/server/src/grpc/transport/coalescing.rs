@@ -30,7 +30,6 @@ impl Default for LongQueues {
     }
 }
 
-#[derive(Debug)]
 pub(super) struct Coalescing<Io> {
     io: Io,
     payloads: Payloads,
@@ -110,7 +109,7 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for Coalescing<Io> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes = slices.iter().map(|slice| slice.len()).sum();
-        let payload = self.payloads.take();
+        let payload = self.payloads.take_current();
         self.expects_more = FULL_FRAME_BYTES.contains(&bytes) && self.try_reserve(bytes);
         if self.expects_more {
             self.queue.extend(slices.iter().map(|slice| share_or_copy(&payload, slice)));
@@ -192,7 +191,7 @@ mod tests {
             let write = async {
                 for size in &sizes {
                     let mut frame = Bytes::copy_from_slice(&rest.split_to(1))
-                        .chain(io.payloads.wrap(rest.split_to(size - 1)));
+                        .chain(io.payloads.track(rest.split_to(size - 1), None));
                     io.write_all_buf(&mut frame).await.unwrap();
                     io.flush().await.unwrap();
                     assert!(io.queued_bytes() <= LONG_QUEUE_BYTES);
@@ -209,7 +208,7 @@ mod tests {
     async fn a_payload_is_queued_by_reference_until_the_socket_is_full() {
         let (near, _far) = tokio::io::duplex(1000);
         let (mut io, response) = (coalescing(near), Bytes::from(vec![7; 1 << 20]));
-        io.write_all_buf(&mut io.payloads.wrap(response.clone()).take(FRAME)).await.unwrap();
+        io.write_all_buf(&mut io.payloads.track(response.clone(), None).take(FRAME)).await.unwrap();
         assert_eq!(io.queue[0].as_ptr(), response.as_ptr());
         assert!(io.shutdown().now_or_never().is_none());
         assert_eq!(io.queued_bytes(), FRAME - 1000);

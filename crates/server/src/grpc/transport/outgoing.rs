@@ -52,7 +52,7 @@ pub(super) async fn respond(
                         poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
                     }
                     is_end = body.is_end_stream();
-                    stream.send_data(payloads.wrap(data), is_end)?;
+                    stream.send_data(Payload::untracked(data), is_end)?;
                 }
                 Err(frame) => return stream.send_trailers(frame.into_trailers().unwrap_or_default()),
             },
@@ -60,7 +60,7 @@ pub(super) async fn respond(
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Err(status.into());
             }
-            None => return stream.send_data(payloads.wrap(Bytes::new()), true),
+            None => return stream.send_data(Payload::untracked(Bytes::new()), true),
         }
     }
     Ok(())
@@ -89,7 +89,7 @@ async fn send_records(
                 poll_fn(|cx| poll_capacity(&mut stream, cx)).await?;
                 let part = data.split_to(stream.capacity().min(data.len()));
                 transfer.advance(part.len());
-                stream.send_data(payloads.wrap(part), false)?;
+                stream.send_data(payloads.track(part, memory.as_ref()), false)?;
             }
             Ok::<_, h2::Error>(())
         };

@@ -1,33 +1,59 @@
-//! The data of responses, in a form that lets the writer of a connection queue it without a copy.
+//! The data of responses while h2 has it.
 //!
-//! h2 passes only borrowed slices to its socket. A large payload therefore registers itself whenever h2 reads it, and the
-//! writer looks up the owner of a slice by its address.
+//! h2 passes only borrowed slices to its socket. A payload with records therefore registers itself whenever h2 reads it, so
+//! that the connection's writer can find the owner of a slice, and queue it without a copy.
+//!
+//! h2 also accepts whatever the client's windows allow, even if the socket is full. The calls have then ended, so only the
+//! connection can notice that their records still hold memory.
 
 use bytes::{Buf, Bytes};
+use flotilla_broker::memory::{ReadMemory, Transfer};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use tokio::sync::SetOnce;
 
-/// Smaller payloads are cheap to copy.
-const SHARED_BYTES_MIN: usize = 16 << 10;
+/// Tracks the payloads with records of one connection.
+#[derive(Clone, Default)]
+pub(super) struct Payloads(Arc<Shared>);
 
-/// The large payload of a connection that h2 has read last. The next write takes it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Payloads(Arc<Mutex<Bytes>>);
+#[derive(Default)]
+struct Shared {
+    /// The payload that h2 has read last. The next write takes it.
+    current: Mutex<Bytes>,
+    transfer: Transfer,
+    /// Set by the first payload for a client. Another node is never disconnected for being slow.
+    memory: SetOnce<ReadMemory>,
+}
 
 impl Payloads {
-    pub fn wrap(&self, bytes: Bytes) -> Payload {
-        Payload { registry: (bytes.len() >= SHARED_BYTES_MIN).then(|| self.clone()), bytes }
+    /// The client's windows must have capacity for `bytes`.
+    pub fn track(&self, bytes: Bytes, memory: Option<&ReadMemory>) -> Payload {
+        self.0.transfer.queue(bytes.len());
+        if let Some(memory) = memory.filter(|_| !self.0.memory.initialized()) {
+            self.0.memory.set(memory.clone()).ok();
+        }
+        Payload { bytes, shared: Some(Arc::clone(&self.0)) }
     }
 
-    pub fn take(&self) -> Bytes {
-        std::mem::take(&mut self.0.lock())
+    pub fn take_current(&self) -> Bytes {
+        std::mem::take(&mut self.0.current.lock())
+    }
+
+    /// Completes if the client does not read its socket while other readers wait for memory.
+    pub async fn await_stall(&self) {
+        self.0.memory.wait().await.await_stall(&self.0.transfer).await;
     }
 }
 
-#[derive(Debug)]
 pub(super) struct Payload {
     bytes: Bytes,
-    registry: Option<Payloads>,
+    shared: Option<Arc<Shared>>,
+}
+
+impl Payload {
+    pub const fn untracked(bytes: Bytes) -> Self {
+        Self { bytes, shared: None }
+    }
 }
 
 impl Buf for Payload {
@@ -36,14 +62,25 @@ impl Buf for Payload {
     }
 
     fn chunk(&self) -> &[u8] {
-        if let Some(registry) = &self.registry {
-            *registry.0.lock() = self.bytes.clone();
+        if let Some(shared) = &self.shared {
+            *shared.current.lock() = self.bytes.clone();
         }
         &self.bytes
     }
 
     fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
+        if let Some(shared) = &self.shared {
+            shared.transfer.advance(count);
+        }
+    }
+}
+
+impl Drop for Payload {
+    fn drop(&mut self) {
+        if let Some(shared) = &self.shared {
+            shared.transfer.cancel(self.bytes.len());
+        }
     }
 }
 

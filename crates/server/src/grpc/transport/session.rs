@@ -85,6 +85,7 @@ impl Sessions {
         });
         // Polling `closing` takes a lock that all connections share.
         let mut ending = OnWake::new(ending.fuse());
+        let mut stalled = OnWake::new(payloads.await_stall().boxed());
         poll_fn(|cx| {
             if ending.poll_unpin(cx).is_ready() {
                 connection.graceful_shutdown();
@@ -104,6 +105,9 @@ impl Sessions {
                     }
                     drop(in_flight);
                 });
+            }
+            if stalled.poll_unpin(cx).is_ready() {
+                return Poll::Ready(Err(h2::Reason::ENHANCE_YOUR_CALM.into()));
             }
             if keepalive.poll_timeout(&activity, cx).is_ready() {
                 // GOAWAY is sent only if the socket accepts it at once.

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 mod sessions;
+mod slow_readers;
 mod tls;
 mod windows;
 mod wire;

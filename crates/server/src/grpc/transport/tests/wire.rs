@@ -78,7 +78,7 @@ async fn handle(
 }
 
 pub struct Node {
-    sessions: Arc<Sessions>,
+    pub sessions: Arc<Sessions>,
     metrics: Metrics,
     pub handlers: Arc<Handlers>,
     pub closing: watch::Sender<bool>,
