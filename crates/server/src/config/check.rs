@@ -248,9 +248,11 @@ impl Config {
             ("peer.connection_window_bytes", peer.connection_window_bytes),
         ];
         for (key, value) in windows {
-            let is_derived = value.0 == 0 && key.starts_with("limits.");
+            let can_derive = key.starts_with("limits.");
+            let is_derived = value.0 == 0 && can_derive;
             if !is_derived && !(65_535..=(1 << 30)).contains(&value.0) {
-                return Err(invalid(key, value, "64KiB to 1GiB"));
+                let expected = if can_derive { "64KiB to 1GiB, or 0 to derive it" } else { "64KiB to 1GiB" };
+                return Err(invalid(key, value, expected));
             }
         }
         let least = crate::grpc::transport::MIN_WINDOW;
