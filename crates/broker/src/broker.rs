@@ -18,6 +18,7 @@ pub use api::{
 use crate::access::quotas::Quotas;
 use crate::admin::Admin;
 use crate::archive::Archiver;
+use crate::background::Background;
 use crate::browse::Browser;
 use crate::compaction::Compactor;
 use crate::compaction::chunks::ChunkReplicator;
@@ -28,7 +29,7 @@ use crate::core::disk::Disk;
 use crate::core::followers::LagClock;
 use crate::core::objects::Objects;
 use crate::core::pool::Pool;
-use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
+use crate::core::{Core, NodeInfo, Serving, Silences, Trims, Watermarks};
 use crate::fetch::Reader;
 use crate::forward::{Forward, Peers};
 use crate::gateway::Gateway;
@@ -232,6 +233,7 @@ impl Broker {
         };
         let is_alone = transport.peers().iter().all(|node| *node == info.id);
         let cluster_clock = Arc::new(ClusterClock::new(clock, config.max_clock_skew, is_alone));
+        let background = Background::new(Handle::current());
         let peers = Peers::new(
             info.id,
             forward,
@@ -239,6 +241,7 @@ impl Broker {
             config.forward_timeout,
             metrics.clone(),
             serving.as_ref().ok().map(|serving| serving.host.clone()),
+            background.clone(),
         );
         let core = Arc::new(Core {
             admission: Admission::new(&config, metrics.clone()),
@@ -265,7 +268,7 @@ impl Broker {
             silent_since: Silences::default(),
             draining: watch::Sender::new(false),
             runtime: Handle::current(),
-            background: Background::new(Handle::current()),
+            background,
             intent_changed: Notify::new(),
             topics_changed: Notify::new(),
             orphans: Mutex::default(),

@@ -4,7 +4,6 @@
 //! the core. The core uses none of them.
 
 pub(crate) mod admission;
-mod background;
 pub(crate) mod capacity;
 pub(crate) mod clock;
 mod condition;
@@ -39,7 +38,6 @@ mod transfers;
 mod trim;
 mod watermarks;
 
-pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use level::INITIAL;
 pub use paging::AccessPage;
@@ -50,6 +48,7 @@ pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 pub(crate) use watermarks::Watermarks;
 
 use crate::access::quotas::Quotas;
+use crate::background::Background;
 use crate::config::Config;
 use crate::forward::Peers;
 use crate::routes::{Node, Routes};

@@ -21,6 +21,7 @@ pub(crate) use request::{Component, LeaderRequest, Request, ResultOf, declare_re
 pub(crate) use retry::{Attempt, Leader, Retry};
 pub(crate) use wire::{Message, Wire};
 
+use crate::background::Background;
 use crate::context::current;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
@@ -97,6 +98,7 @@ pub(crate) struct Peers {
     metrics: Metrics,
     /// `None` on a quarantined node.
     host: Option<Arc<Host>>,
+    background: Background,
     /// When each node last responded to each request with [`Error::Unsupported`].
     rejections: Mutex<BTreeMap<(NodeId, wire::Name<'static>), Monotonic>>,
 }
@@ -109,8 +111,9 @@ impl Peers {
         timeout: Duration,
         metrics: Metrics,
         host: Option<Arc<Host>>,
+        background: Background,
     ) -> Self {
-        Self { node, forward, clock, timeout, metrics, host, rejections: Mutex::default() }
+        Self { node, forward, clock, timeout, metrics, host, background, rejections: Mutex::default() }
     }
 
     /// Whether all nodes read byte fields from the payload of a message.

@@ -23,6 +23,7 @@
 pub mod access;
 pub mod admin;
 pub mod archive;
+mod background;
 pub mod broker;
 pub mod browse;
 pub mod compaction;

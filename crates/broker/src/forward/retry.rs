@@ -190,7 +190,10 @@ async fn run<C: Component, L: Leader<C>>(
         } else {
             leader.no_leader(last)
         };
-        if time_left().is_zero() || (found.is_some() && retry == Retry::ByClient) {
+        if time_left().is_zero()
+            || peers.background.is_stopped()
+            || (found.is_some() && retry == Retry::ByClient)
+        {
             return Err(leader.final_error(error, unknown));
         }
         last = Some(error);

@@ -185,6 +185,7 @@ impl Gateway {
             };
             is_in_doubt |= rejected.failure.outcome_unknown;
             let may_retry = self.is_transient(&request, &rejected.failure)
+                && !self.core.background.is_stopped()
                 && (!is_in_doubt || request.header.producer.is_some());
             if !may_retry || clock.monotonic().since(started) + BACKOFF >= retry_time {
                 rejected.failure.outcome_unknown = is_in_doubt;

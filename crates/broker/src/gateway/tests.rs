@@ -5,6 +5,7 @@ mod forwarding;
 mod idle;
 mod read;
 mod send;
+mod stopping;
 mod subscribe;
 
 use super::*;

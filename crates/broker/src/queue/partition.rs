@@ -9,7 +9,7 @@ use super::outbox::Outbox;
 use super::outcomes::SideStats;
 use super::request::{ReleaseUnsent, Side};
 use super::table::{Table, Takeover};
-use crate::core::Background;
+use crate::background::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
 use crate::telemetry::metrics::Metrics;

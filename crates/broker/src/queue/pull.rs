@@ -140,7 +140,9 @@ impl QueueManager {
                 Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
                     return Ok(deliveries);
                 }
-                Err(error) if left.is_zero() || !error.is_redirect() => return Err(error),
+                Err(error) if left.is_zero() || !error.is_redirect() || self.background.is_stopped() => {
+                    return Err(error);
+                }
                 Ok(_) if short_waits < SHORT_WAITS_MAX => {
                     let started = self.clock.monotonic();
                     self.wait_for_any(leaders, pull, left.min(WAIT_MAX)).await;

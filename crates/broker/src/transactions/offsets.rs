@@ -29,7 +29,11 @@ impl TransactionCoordinator {
             match self.groups.commit_offsets(context, commit.clone()).await {
                 // An earlier transaction of the same group's places is being ended; or the answer was lost:
                 // the same offsets again are the same.
-                Err(error) if may_pass(&error) && self.clock.monotonic().since(begun) < patience / 2 => {
+                Err(error)
+                    if may_pass(&error)
+                        && !self.background.is_stopped()
+                        && self.clock.monotonic().since(begun) < patience / 2 =>
+                {
                     may_be_stored |= error.is_outcome_unknown();
                     tokio::time::sleep(AGAIN_AFTER).await;
                 }

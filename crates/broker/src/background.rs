@@ -27,6 +27,11 @@ impl Background {
         });
     }
 
+    /// A stopped broker learns of no new leader, so its retries end, and its clients continue with another node.
+    pub fn is_stopped(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
     /// Returns once the broker has stopped.
     pub async fn stopped(&self) {
         self.stopped.subscribe().wait_for(|stopped| *stopped).await.ok();
