@@ -281,6 +281,6 @@ async fn keys_and_values_are_not_logged_at_any_level() {
     cluster.node(1).terminate();
     cluster.node(1).wait_exit(PROGRESS).await.expect("the node stops");
     let log = std::fs::read_to_string(cluster.nodes[0].log()).expect("the log is text");
-    assert!(log.contains(" TRACE ") && log.contains("daily"));
+    assert!(log.contains(" TRACE ") && log.contains("record dead-lettered"));
     assert_eq!(log.lines().find(|line| line.contains("classified")), None);
 }
