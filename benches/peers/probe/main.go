@@ -135,7 +135,7 @@ func respond(result any, err error) {
 
 func die(err error) {
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "probe:", err)
+		fmt.Fprintf(os.Stderr, "probe (%s): %v\n", *driverName, err)
 		os.Exit(1)
 	}
 }

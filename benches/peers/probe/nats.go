@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -171,8 +172,7 @@ func (d *natsDriver) Consume(ctx context.Context, from []int64, handle Handler) 
 	js := d.connect()
 	defer js.Conn().Close()
 	for part, position := range from {
-		consumer, err := js.OrderedConsumer(ctx, partName(part), jetstream.OrderedConsumerConfig{
-			DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: uint64(position) + 1, InactiveThreshold: time.Second})
+		consumer, err := orderedConsumer(ctx, js, part, position)
 		if err != nil {
 			return err
 		}
@@ -188,6 +188,20 @@ func (d *natsDriver) Consume(ctx context.Context, from []int64, handle Handler) 
 	}
 	<-ctx.Done()
 	return nil
+}
+
+// orderedConsumer retries after a timeout, because the request can get no response while a node is down.
+func orderedConsumer(ctx context.Context, js jetstream.JetStream, part int, position int64) (jetstream.Consumer, error) {
+	config := jetstream.OrderedConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: uint64(position) + 1, InactiveThreshold: time.Second}
+	for {
+		attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
+		consumer, err := js.OrderedConsumer(attempt, partName(part), config)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return consumer, err
+		}
+	}
 }
 
 // Work shares one consumer per stream. Its acknowledgements are concurrent, and the server confirms each.
