@@ -56,6 +56,16 @@ impl Core {
         self.serving.as_ref().is_ok_and(|serving| serving.host.level() >= level)
     }
 
+    /// Whether a new cluster is about to set its first level: it has none, and no node prevents it.
+    pub fn is_initializing_level(&self) -> bool {
+        let Ok(serving) = self.serving() else { return false };
+        self.is_bootstrapping()
+            && serving
+                .host
+                .require_level(FeatureLevel::ENFORCED)
+                .is_err_and(|error| error.blockers.is_empty())
+    }
+
     fn is_bootstrapping(&self) -> bool {
         let Some(shard) = self.shard(ShardId::CONTROLLER) else { return false };
         shard.read(|state| {

@@ -97,6 +97,7 @@ async fn dev_with(change: impl FnOnce(&mut Config)) -> Dev {
     change(&mut config);
     let node = Node::start(config, OpenMode::Init).await.unwrap();
     assert!(node.wait_ready(PROGRESS).await, "ready");
+    assert!(node.broker.has_level(flotilla_types::FeatureLevel::LATEST), "ready without a feature level");
     // The coordinators are placed after the feature level is set.
     node.broker.watch_routes().wait_for(|routes| !routes.coordinators.is_empty()).await.unwrap();
     let channel = channel(&node).await;

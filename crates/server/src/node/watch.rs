@@ -32,10 +32,14 @@ pub(super) async fn readiness(
 ) {
     let mut routes = broker.watch_routes();
     while phases.now() < Phase::Draining {
-        let ready = broker.is_ready();
+        let can_serve = broker.is_ready();
+        // A node that already serves stays ready when the last initial node connects.
+        let awaits_level = can_serve && phases.now() < Phase::Serving && broker.is_initializing_level();
+        let ready = can_serve && !awaits_level;
         let readiness = match broker.quarantined() {
             // This reason includes the state of healing.
             Some(_) => Readiness::Not(format!("quarantined: {}", discovery.reason())),
+            None if awaits_level => Readiness::Not("waiting for the new cluster's feature level".to_owned()),
             None if ready && broker.catching_up() != Some(0) => Readiness::Not(match broker.catching_up() {
                 Some(1) => "catching up 1 replica".to_owned(),
                 Some(count) => format!("catching up {count} replicas"),
@@ -55,10 +59,11 @@ pub(super) async fn readiness(
         if ready {
             phases.reach(Phase::Serving);
         }
+        let is_starting = awaits_level || broker.catching_up() != Some(0);
         tokio::select! {
             () = phases.reached(Phase::Draining) => break,
             changed = routes.changed() => if changed.is_err() { break },
-            () = tokio::time::sleep(if broker.catching_up() == Some(0) { LOOK } else { LOOK_AT_START }) => {}
+            () = tokio::time::sleep(if is_starting { LOOK_AT_START } else { LOOK }) => {}
         }
     }
     pages.set(Readiness::Not("stopping".to_owned()));

@@ -41,6 +41,8 @@ impl Broker {
         members() -> BTreeSet<NodeId>;
         /// Whether this node can serve clients.
         is_ready() -> bool;
+        /// Whether a new cluster is about to set its first feature level.
+        is_initializing_level() -> bool;
         /// Whether this node reaches neither the controller nor a majority of the nodes.
         is_isolated() -> bool;
         /// The members that do not work, in this node's view.

@@ -101,6 +101,26 @@ async fn a_new_cluster_waits_for_its_last_node_but_not_for_the_delay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_level_is_initializing_only_while_no_node_prevents_it() {
+    for (third, expected) in [(NEW, LATEST), (OLD, BASE)] {
+        let mut cluster = start(&[Some(NEW), Some(NEW), None]).await;
+        let leader = controller_leader(&cluster).await;
+        let broker = cluster.broker(leader).clone();
+        assert!(!broker.is_initializing_level());
+
+        let decision = broker.membership.upgrade.decision.lock().await;
+        cluster.restart(NODES[2], third).await;
+        sleep(2 * CHECK_INTERVAL).await;
+        assert_eq!(broker.is_initializing_level(), expected == LATEST);
+
+        drop(decision);
+        sleep(DELAY / 4).await;
+        assert_eq!(levels(&cluster), [expected; 3]);
+        assert!(!broker.is_initializing_level());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_level_rises_after_the_delay_whichever_node_leads_and_whatever_the_wall_clock_shows() {
     assert_eq!(crate::Config::default().finalize_delay, Duration::from_secs(3600));
     let cluster = upgraded(&NODES).await;
