@@ -6,7 +6,7 @@ use flotilla_types::{ChangeSet, FeatureLevel, StateWrite};
 use std::ops::RangeInclusive;
 
 /// The level of the latest release. Only a release changes this file.
-const RELEASED: FeatureLevel = FeatureLevel(15);
+const RELEASED: FeatureLevel = FeatureLevel(16);
 const REMEDY: &str = "an addition requires a new feature level; see docs/CONTRIBUTING.md";
 
 /// Asserts that the released levels have exactly these kinds, each in version 1.
@@ -24,7 +24,7 @@ fn assert_kinds(level_of: fn(u8, u8) -> FeatureLevel, kinds: &[RangeInclusive<u8
 #[test]
 fn released_levels_keep_their_commands() {
     let level_of = |version, kind| level::of_command(&[version, kind]);
-    assert_kinds(level_of, &[1..=16, 32..=83, 96..=106, 111..=124, 128..=135]);
+    assert_kinds(level_of, &[1..=16, 32..=85, 96..=107, 111..=126, 128..=139, 145..=145]);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn released_levels_keep_their_rows() {
         let row = StateWrite { key: vec![kind].into(), value: Some(vec![version].into()) };
         level::of_changes(&ChangeSet { state: [row].into_iter().collect(), ..ChangeSet::default() })
     };
-    assert_kinds(level_of, &[1..=2, 16..=55, 64..=81, 96..=100, 112..=118]);
+    assert_kinds(level_of, &[1..=2, 16..=60, 64..=82, 96..=100, 112..=121]);
 }
 
 /// Settings are stored by position, so the order is part of the format.
