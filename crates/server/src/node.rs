@@ -3,6 +3,7 @@
 mod admission;
 mod advertised;
 mod blocking;
+mod client_ports;
 mod context;
 mod error;
 mod heal;

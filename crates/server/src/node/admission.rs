@@ -4,6 +4,7 @@
 mod decision;
 
 use super::blocking::blocking;
+use super::client_ports::ClientPorts;
 use super::context::Context;
 use super::error::StartError;
 use super::quarantine::{Loss, Quarantine};
@@ -27,18 +28,22 @@ use flotilla_types::{Clock, FeatureLevel, LevelRange, LogIndex, Mutant, NodeId, 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tonic::Code;
 
 /// Interval between two rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Added to the members' longest backoff, for their connection and TLS handshake.
 const CALLERS_MARGIN: Duration = Duration::from_secs(1);
-/// Client connections wait this long for an ordinary start. Later ones are closed, so that clients use other nodes.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the peers know about a node that has neither a store nor `--init`.
+pub(super) enum PeerKnowledge {
+    Nothing,
+    /// A peer has created the cluster with the store that an interrupted start has reserved.
+    Founder,
+    Excluded(Quarantine),
+}
 
 /// The parts of a starting node that admission uses. Its methods return why the node is quarantined, if it is.
 pub(super) struct Admission<'a> {
@@ -49,11 +54,11 @@ pub(super) struct Admission<'a> {
     callers: &'a Callers,
     pages: &'a Pages,
     clock: &'a dyn Clock,
-    clients: &'a TcpListener,
+    clients: &'a ClientPorts,
 }
 
 impl<'a> Admission<'a> {
-    pub fn new(context: &'a Context, discovery: &'a DiscoveryService, clients: &'a TcpListener) -> Self {
+    pub fn new(context: &'a Context, discovery: &'a DiscoveryService, clients: &'a ClientPorts) -> Self {
         let Context { config, tls, pages, clock, members, callers, .. } = context;
         Self { config, tls: tls.as_ref(), discovery, members, callers, pages, clock: &**clock, clients }
     }
@@ -105,18 +110,27 @@ impl<'a> Admission<'a> {
         Ok(None)
     }
 
-    /// Checks briefly whether an empty directory without `--init` belongs to a node that has lost its store. Writes
-    /// nothing, here or on a peer.
-    pub async fn before_refusing(&self) -> Option<Quarantine> {
-        let store = StoreId(uuid::Uuid::nil());
-        let (registry, started) = (self.empty_registry(store), self.clock.monotonic());
+    /// Checks briefly whether an empty directory without `--init` belongs to a node that has lost its store, or has
+    /// not finished the `reserved` one. Writes nothing, here or on a peer.
+    pub async fn before_refusing(&self, reserved: Option<StoreId>) -> PeerKnowledge {
+        let none = StoreId(uuid::Uuid::nil());
+        let (registry, started) = (self.empty_registry(reserved.unwrap_or(none)), self.clock.monotonic());
+        let is_founder = |replies: &[(NodeId, Reply)]| {
+            reserved.is_some() && replies.iter().any(|(_, reply)| *reply == Reply::Accepts)
+        };
         let mut decided = self.wait(Directory::Missing, &registry).await;
         // The configured peers may be gone, or may belong to no cluster.
         let left = self.callers_timeout().saturating_sub(self.clock.monotonic().since(started));
-        if decided.is_ok() && self.await_callers(left).await {
+        if decided.as_ref().is_ok_and(|replies| !is_founder(replies)) && self.await_callers(left).await {
             decided = self.wait(Directory::Missing, &registry).await;
         }
-        Some(Quarantine::excluded(&self.config.data_dir, &decided.err()?, store, 0))
+        match decided {
+            Ok(replies) if is_founder(&replies) => PeerKnowledge::Founder,
+            Ok(_) => PeerKnowledge::Nothing,
+            Err(exclusion) => {
+                PeerKnowledge::Excluded(Quarantine::excluded(&self.config.data_dir, &exclusion, none, 0))
+            }
+        }
     }
 
     /// Every member that runs connects within this time, unless the peer port is new.
@@ -203,7 +217,7 @@ impl<'a> Admission<'a> {
     ) -> Result<Vec<(NodeId, Reply)>, Exclusion> {
         let decided = tokio::select! {
             decided = self.probe_until_decided(directory, registry) => decided,
-            never = close_connections(self.clients) => match never {},
+            never = self.clients.close_connections() => match never {},
         };
         self.discovery.set_reason("");
         self.pages.set(Readiness::Not("starting".to_owned()));
@@ -285,16 +299,6 @@ impl<'a> Admission<'a> {
 fn unreachable_nodes(replies: &[(NodeId, Reply)]) -> Vec<NodeId> {
     let unreachable = replies.iter().filter(|(_, reply)| matches!(reply, Reply::Unreachable(_)));
     unreachable.map(|(node, _)| *node).collect()
-}
-
-/// Closes client connections while the node cannot serve them.
-pub(super) async fn close_connections(listener: &TcpListener) -> Infallible {
-    tokio::time::sleep(CLIENT_TIMEOUT).await;
-    loop {
-        if listener.accept().await.is_err() {
-            tokio::time::sleep(PROBE_INTERVAL).await;
-        }
-    }
 }
 
 /// Probes all addresses of `node` at once, so that an outdated one causes no delay.

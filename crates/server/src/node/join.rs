@@ -5,8 +5,8 @@
 
 pub(super) mod request;
 
-use super::admission::close_connections;
 use super::blocking::blocking;
+use super::client_ports::ClientPorts;
 use super::context::Context;
 use super::error::StartError;
 use super::heal::journal::{self, Journal};
@@ -25,7 +25,6 @@ use flotilla_proto::peer::v1 as wire;
 use flotilla_types::{NodeId, StoreId};
 use request::{Joiner, Response};
 use std::sync::Arc;
-use tokio::net::TcpListener;
 
 /// Sets the ids that the configuration omits to those in the data directory.
 pub(super) fn read_ids(config: &mut Config) {
@@ -45,7 +44,7 @@ pub(super) fn read_ids(config: &mut Config) {
 pub(super) async fn prepare(
     context: &mut Context,
     discovery: &DiscoveryService,
-    clients: &TcpListener,
+    clients: &ClientPorts,
     own: NodeSpec,
     startup: Startup,
 ) -> Result<Startup, StartError> {
@@ -83,7 +82,7 @@ pub(super) async fn prepare(
     if is_empty && !may_create && !matches!(startup, Startup::Quarantined(_)) {
         return tokio::select! {
             joined = join(context, discovery, own) => joined,
-            never = close_connections(clients) => match never {},
+            never = clients.close_connections() => match never {},
         };
     }
     if config.cluster_id.0.is_nil() || config.node_id == NodeId(0) {

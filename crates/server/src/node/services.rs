@@ -1,6 +1,6 @@
 //! Starts the client port, the HTTP port, the web port, the Kafka port and the node's background tasks.
 
-use super::admission::close_connections;
+use super::client_ports::close_connections;
 use super::context::Context;
 use super::error::StartError;
 use super::{ports, watch};

@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::admission::Admission;
+use super::client_ports::ClientPorts;
 use super::context::Context;
 use super::error::StartError;
 use super::heal::{cleanup, cooldown};
@@ -47,11 +48,11 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let is_exposed = ports::check_exposure(config, &addresses, &bound, &expected)?;
     advertised::check(config, &own_spec(config, &addresses), addresses.client, expected.makes_store())
         .await?;
+    let clients = ClientPorts::new(&sockets).map_err(StartError::system)?;
     // Probes come first, so that a supervisor does not restart a node that is replaying a long log.
     let probes = services::serve_probes(&context, sockets.http)?;
     let peers = Peers::start(&context, sockets.peer)?;
 
-    let clients = TcpListener::from_std(sockets.client).map_err(StartError::system)?;
     let storage = loop {
         let own = own_spec(&context.config, &addresses);
         startup = join::prepare(&mut context, &peers.discovery, &clients, own, startup).await?;
@@ -71,6 +72,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
         storage::peer_registry(&context, &storage, info.own.peer.clone()).map_err(StartError::System)?;
     let transport = peers.transport(&context, known_peers);
     let storage = storage::admit(storage, &admission, &transport).await?;
+    drop(clients);
     let damage = storage.is_ok().then(|| records::load_damage(&config.data_dir));
     let damage = damage.transpose().map_err(StartError::System)?;
 
@@ -118,7 +120,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     }
     services::serve_clients(
         &context,
-        clients,
+        TcpListener::from_std(sockets.client).map_err(StartError::system)?,
         &broker,
         &transport,
         &peers.discovery,

@@ -7,7 +7,7 @@ use flotilla_broker::store::{Expected, OpenMode};
 /// What a node does with its data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Startup {
-    /// Opens its store, and refuses an empty directory unless a peer knows this node with another store.
+    /// Opens its store, and refuses an empty directory unless a peer knows this node.
     Existing,
     /// In an empty directory, creates a store once all initial nodes have confirmed that this is safe.
     InitAll,

@@ -1,6 +1,6 @@
 //! Opens or creates the store, or determines that the node is quarantined.
 
-use super::admission::Admission;
+use super::admission::{Admission, PeerKnowledge};
 use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
@@ -37,6 +37,25 @@ pub(super) async fn open(
     admission: &Admission<'_>,
     startup: Startup,
 ) -> Result<Storage, StartError> {
+    let expected = startup.expected(&context.config);
+    match open_or_create(context, admission, startup).await {
+        Err(error @ StartError::Store(OpenError::Empty(_))) if expected.has_only_own_files() => {
+            match admission.before_refusing(expected.reserved_store_id()).await {
+                PeerKnowledge::Nothing => Err(error),
+                PeerKnowledge::Excluded(quarantine) => Ok(Err(quarantine)),
+                // It could not heal, because a new cluster has no feature level until all initial nodes have connected.
+                PeerKnowledge::Founder => open_or_create(context, admission, Startup::InitAll).await,
+            }
+        }
+        opened => opened,
+    }
+}
+
+async fn open_or_create(
+    context: &Context,
+    admission: &Admission<'_>,
+    startup: Startup,
+) -> Result<Storage, StartError> {
     let mut expected = startup.expected(&context.config);
     if let Startup::Quarantined(quarantine) = startup {
         return Ok(Err(quarantine));
@@ -49,14 +68,9 @@ pub(super) async fn open(
     {
         return Ok(Err(quarantine));
     }
-    let (config, clock, directory) = (context.config.clone(), Arc::clone(&context.clock), expected.clone());
+    let (config, clock) = (context.config.clone(), Arc::clone(&context.clock));
     let has_peers = !context.peers().is_empty() || !config.join.is_empty();
-    match blocking(move || open_store(&config, &directory, has_peers, clock)).await {
-        Err(error @ StartError::Store(OpenError::Empty(_))) if expected.has_only_own_files() => {
-            admission.before_refusing().await.map(Err).ok_or(error)
-        }
-        opened => opened,
-    }
+    blocking(move || open_store(&config, &expected, has_peers, clock)).await
 }
 
 /// Blocks. A store that turns out to be quarantined is closed again.

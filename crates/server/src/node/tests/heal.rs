@@ -1,7 +1,9 @@
 //! Nodes that must not heal. `tests/e2e` covers healing itself, which needs three processes.
 
 use super::*;
-use flotilla_broker::store::OpenError;
+use crate::identity::KnownStore;
+use flotilla_broker::store::{Identity, OpenError};
+use flotilla_types::{LogIndex, StoreId};
 
 /// The configuration of node 2, whose only peer is `peer`.
 fn second_node(data: &std::path::Path, peer: &Node) -> Config {
@@ -27,6 +29,34 @@ async fn an_empty_directory_that_no_peer_knows_is_refused_without_a_trace() {
     assert!(!data.exists());
     assert_eq!(dev.node.transport.registry().record_of(NodeId(2)), None);
     dev.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unfinished_store_is_finished_without_init_only_if_a_peer_has_recorded_it() {
+    for (peer_record, expected) in [("the same", "finished"), ("another", "quarantined"), ("none", "refused")]
+    {
+        let (dev, home) = (dev().await, tempfile::tempdir().unwrap());
+        let config = second_node(&home.path().join("data"), &dev.node);
+        let data = config.data_dir.clone();
+        let reserved = Startup::InitAll.expected(&config).reserve_store_id().unwrap().unwrap();
+        if peer_record != "none" {
+            let id = if peer_record == "the same" { reserved } else { StoreId(uuid::Uuid::from_u128(7)) };
+            dev.node.transport.registry().meet(NodeId(2), KnownStore { id, epoch: LogIndex(0) }).unwrap();
+        }
+        let outcome = match Node::start(config, Startup::Existing).await {
+            Ok(node) => {
+                let outcome = if node.quarantined.is_some() { "quarantined" } else { "finished" };
+                node.stop().await;
+                outcome
+            }
+            Err(StartError::Store(OpenError::Empty(_))) => "refused",
+            Err(error) => panic!("{peer_record}: {error}"),
+        };
+        assert_eq!(outcome, expected, "{peer_record}");
+        assert_eq!(data.join("identity").exists(), expected == "finished", "{peer_record}");
+        assert_eq!(Identity::read(&data).unwrap().store, reserved, "{peer_record}");
+        dev.node.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
