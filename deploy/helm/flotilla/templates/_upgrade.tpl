@@ -2,10 +2,43 @@
 {{- define "flotilla.upgradeChecks" -}}
 {{- if not (or .Values.skipUpgradeChecks .Values.restore.from) -}}
 {{- with include "flotilla.lookup" (list . "apps/v1" "StatefulSet" $.Release.Name) | fromJson -}}
-  {{- $name := $.Release.Name -}}
+  {{- $configMap := include "flotilla.lookup" (list $ "v1" "ConfigMap" $.Release.Name) | fromJson -}}
+  {{- $change := dict
+    "root" $
+    "statefulSet" .
+    "file" (dig "data" "node.toml" "" $configMap)
+    "variables" (include "flotilla.variables" (include "flotilla.environment" $ | fromYamlArray) | fromJson)
+  -}}
+  {{- if include "flotilla.needsChecks" $change }}{{ include "flotilla.runChecks" $change }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Prints "true" if the upgrade changes a value that a check compares. A forbidden lookup is a template error, so any other
+upgrade reads only the release's own objects, which Helm must be allowed to read anyway.
+*/}}
+{{- define "flotilla.needsChecks" -}}
+{{- $pod := .statefulSet.spec.template.spec -}}
+{{- $live := dict -}}
+{{- $secret := "" -}}
+{{- range $pod.containers }}{{ if eq .name "node" }}{{ $live = include "flotilla.variables" (.env | default list) | fromJson }}{{ end }}{{ end -}}
+{{- range $pod.volumes }}{{ if eq .name "tls" }}{{ $secret = dig "secret" "secretName" "" . }}{{ end }}{{ end -}}
+{{- $template := dict "ready" true "variables" $live -}}
+{{- if or
+  (lt (int .root.Values.replicas) (int .statefulSet.spec.replicas))
+  (include "flotilla.checkClusterId" (set . "pods" (list $template)))
+  (ne ($live.FLOTILLA_DATA_DIR | default "") .variables.FLOTILLA_DATA_DIR)
+  (ne (include "flotilla.tlsMode" $live) (include "flotilla.tlsMode" .variables))
+  (ne $secret (.root.Values.tls.secretName | default ""))
+}}true{{ end -}}
+{{- end -}}
+
+{{- define "flotilla.runChecks" -}}
+  {{- $name := .root.Release.Name -}}
   {{- $pods := list -}}
-  {{- range until (int .spec.replicas) -}}
-    {{- $pod := include "flotilla.lookup" (list $ "v1" "Pod" (printf "%s-%d" $name .)) | fromJson -}}
+  {{- range until (int .statefulSet.spec.replicas) -}}
+    {{- $pod := include "flotilla.lookup" (list $.root "v1" "Pod" (printf "%s-%d" $name .)) | fromJson -}}
     {{- $container := dict -}}
     {{- $status := dict -}}
     {{- range dig "status" "containerStatuses" list $pod }}{{ if eq .name "node" }}{{ $status = . }}{{ end }}{{ end -}}
@@ -18,20 +51,12 @@
       "volumes" (dig "spec" "volumes" list $pod)
     ) -}}
   {{- end -}}
-  {{- $configMap := include "flotilla.lookup" (list $ "v1" "ConfigMap" $name) | fromJson -}}
-  {{- $change := dict
-    "root" $
-    "pods" $pods
-    "file" (dig "data" "node.toml" "" $configMap)
-    "variables" (include "flotilla.variables" (include "flotilla.environment" $ | fromYamlArray) | fromJson)
-  -}}
+  {{- $change := set . "pods" $pods -}}
   {{- range list "checkClusterId" "checkReplicas" "checkDataDirectory" "checkTlsMode" "checkCa" -}}
     {{- with include (printf "flotilla.%s" .) $change -}}
       {{- fail (printf "%s. If the change is safe, add --set skipUpgradeChecks=true to this upgrade" (splitList "\n" . | first)) -}}
     {{- end -}}
   {{- end -}}
-{{- end -}}
-{{- end -}}
 {{- end -}}
 
 {{/* Converts the entries of `env` to a JSON object. */}}

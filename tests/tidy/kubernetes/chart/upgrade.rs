@@ -3,10 +3,13 @@
 use super::{CHART, CLUSTER_ID, SECURE, render, render_chart};
 use crate::repository;
 use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const LOOKUP: &str = r#"{{- define "flotilla.lookup" -}}
-{{- get ((index . 0).Files.Get "live.json" | fromJson) (printf "%s/%s" (index . 2) (index . 3)) | default dict | toJson -}}
+{{- $live := (index . 0).Files.Get "live.json" | fromJson -}}
+{{- if has (index . 2) ($live.forbidden | default list) }}{{ fail (printf "%s is forbidden" (index . 2)) }}{{ end -}}
+{{- get $live (printf "%s/%s" (index . 2) (index . 3)) | default dict | toJson -}}
 {{- end -}}"#;
 const OTHER_ID: &str = "clusterId=7f1b6c1e-5d3a-4d0e-9c55-0d8a3f9b7a11";
 const PLAINTEXT: &str = "insecure=true,tls.secretName=";
@@ -41,13 +44,41 @@ fn live_objects(values: &str, pods: &str) -> Value {
     live
 }
 
-#[test]
-fn a_change_that_would_break_the_running_cluster_is_rejected() {
-    let directory = tempfile::tempdir().unwrap();
-    let chart = directory.path().join("flotilla");
+fn copy_chart(directory: &Path) -> PathBuf {
+    let chart = directory.join("flotilla");
     let copied = Command::new("cp").arg("-R").arg(repository::root().join(CHART)).arg(&chart).status();
     assert!(copied.unwrap().success());
     std::fs::write(chart.join("templates/_lookup.tpl"), LOOKUP).unwrap();
+    chart
+}
+
+#[test]
+fn only_a_checked_change_reads_pods_claims_or_secrets() {
+    let directory = tempfile::tempdir().unwrap();
+    let chart = copy_chart(directory.path());
+    for (installed, change, is_checked) in [
+        ("", "image.tag=next", false),
+        ("", "replicas=7", false),
+        (PLAINTEXT, PLAINTEXT, false),
+        (OPTIONAL_TLS, OPTIONAL_TLS, false),
+        ("", "replicas=3,skipUpgradeChecks=true", false),
+        ("", "replicas=3", true),
+        ("", "tls.secretName=both", true),
+    ] {
+        let mut live = live_objects(installed, "RRRRR");
+        live["forbidden"] = json!(["Pod", "PersistentVolumeClaim", "Secret"]);
+        std::fs::write(chart.join("live.json"), live.to_string()).unwrap();
+        let values = [CLUSTER_ID, SECURE, "--set", "replicas=5", "--set", change];
+        let error = render_chart(&chart, "", &values).err();
+        assert_eq!(error.is_some(), is_checked, "{change}: {error:?}");
+        assert!(error.is_none_or(|error| error.contains("Pod is forbidden")), "{change}");
+    }
+}
+
+#[test]
+fn a_change_that_would_break_the_running_cluster_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let chart = copy_chart(directory.path());
     for (installed, pods, change, error) in [
         ("", "RRR", "replicas=5", ""),
         ("", "RRRRR", "", "delete pod queue-3 while its node is in service; run `flotilla node remove 4 5`"),
