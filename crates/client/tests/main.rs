@@ -11,6 +11,7 @@ mod admin_retries;
 mod batch_boundaries;
 mod cluster_id;
 mod consume;
+mod early_events;
 mod error_causes;
 mod gaps;
 mod group_positions;

@@ -20,8 +20,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio_stream::StreamExt;
-use tokio_stream::wrappers::BroadcastStream;
 
 /// How often a reader that begins at the end is asked where that is.
 const START_LOOK: Duration = Duration::from_millis(100);
@@ -67,6 +65,7 @@ impl<'a> Polling<'a> {
         shared.barrier.confirm();
         let awaited = shared.look(|inside| {
             inside.polling = true;
+            inside.early_events = None;
             inside.subscriptions.all_processed()
         });
         if awaited {
@@ -77,7 +76,10 @@ impl<'a> Polling<'a> {
 
     /// The same, of an application that is not done with what it has.
     fn go_on(shared: &'a Shared) -> Self {
-        shared.look(|inside| inside.polling = true);
+        shared.look(|inside| {
+            inside.polling = true;
+            inside.early_events = None;
+        });
         Self(shared)
     }
 }
@@ -130,10 +132,12 @@ impl GroupConsumer {
         self.handle.clone()
     }
 
-    /// Returns a stream of this member's future rebalance events. A receiver that falls hundreds of events
-    /// behind misses the oldest ones.
+    /// Returns a stream of this member's rebalance events. A stream that is created before the first poll starts
+    /// at the member's first event, even if the member has already joined. A later one starts at the next event.
+    ///
+    /// A receiver that falls hundreds of events behind misses the oldest ones.
     pub fn events(&self) -> impl Stream<Item = Event> + Send + use<> {
-        BroadcastStream::new(self.handle.shared.events.subscribe()).filter_map(std::result::Result::ok)
+        self.handle.shared.events()
     }
 
     /// Returns up to [`GroupOptions::poll_records`] records from one partition, or no records if `timeout`

@@ -16,10 +16,14 @@ use flotilla_filter::Filter;
 use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
 use flotilla_types::{Clock, Monotonic};
+use futures::Stream;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, watch};
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::BroadcastStream;
 
 /// Events that a slow reader of the stream may be behind.
 const EVENTS_MAX: usize = 256;
@@ -32,7 +36,9 @@ pub(crate) struct Inside {
     pub(crate) filter: GroupFilter,
     /// The application is inside `poll` now.
     pub(crate) polling: bool,
-    /// When it last was.
+    /// The latest [`EVENTS_MAX`] events, which each new stream receives first. `None` from the first poll on.
+    pub(crate) early_events: Option<VecDeque<Event>>,
+    /// When the application last polled.
     pub(crate) polled_at: Monotonic,
     /// When the session ends, counted from the sending of the last heartbeat that was answered. `None`: no heartbeat
     /// was answered since it joined.
@@ -87,7 +93,7 @@ pub(crate) struct Shared {
     /// Where its records are traced.
     pub(crate) trail: Option<Arc<Trail>>,
     pub(crate) listener: Arc<dyn Listener>,
-    pub(crate) events: broadcast::Sender<Event>,
+    events: broadcast::Sender<Event>,
     inside: Mutex<Inside>,
     version: watch::Sender<u64>,
 }
@@ -121,6 +127,7 @@ impl Shared {
             subscriptions: SubscriptionState::default(),
             filter: GroupFilter::requested(filter),
             polling: false,
+            early_events: Some(VecDeque::new()),
             polled_at,
             session_ends: None,
             silenced: false,
@@ -218,7 +225,23 @@ impl Shared {
     /// Sends an event to all readers of the stream.
     pub(crate) fn tell(&self, event: Event) {
         tracing::debug!(group = %self.group, member = %self.member_id, ?event, "rebalanced");
-        let _ = self.events.send(event);
+        // Under the lock, so that a new stream receives the event exactly once.
+        self.look(|inside| {
+            if let Some(early) = &mut inside.early_events {
+                if early.len() == EVENTS_MAX {
+                    early.pop_front();
+                }
+                early.push_back(event.clone());
+            }
+            let _ = self.events.send(event);
+        });
+    }
+
+    /// The early events, followed by all future ones.
+    pub(crate) fn events(&self) -> impl Stream<Item = Event> + Send + use<> {
+        let (early, future) = self.look(|inside| (inside.early_events.clone(), self.events.subscribe()));
+        tokio_stream::iter(early.unwrap_or_default())
+            .chain(BroadcastStream::new(future).filter_map(Result::ok))
     }
 
     /// A heartbeat as it travels; `number` rises with each.
