@@ -1,6 +1,6 @@
-"""An application for the Python package of the previous release: `released.py produce|consume|work TOPIC GROUP`.
+"""An application for the Python package of an earlier release: `released.py produce|consume|work|reject TOPIC GROUP`.
 
-It produces the lines of its input, or prints the values that it receives.
+It produces the lines of its input, or prints the values that it receives. `reject` rejects the numbers that end in 3.
 """
 
 import sys
@@ -10,6 +10,12 @@ import flotilla_client
 
 def show(value: bytes | None) -> None:
     print((value or b"").decode(), flush=True)
+
+
+def reject_some(job: flotilla_client.Job) -> None:
+    show(job.value)
+    if (job.value or b"").endswith(b"3"):
+        raise flotilla_client.Reject("it ends in 3")
 
 
 def main(role: str, topic: str, group: str) -> None:
@@ -22,6 +28,8 @@ def main(role: str, topic: str, group: str) -> None:
         elif role == "consume":
             for record in client.consumer(topic, group=group):
                 show(record.value)
+        elif role == "reject":
+            client.work(topic, group=group, handler=reject_some)
         else:
             client.work(topic, group=group, handler=lambda job: show(job.value))
 

@@ -39,7 +39,6 @@ mod trim;
 mod watermarks;
 
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
-pub(crate) use level::INITIAL;
 pub use paging::AccessPage;
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;

@@ -20,7 +20,7 @@ pub use feed::{ReadLimits, Skipped};
 pub use produce::{Forwarded, Rejected};
 pub use read::{Read, ReadPage};
 pub use receive::WorkerStream;
-pub use subscribe::{Acks, Subscribe, Subscribed, Update};
+pub use subscribe::{Acks, Subscribe, Subscribed, Update, with_keepalives};
 
 use crate::admin::Error;
 use crate::core::Core;

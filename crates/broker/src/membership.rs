@@ -25,7 +25,7 @@ mod progress;
 pub(crate) mod reconcile;
 mod stop_check;
 mod stores;
-mod upgrade;
+pub(crate) mod upgrade;
 
 pub use balancer::{BalancerPlan, BalancerStatus, UpdateBalancer};
 pub use cancel::{CancelMoves, CancelledMoves};
@@ -49,6 +49,7 @@ use std::sync::Arc;
 pub(crate) const HANDLERS: &[Handler<MembershipManager>] = &[
     Handler::of::<full_replicas::FindTrims>(),
     Handler::of::<FeatureUpdate>(),
+    Handler::of::<upgrade::behavior::SetBehavior>(),
     Handler::of::<moves::MoveReplicas>(),
     Handler::of::<moves::ReportMembership>(),
     Handler::of::<RegisterStore>(),

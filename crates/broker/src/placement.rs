@@ -199,6 +199,19 @@ pub(crate) fn critical_racks<'a, 'b>(
     racks.iter().copied().filter(is_critical).collect()
 }
 
+/// Whether the active nodes can have this many voters so that the loss of any rack leaves a majority.
+pub(crate) fn can_survive_rack_loss(nodes: &Nodes, voters: usize) -> bool {
+    let per_rack = voters.saturating_sub(1) / 2;
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for node in nodes.values().filter(|node| node.is_active()) {
+        *sizes.entry(&node.rack).or_default() += 1;
+    }
+    // Each node without a rack is its own failure domain.
+    let usable =
+        sizes.into_iter().map(|(rack, size)| if rack.is_empty() { size } else { size.min(per_rack) });
+    usable.sum::<usize>() >= voters
+}
+
 pub(crate) fn active_count(nodes: &Nodes) -> u32 {
     nodes.values().filter(|node| node.is_active()).count() as u32
 }

@@ -13,7 +13,7 @@
 //! | types | `request`, `error`, `delivery_id`, `names`, `batch`, `timeline`, `survey` |
 //! | lease table | `table` |
 //! | partition | `partition`, `outbox`, `history`, `leases`, `release`, `watch` |
-//! | manager | `manager`, `routing`, `read`, `append_once`, `policy`, `registry`, `sync`, `legacy`, `lifecycle`, `compacted` |
+//! | manager | `manager`, `routing`, `read`, `append_once`, `message_ids`, `policy`, `registry`, `sync`, `legacy`, `lifecycle`, `compacted` |
 //! | delivery | `scan`, `delivery`, `offer`, `priorities`, `isolation`, `settle`, `pull`, `receive`, `stage`, `transactional` |
 //! | depth | `aborted`, `backlog`, `depth`, `age` |
 //! | administration | `stats`, `warnings`, `list`, `groups`, `repartition`, `seek`, `jobs`, `explain` |
@@ -49,6 +49,7 @@ mod limiter;
 pub(crate) mod list;
 mod maintenance;
 mod manager;
+pub(crate) mod message_ids;
 mod names;
 mod obstacle;
 mod offer;
@@ -119,6 +120,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),
     Handler::of::<sync::SyncGroup>(),
+    Handler::of::<message_ids::FindMessageIds>(),
     Handler::of::<list::GetUsed>(),
     Handler::of::<jobs::FindJobs>(),
     Handler::of::<settle::Settle>(),

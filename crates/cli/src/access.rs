@@ -65,9 +65,9 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
-    /// List the ACLs that lose a permission at feature level 16, or differ from their meaning in Kafka
+    /// List the ACLs that differ from their meaning in Kafka
     Review {
-        /// List only the ACLs that lose a permission
+        /// List only the ACLs that lose a permission in an upgrade. There are none since version 0.4
         #[arg(long)]
         upgrade: bool,
         #[command(flatten)]
@@ -284,7 +284,6 @@ async fn revoke(session: &Session, acl: Acl) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Losses come first.
 async fn findings(session: &Session, only_losses: bool) -> Result<Vec<Value>, Failed> {
     let list = session.client().await?.admin().acls(None).await?;
     if !list.is_exact {
@@ -293,10 +292,9 @@ async fn findings(session: &Session, only_losses: bool) -> Result<Vec<Value>, Fa
             failed.hinted("hold the feature level, upgrade the nodes, and run this command again".to_owned())
         );
     }
-    let losses = list.acls.iter().filter_map(|acl| Some((acl, review::loss(acl)?)));
     let compared = list.acls.iter().filter(|_| !only_losses);
     let differences = compared.filter_map(|acl| Some((acl, review::difference_from_kafka(acl)?)));
-    let rows = losses.chain(differences).map(|(acl, finding)| {
+    let rows = differences.map(|(acl, finding)| {
         json!({"acl": acl.to_string(), "problem": finding.problem, "remedy": finding.remedy})
     });
     Ok(rows.collect())

@@ -17,6 +17,7 @@ mod groups;
 mod metadata;
 mod quotas;
 mod records;
+mod releases;
 mod sasl;
 mod scram;
 mod shares;

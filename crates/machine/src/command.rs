@@ -13,7 +13,7 @@ use crate::controller;
 use crate::encoding::{Bad, Field, Reader};
 use crate::partitions::{Marker, Seal, Settings};
 use bytes::Bytes;
-use flotilla_types::{BatchHeader, LogIndex, Offset, TimestampMs, TransactionalId};
+use flotilla_types::{BatchHeader, FeatureLevel, LogIndex, Offset, TimestampMs, TransactionalId};
 
 /// A command. `now` is the leader's clock when it proposed.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,6 +56,9 @@ pub enum Command {
         at: LogIndex,
         chain: u128,
     },
+    /// Partition or coordinator: apply later commands with the limits of this feature level. The shard's level never falls.
+    /// Without this command, replicas would switch at different entries.
+    AdoptLevel(FeatureLevel),
     /// Partition: replace the limits.
     Configure(Settings),
     /// Partition: commit or abort a producer's transaction.
@@ -204,6 +207,7 @@ mod kind {
     /// The number of batches as a `u16`, then the kind and the fields of each append.
     pub const APPEND_ROUND: u8 = 15;
     pub const SEAL_REMOTE: u8 = 16;
+    pub const ADOPT_LEVEL: u8 = 17;
 
     /// Whether the command appends one batch.
     pub const fn is_append(kind: u8) -> bool {
@@ -251,6 +255,10 @@ impl Command {
                 out.push(kind::AUDIT);
                 at.put(out);
                 chain.put(out);
+            }
+            Self::AdoptLevel(level) => {
+                out.push(kind::ADOPT_LEVEL);
+                level.get().put(out);
             }
             Self::Configure(settings) => {
                 out.push(kind::CONFIGURE);
@@ -302,6 +310,7 @@ impl Command {
             kind::RESET_TIME => Self::ResetTime { now: Field::take(reader)? },
             kind::CHECKPOINT => Self::Checkpoint { now: Field::take(reader)? },
             kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },
+            kind::ADOPT_LEVEL => Self::AdoptLevel(FeatureLevel(Field::take(reader)?)),
             kind::CONFIGURE => Self::Configure(Field::take(reader)?),
             kind::SEAL => Self::Seal(Field::take(reader)?),
             kind::SEAL_REMOTE => Self::SealRemote(Field::take(reader)?),

@@ -2,6 +2,7 @@
 //! part of it.
 
 mod access;
+mod behavior;
 mod command;
 mod coordinators;
 mod features;
@@ -316,6 +317,7 @@ impl Controller {
         if self.head.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
+        let level = self.level();
         let Self {
             head,
             nodes,
@@ -379,6 +381,9 @@ impl Controller {
                 let next_shard = &mut head.next_shard;
                 topics.add_partitions(at, (*topic, *from), placement, nodes, next_shard, changes)
             }
+            Command::GrowTopic { topic, from, placement, now, until } => topics
+                .add_partitions(at, (*topic, *from), placement, nodes, &mut head.next_shard, changes)
+                .inspect(|_| topics.record_growth(*topic, (*from, *until), *now, changes)),
             Command::DeleteTopic { topic } => topics.delete(at, *topic, changes).inspect(|outcome| {
                 if let Outcome::TopicDeleted { shards, .. } = outcome {
                     settings.remove(&topic_restore_setting(*topic), changes);
@@ -437,13 +442,13 @@ impl Controller {
             }
             Command::CreateSchedule { name, definition, next, request } => {
                 topics.by_id(definition.topic).ok_or(Refusal::TopicUnknown { topic: definition.topic })?;
-                schedules.create((at, *request), name, definition, *next, changes)
+                schedules.create((at, *request), name, definition, *next, level, changes)
             }
             Command::PutSchedule(put) => {
                 topics
                     .by_id(put.definition.topic)
                     .ok_or(Refusal::TopicUnknown { topic: put.definition.topic })?;
-                schedules.put(at, put, changes)
+                schedules.put(at, put, level, changes)
             }
             Command::SetScheduleProgress { name, created, next, progress } => {
                 schedules.set_progress(name, (*created, *next), progress, changes)
@@ -452,13 +457,13 @@ impl Controller {
                 schedules.delete(|schedule| schedule.created == *created, changes);
                 Ok(Outcome::ScheduleSet)
             }
-            Command::SetGroupConfigs { group, values } => group_configs.set(group, values, changes),
+            Command::SetGroupConfigs { group, values } => group_configs.set(group, values, level, changes),
             Command::SetQueueGroup { group, record } => {
-                queue_groups.set(at, (group, record), |topic| topics.by_id(topic).is_some(), changes)
+                queue_groups.set(at, (group, record), |topic| topics.by_id(topic).is_some(), level, changes)
             }
-            Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, changes),
+            Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, level, changes),
             Command::ConfigureSubject { subject, settings } => {
-                Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, changes)
+                Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, level, changes)
             }
             Command::DeleteVersions { subject, versions, permanent } => {
                 let configs = topics.all().iter().map(|(name, topic)| (name, &topic.config));
@@ -511,13 +516,14 @@ impl Controller {
         self.access.acls().rows(RowKind::Acl, out);
         self.access.quotas().rows(RowKind::QuotaEntry, out);
         self.access.password_generation_rows(out);
+        self.topics.growth_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Controller => row.id_none().and_then(|()| row.value().map(|head| self.head = head)),
             RowKind::Node => self.nodes.load(row),
-            RowKind::Topic | RowKind::PlacedPartition => self.topics.load(row),
+            RowKind::Topic | RowKind::PlacedPartition | RowKind::TopicGrowth => self.topics.load(row),
             RowKind::PlacedCoordinator => self.coordinators.load(row),
             RowKind::ReplicaSet => self.replica_sets.load(row),
             RowKind::StoreHistory => self.stores.load(row),

@@ -8,7 +8,7 @@ use crate::row::{self, Row, RowKind};
 use crate::shard::Ruled;
 use crate::transactions::{self, Transactions};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupEpoch, LogId, LogIndex, Offset, TimestampMs};
+use flotilla_types::{ChangeSet, FeatureLevel, GroupEpoch, LogId, LogIndex, Offset, TimestampMs};
 
 /// A checkpoint of the whole state is made, and the log purged to it, after this many commands.
 pub const CHECKPOINT_EVERY: u32 = 4096;
@@ -51,6 +51,10 @@ impl Coordinator {
     /// How far the log may be purged.
     pub fn purge_to(&self) -> Option<PurgeTo> {
         self.head.checkpoint.map(purge_to)
+    }
+
+    pub(crate) fn set_level(&mut self, level: FeatureLevel) {
+        (self.groups.level, self.transactions.level) = (level, level);
     }
 
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Ruled {

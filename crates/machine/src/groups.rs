@@ -53,8 +53,8 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TimestampMs, TopicId, TopicName,
-    planted,
+    ChangeSet, FeatureLevel, GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TimestampMs,
+    TopicId, TopicName, planted,
 };
 use pending::{Of, Pending};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +66,8 @@ pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     topics: Topics,
     pending: Pending,
+    /// The feature level that the coordinator has adopted.
+    pub(crate) level: FeatureLevel,
 }
 
 /// The context in which a command is applied.

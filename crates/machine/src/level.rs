@@ -41,6 +41,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 12..=13, ..] => FeatureLevel::COMPACTION,
         [1, 14..=16 | 123..=124 | 128..=135, ..] => FeatureLevel::V0_2,
         [1, 84..=85 | 107 | 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
+        [1, 17 | 146, ..] => FeatureLevel::V0_4,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -59,6 +60,12 @@ pub fn of_proposal(header: &[u8], current: FeatureLevel) -> FeatureLevel {
 pub fn of_changes(changes: &ChangeSet) -> FeatureLevel {
     let written = changes.state.iter().filter_map(|row| Some(of_row(&row.key, row.value.as_ref()?)));
     written.max().unwrap_or(FeatureLevel::BASE)
+}
+
+/// The size at which a shard of this level refuses entries of a table that applications share. From level 17, leaders add a
+/// reserve of up to the same size to the table's `limit`, and enforce the sum.
+pub const fn shared_limit(limit: usize, level: FeatureLevel) -> usize {
+    if level.get() >= FeatureLevel::V0_4.get() { 2 * limit } else { limit }
 }
 
 fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
@@ -83,6 +90,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(115..=116)) => FeatureLevel::COMPACTION,
         ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
         ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
+        ([1, ..], Some(3 | 61)) => FeatureLevel::V0_4,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

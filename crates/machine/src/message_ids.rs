@@ -141,6 +141,11 @@ impl MessageIds {
         Ok(Verdict::New)
     }
 
+    /// The offset of the first record with this id, if it is within its window.
+    pub fn offset_of(&self, id: u128, now: TimestampMs, log_start: Offset) -> Option<Offset> {
+        self.find(id, now, log_start).map(RecordPosition::offset)
+    }
+
     /// Where the first record with this id is, if it still counts.
     fn find(&self, id: u128, now: TimestampMs, log_start: Offset) -> Option<RecordPosition> {
         let place = self.by_id.get(&id)?;

@@ -35,7 +35,9 @@ use crate::shard::Ruled;
 use bytes::Bytes;
 use checkpoints::Checkpoints;
 use chunks::Tier;
-use flotilla_types::{ChangeSet, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, planted};
+use flotilla_types::{
+    ChangeSet, FeatureLevel, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, planted,
+};
 use timestamps::MaxTimestamp;
 
 /// Most expired batches of message ids that an append removes: more than it adds, and few enough that the end
@@ -56,6 +58,8 @@ pub struct Partition {
     time_resets: TimeResets,
     max_timestamp: MaxTimestamp,
     chunks: Chunks,
+    /// The feature level that the shard has adopted.
+    level: FeatureLevel,
 }
 
 /// The part that every timed command changes.
@@ -195,6 +199,10 @@ impl Partition {
         self.checkpoints.purged().map(Checkpoint::purge_to)
     }
 
+    pub(crate) fn set_level(&mut self, level: FeatureLevel) {
+        self.level = level;
+    }
+
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Result<Ruled, Broken> {
         match command {
             Command::Append(append) => self.append(at, append),
@@ -210,9 +218,11 @@ impl Partition {
             Command::SealRemote(seal) => Ok(self.seal(at.term, seal, Tier::Remote)),
             Command::DropChunks { ranges, now } => Ok(self.drop_chunks(ranges, *now)),
             Command::Queue(command) => Ok(self.apply_to_queues(at, command)),
-            Command::Audit { .. } | Command::Controller(_) | Command::Group(_) | Command::Transaction(_) => {
-                Ok(Ruled::unchanged(Outcome::Misdirected))
-            }
+            Command::Audit { .. }
+            | Command::AdoptLevel(_)
+            | Command::Controller(_)
+            | Command::Group(_)
+            | Command::Transaction(_) => Ok(Ruled::unchanged(Outcome::Misdirected)),
         }
     }
 
@@ -434,7 +444,8 @@ impl Partition {
     fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
         let Head { log_time: now, log_start, next_offset, .. } = self.head;
         let is_compacted = self.compacted_end() > log_start;
-        queue::Step { at: at.index, term: at.term, now, log_start, next_offset, is_compacted, changes }
+        let level = self.level;
+        queue::Step { at: at.index, term: at.term, now, log_start, next_offset, is_compacted, level, changes }
     }
 
     fn trim(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {

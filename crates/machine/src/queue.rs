@@ -46,7 +46,7 @@ pub(crate) use settings::settings_level_after;
 
 use crate::row::{self, RowKind};
 use flotilla_types::Term;
-use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, ProducerId, TimestampMs};
+use flotilla_types::{ChangeSet, FeatureLevel, GroupId, LogIndex, Offset, ProducerId, TimestampMs};
 use group::{Head, Touched};
 use rows::offset_key;
 use std::collections::BTreeMap;
@@ -72,6 +72,8 @@ pub(crate) struct Step<'a> {
     pub next_offset: Offset,
     /// Whether some records are read from chunks, where offsets have gaps.
     pub is_compacted: bool,
+    /// The feature level that the partition has adopted.
+    pub level: FeatureLevel,
     pub changes: &'a mut ChangeSet,
 }
 
@@ -298,8 +300,9 @@ impl Queues {
             policy.check()?;
         }
         if !self.0.contains_key(group) {
-            if self.0.len() >= GROUPS_MAX {
-                return Err(Refusal::Full { what: "queue groups of the partition", limit: GROUPS_MAX });
+            let limit = crate::level::shared_limit(GROUPS_MAX, step.level);
+            if self.0.len() >= limit {
+                return Err(Refusal::Full { what: "queue groups of the partition", limit });
             }
             let head = Head { created: step.at, start: step.log_start, reach: Offset(0), dead_letters: 0 };
             row::put(step.changes, RowKind::Queue, group.as_str().as_bytes(), &head);

@@ -6,6 +6,7 @@
 //! | --- | --- | --- | --- |
 //! | 1 position | | last entry, hash chain, last audit | by every entry |
 //! | 2 mark | log index | the chain there | every 4096 entries |
+//! | 3 level | | the feature level whose limits the shard applies | by `AdoptLevel` |
 //! | 16 partition | | offsets, times, bytes, counts | by every timed command |
 //! | 17 partition settings | | limits of the partition | by `Configure` |
 //! | 18 checkpoint | log index | offset, time and bytes there | with each checkpoint |
@@ -51,6 +52,7 @@
 //! | 58 ACL | principal, 0, resource | allowed operations with Kafka's meaning, denied operations | by `ChangeAcls`, which also writes rows 40 and 52 |
 //! | 59 quota entry | principal, 0, client id | optional limits | by `ChangeQuota`, unless row 41 can represent the quota |
 //! | 60 password generation | mechanism, principal | a number that identifies the password across changes | by `PutPassword`, until the password is deleted |
+//! | 61 topic growth | topic id | earlier partition counts, each with the time until which it matters | by `GrowTopic`, until the topic is deleted |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -97,6 +99,7 @@ use flotilla_types::{ChangeSet, StateWrite};
 pub enum RowKind {
     Position = 1,
     Mark = 2,
+    Level = 3,
     Partition = 16,
     PartitionSettings = 17,
     Checkpoint = 18,
@@ -142,6 +145,7 @@ pub enum RowKind {
     Acl = 58,
     QuotaEntry = 59,
     PasswordGeneration = 60,
+    TopicGrowth = 61,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -179,9 +183,10 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 81] = [
+    const ALL: [Self; 83] = [
         Self::Position,
         Self::Mark,
+        Self::Level,
         Self::Partition,
         Self::PartitionSettings,
         Self::Checkpoint,
@@ -227,6 +232,7 @@ impl RowKind {
         Self::Acl,
         Self::QuotaEntry,
         Self::PasswordGeneration,
+        Self::TopicGrowth,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

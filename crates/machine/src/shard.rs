@@ -6,10 +6,11 @@ use crate::controller::{Controller, RestoredCluster, SKIPPED_INDEXES};
 use crate::coordinator::Coordinator;
 use crate::outcome::{Applied, Broken, Outcome, PurgeTo};
 use crate::partitions::Partition;
-use crate::row::{Row, RowKind};
+use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, LogId, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, Term, TimestampMs, planted,
+    ChangeSet, FeatureLevel, LogId, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, Term, TimestampMs,
+    planted,
 };
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::Xxh3;
@@ -40,6 +41,8 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shard {
     chain: Chain,
+    /// Set by [`Command::AdoptLevel`]. The controller has the cluster's level instead.
+    level: FeatureLevel,
     rules: Rules,
     /// Once broken, always broken: the state may be half changed and must not be used again.
     broken: Option<Broken>,
@@ -75,7 +78,7 @@ impl Shard {
             Kind::Partition => Rules::Partition(Box::default()),
             Kind::Coordinator => Rules::Coordinator(Box::default()),
         };
-        Self { chain: Chain::default(), rules, broken: None }
+        Self { chain: Chain::default(), level: FeatureLevel::BASE, rules, broken: None }
     }
 
     /// Loads a shard from the rows of [`Shard::rows`], or from those that its change sets left in the store.
@@ -87,6 +90,9 @@ impl Shard {
             match (&mut shard.rules, row.kind) {
                 (_, RowKind::Position | RowKind::Mark) => shard.chain.load(row)?,
                 (Rules::Controller(controller), _) => controller.load(row)?,
+                (_, RowKind::Level) => {
+                    shard.set_level(FeatureLevel(row.id_none().and_then(|()| row.value())?));
+                }
                 (Rules::Partition(partition), _) => partition.load(row)?,
                 (Rules::Coordinator(coordinator), _) => coordinator.load(row)?,
             }
@@ -113,6 +119,7 @@ impl Shard {
                     controller.apply(at, command)?
                 }
                 (_, Rules::Controller(_)) => Ruled::unchanged(Outcome::Misdirected),
+                (Command::AdoptLevel(level), _) => shard.adopt_level(*level),
                 (command, Rules::Coordinator(coordinator)) => coordinator.apply(at, command),
                 (command, Rules::Partition(partition)) => partition.apply(at, command)?,
             };
@@ -165,6 +172,24 @@ impl Shard {
         }
     }
 
+    fn adopt_level(&mut self, level: FeatureLevel) -> Ruled {
+        let mut ruled = Ruled::unchanged(Outcome::Noop);
+        if level > self.level {
+            self.set_level(level);
+            row::put(&mut ruled.changes, RowKind::Level, &[], &level.get());
+        }
+        ruled
+    }
+
+    fn set_level(&mut self, level: FeatureLevel) {
+        self.level = level;
+        match &mut self.rules {
+            Rules::Controller(_) => {}
+            Rules::Partition(partition) => partition.set_level(level),
+            Rules::Coordinator(coordinator) => coordinator.set_level(level),
+        }
+    }
+
     fn guarded(
         &mut self,
         step: impl FnOnce(&mut Self) -> Result<Applied, Broken>,
@@ -185,12 +210,20 @@ impl Shard {
     pub fn rows(&self) -> Vec<(Bytes, Bytes)> {
         let mut rows = Vec::new();
         self.chain.rows(&mut rows);
+        if self.level > FeatureLevel::BASE {
+            rows.push(row::row(RowKind::Level, &[], &self.level.get()));
+        }
         match &self.rules {
             Rules::Controller(controller) => controller.rows(&mut rows),
             Rules::Partition(partition) => partition.rows(&mut rows),
             Rules::Coordinator(coordinator) => coordinator.rows(&mut rows),
         }
         rows
+    }
+
+    /// The feature level that a partition or a coordinator has adopted.
+    pub fn level(&self) -> FeatureLevel {
+        self.level
     }
 
     /// The last entry applied.

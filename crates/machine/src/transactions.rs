@@ -41,7 +41,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
+    ChangeSet, FeatureLevel, GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
     TransactionalId,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,8 @@ pub struct Transactions {
     ending: BTreeSet<TransactionalId>,
     /// The other ids, the longest idle first.
     idle: BTreeSet<(TimestampMs, TransactionalId)>,
+    /// The feature level that the coordinator has adopted.
+    pub(crate) level: FeatureLevel,
 }
 
 /// The context in which a command is applied.

@@ -645,6 +645,31 @@ fn commands_and_rows_of_level_16_keep_their_bytes_and_their_level() {
     golden("level-16.golden", &text);
 }
 
+#[test]
+fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
+    use flotilla_machine::level::{of_changes, of_command};
+    let (topic, placement) = (TopicId(4097), vec![vec![NodeId(1)]]);
+    let mut cluster = shards().remove(1);
+    let from = cluster.shard.controller().unwrap().topic_by_id(topic).unwrap().1.partitions.len() as u32;
+    let grow = controller::Command::GrowTopic { topic, from, placement, now: 5, until: 9 };
+    let mut text = String::new();
+    for (checked, command, kind) in [
+        (&mut cluster, Command::Controller(grow), 61),
+        (&mut Checked::new(Kind::Partition), Command::AdoptLevel(FeatureLevel::V0_4), 3),
+        (&mut Checked::new(Kind::Coordinator), Command::AdoptLevel(FeatureLevel::V0_4), 3),
+    ] {
+        let bytes = command.encode();
+        assert_eq!(of_changes(&checked.apply(&command).unwrap().changes), FeatureLevel::V0_4);
+        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_4));
+        let (key, value) = checked.shard.rows().into_iter().find(|(key, _)| key[0] == kind).unwrap();
+        writeln!(text, "command {} {}\nrow {kind} {} {}", bytes[1], hex(&bytes), hex(&key), hex(&value))
+            .unwrap();
+    }
+    golden("level-17.golden", &text);
+    cluster.apply(&Command::Controller(controller::Command::DeleteTopic { topic })).unwrap();
+    assert!(cluster.shard.rows().iter().all(|(key, _)| key[0] != 61));
+}
+
 /// Compares with a file of `testdata`, or writes it.
 fn golden(name: &str, actual: &str) {
     // Cargo runs tests in their package.

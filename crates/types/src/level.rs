@@ -1,7 +1,7 @@
 //! Feature levels: which commands, rows, frames and disk format a cluster may use.
 //!
-//! A cluster has one level, which never falls. Each build supports a range of levels. To add a level, see "Feature
-//! levels" on the architecture page of the docs.
+//! A cluster has one level, which never falls. Each build supports a range of levels. To add a level, see "Add a
+//! feature level" in `docs/CONTRIBUTING.md`.
 
 use crate::error::{Describe, Failure, Reason};
 use crate::id::{NodeId, number};
@@ -47,8 +47,10 @@ impl FeatureLevel {
     pub const V0_2: Self = Self(15);
     /// The additions of release 0.3.0.
     pub const V0_3: Self = Self(16);
+    /// The additions of release 0.4.0.
+    pub const V0_4: Self = Self(17);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::V0_3;
+    pub const LATEST: Self = Self::V0_4;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -263,7 +263,7 @@ impl Admin {
                 Command::AlterQuota { principal, produce_bytes, fetch_bytes }
             }
             Change::SetPassword { principal, mechanism, credential: Some(credential) }
-                if self.has_level(FeatureLevel::V0_3) =>
+                if self.behavior().password_keeps_connections =>
             {
                 Command::PutPassword { principal, mechanism, credential }
             }

@@ -7,11 +7,14 @@ use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
 use crate::membership::capacity::{check_memory, gained, place};
 use crate::placement;
+use crate::produce::dedup;
 use flotilla_machine::Outcome as Applied;
 use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Failure, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, TopicId, TopicName};
+use flotilla_types::{
+    Failure, FeatureLevel, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, TopicId, TopicName,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -285,8 +288,13 @@ impl Admin {
             dead_letters::inherit_exclusions(self).await?;
             self.membership.start_moves(moves).await?;
             if after > before {
-                let from = before;
-                self.command(Command::AddPartitions { topic: current.id, from, placement }).await?;
+                let (topic, from, now) = (current.id, before, self.clock.wall());
+                let command = if self.has_level(FeatureLevel::V0_4) {
+                    Command::GrowTopic { topic, from, placement, now, until: now + dedup::EARLIER_COUNT_MS }
+                } else {
+                    Command::AddPartitions { topic, from, placement }
+                };
+                self.command(command).await?;
             }
         }
         let topic = Topic {

@@ -1,13 +1,13 @@
 //! A consumer group member that runs on the node, and calls the broker's API on behalf of a subscription's caller.
 //!
 //! Each member is a task, so its heartbeats continue while the caller does not read, and it can commit and leave after
-//! the caller has gone. One heartbeat, one commit and one fetch are in flight at a time.
+//! the caller has gone. One heartbeat, one commit, one fetch and one read of an overdue record are in flight at a time.
 
 use crate::access::quotas::Used;
 use crate::broker::Broker;
 use crate::broker::api::fetched_bytes;
 use crate::context::Context;
-use crate::fetch::FetchedPartition;
+use crate::fetch::{self, FetchedPartition};
 use crate::gateway::feed;
 use crate::gateway::subscribe::ledger::{Commit, Ledger};
 use crate::gateway::{Acks, Subscribe, Subscribed, Update, unavailable, without_redirect};
@@ -71,6 +71,9 @@ pub(super) struct Member {
     commit_failure: Option<Failure>,
     fetch: InFlight<Vec<FetchedPartition>>,
     fetches: usize,
+    /// With the ID of the record.
+    reread: InFlight<(u64, Vec<FetchedPartition>)>,
+    redelivered_at: Monotonic,
     /// The quota is charged for the fetched bytes, and for the delivered bytes that exceed them after decompression.
     prepaid_bytes: usize,
     is_throttled: bool,
@@ -109,6 +112,8 @@ impl Member {
             commit_failure: None,
             fetch: None,
             fetches: 0,
+            reread: None,
+            redelivered_at: now,
             prepaid_bytes: 0,
             is_throttled: false,
             closing: None,
@@ -157,6 +162,7 @@ impl Member {
                 ids = acks.next(), if is_open => self.on_acks(ids),
                 () = updates.closed(), if is_open => self.on_acks(None),
                 results = next(&mut self.fetch) => results.and_then(|results| self.on_fetch(results)),
+                results = next(&mut self.reread) => results.and_then(|results| self.on_reread(results)),
                 Ok(permit) = updates.reserve(), if has_update => self.take_update().map(|update| permit.send(Ok(update))),
                 () = core.memory.await_starvation(), if self.ledger.feed.has_records() || !self.is_memory_scarce() => {
                     *self.broker.gateway.starved_at.lock() = Some(self.now());
@@ -226,6 +232,9 @@ impl Member {
         if is_open && needs_records && self.fetch.is_none() && !self.ledger.feed.is_full() {
             self.start_fetch();
         }
+        if is_open && can_send && self.reread.is_none() {
+            self.start_reread();
+        }
         let throttle = if self.is_throttled { self.charge(0) } else { Duration::ZERO };
         self.is_throttled = !throttle.is_zero();
         let deadlines = [
@@ -241,18 +250,27 @@ impl Member {
         Ok(deadlines.into_iter().flatten().filter(|at| *at > now).fold(self.session_end, Monotonic::min))
     }
 
-    /// Closes the stream if its oldest record has timed out, and otherwise returns when it will.
+    /// Closes the stream if the caller has acknowledged nothing within the timeout. If only its oldest record is overdue, that
+    /// may be slow or lost, so it is delivered again. Returns the next deadline.
     fn check_oldest(&mut self) -> Option<Monotonic> {
         let now = self.now();
-        let (partition, offset, since) = self.ledger.oldest(now).filter(|_| self.closing.is_none())?;
-        if now.since(since) >= self.ack_timeout {
+        let (partition, offset, mut since) = self.ledger.oldest(now).filter(|_| self.closing.is_none())?;
+        let progress_at = self.ledger.progress_at().max(since);
+        if now.since(progress_at) >= self.ack_timeout {
             let message = format!(
-                "offset {offset} is not acknowledged after {}; acknowledge every record, or raise ack_timeout",
+                "offset {offset} is not acknowledged, and no other record was for {}; acknowledge every record, or raise \
+                 ack_timeout",
                 duration::format(self.ack_timeout)
             );
             self.close(Some(feed::about(&partition, Failure::new(Reason::RequestTimedOut, message))));
+            return None;
         }
-        Some(since.plus(self.ack_timeout))
+        since = since.max(self.redelivered_at);
+        if now.since(since) >= self.ack_timeout {
+            self.ledger.mark_overdue(self.ack_timeout, now);
+            (since, self.redelivered_at) = (now, now);
+        }
+        Some(since.min(progress_at).plus(self.ack_timeout))
     }
 
     /// Ends the member at once if another stream has joined with its ID. Rejoining would fence that one in turn.
@@ -271,7 +289,7 @@ impl Member {
     /// Stops delivering. The member still commits what is acknowledged.
     fn close(&mut self, failure: Option<Failure>) {
         let now = self.now();
-        self.fetch = None;
+        (self.fetch, self.reread) = (None, None);
         match &mut self.closing {
             Some(closing) => {
                 *closing = Closing { failure: closing.failure.take().or(failure), deadline: now }
@@ -313,6 +331,12 @@ impl Member {
         self.ledger.feed.accept(results, now)
     }
 
+    fn on_reread(&mut self, (id, results): (u64, Vec<FetchedPartition>)) -> Result<(), Failure> {
+        let now = self.now();
+        let waiting = self.ledger.reread().filter(|(waiting, _)| *waiting == id);
+        waiting.map_or(Ok(()), |(_, feed)| feed.accept(results, now))
+    }
+
     fn charge(&self, bytes: usize) -> Duration {
         self.broker.core.charge(&self.context, Used::Fetched, bytes as u64)
     }
@@ -323,8 +347,7 @@ impl Member {
     }
 
     fn start_fetch(&mut self) {
-        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
-        let records = if broker.core.memory.is_starved() {
+        let records = if self.broker.core.memory.is_starved() {
             self.ledger.capacity()
         } else {
             self.ledger.fetch_records()
@@ -332,11 +355,28 @@ impl Member {
         self.fetches += 1;
         let turn = Some(self.fetches);
         let request = self.ledger.feed.request(self.now(), FETCH_WAIT, records, FETCH_BYTES);
-        self.fetch = Some(Box::pin(async move {
+        self.fetch = Some(self.poll(request, turn));
+    }
+
+    fn start_reread(&mut self) {
+        let now = self.now();
+        let Some((id, feed)) = self.ledger.reread() else { return };
+        let (id, request) = (*id, feed.request(now, FETCH_WAIT, 1, FETCH_BYTES));
+        let results = self.poll(request, None);
+        self.reread = Some(Box::pin(async move { Ok((id, results.await?)) }));
+    }
+
+    fn poll(
+        &self,
+        request: fetch::Request,
+        turn: Option<usize>,
+    ) -> BoxFuture<'static, Result<Vec<FetchedPartition>, Failure>> {
+        let (broker, context) = (Arc::clone(&self.broker), self.context.clone());
+        Box::pin(async move {
             broker.core.await_quota(&context, Used::Fetched).await;
             broker.core.recheck(&context)?;
             Ok(broker.gateway.poll(&request, turn).await)
-        }));
+        })
     }
 
     fn new_heartbeat(&mut self) -> Heartbeat {

@@ -2,12 +2,13 @@
 
 use super::Core;
 use crate::access::Denied;
+use flotilla_machine::Command;
+use flotilla_raft::Shard;
+use flotilla_types::behavior::Behavior;
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, FeatureLevel, Reason, ShardId};
 use std::time::Duration;
 
-/// Setting that is present while a new cluster waits for its last initial node, to skip the upgrade delay then.
-pub(crate) const INITIAL: &str = "upgrade.initial";
 /// The backoff of a call that waits for the first level of a new cluster.
 const BACKOFF: Duration = Duration::from_millis(100);
 
@@ -25,11 +26,7 @@ impl Core {
             if !is_new || error.blockers.iter().any(|node| node.lacks(required)) {
                 return error.describe();
             }
-            let failure = if error.blockers.is_empty() {
-                error.failure("the new cluster has not set its feature level yet".to_owned())
-            } else {
-                error.describe()
-            };
+            let failure = error.failure("the new cluster has not set its feature level yet".to_owned());
             failure.action(Action::Retry).retry_after(BACKOFF)
         })
     }
@@ -56,22 +53,27 @@ impl Core {
         self.serving.as_ref().is_ok_and(|serving| serving.host.level() >= level)
     }
 
+    /// Makes a shard that this node leads apply the next proposals with the limits of feature level 17, if the cluster has
+    /// that level. If this proposal fails, so do those.
+    pub(crate) fn adopt_level(&self, shard: &Shard) {
+        let level = FeatureLevel::V0_4;
+        if self.has_level(level) && shard.read(flotilla_machine::Shard::level) < level {
+            drop(shard.propose(Command::AdoptLevel(level), bytes::Bytes::new()));
+        }
+    }
+
+    /// The rules that the cluster follows where releases differ.
+    pub(crate) fn behavior(&self) -> Behavior {
+        self.routes.load().behavior
+    }
+
     /// Whether a new cluster is about to set its first level: it has none, and no node prevents it.
     pub fn is_initializing_level(&self) -> bool {
-        let Ok(serving) = self.serving() else { return false };
-        self.is_bootstrapping()
-            && serving
-                .host
-                .require_level(FeatureLevel::ENFORCED)
-                .is_err_and(|error| error.blockers.is_empty())
+        self.require_level(FeatureLevel::ENFORCED).is_err_and(|failure| failure.action == Action::Retry)
     }
 
     fn is_bootstrapping(&self) -> bool {
         let Some(shard) = self.shard(ShardId::CONTROLLER) else { return false };
-        shard.read(|state| {
-            state.controller().is_some_and(|controller| {
-                controller.coordinators().is_empty() || controller.settings().contains_key(INITIAL)
-            })
-        })
+        shard.read(|state| state.controller().is_some_and(|controller| controller.coordinators().is_empty()))
     }
 }

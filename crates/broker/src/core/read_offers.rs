@@ -7,7 +7,7 @@ use super::Core;
 use super::control::read_leases::{GrantReads, Granted, LEASE_TIME};
 use super::followers::LAG_MAX;
 use super::gather::PARTITIONS_PER_REQUEST;
-use flotilla_types::{FeatureLevel, LogIndex, Monotonic, NodeId, ShardId, Term};
+use flotilla_types::{LogIndex, Monotonic, NodeId, ShardId, Term};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,7 +64,7 @@ impl Core {
         term: Term,
         followers: Vec<NodeId>,
     ) -> Option<NodeId> {
-        if !self.has_level(FeatureLevel::V0_3) {
+        if !self.behavior().follower_reads {
             return None;
         }
         let deadline = self.clock.monotonic().plus(FIRST_WAIT);

@@ -1,8 +1,9 @@
 //! Keeps a part of each shared table free of its largest application.
 //!
-//! An application may fill the capacity that the others leave, except for `broker.reserve_percent` of it. Entries belong to an
-//! application by their names, and to a principal by its ACLs. Leaders check this before they propose a new entry, so it needs
-//! no stored state. The state machines enforce the limits themselves.
+//! An application may fill the capacity that the others leave, except for `broker.reserve_percent` of it. That reserve is added
+//! to the table's limit, so one application can use the whole limit. Entries belong to an application by their names, and to a
+//! principal by its ACLs. Leaders check this before they propose a new entry, so it needs no stored state. The state machines
+//! enforce [an upper bound](flotilla_machine::level::shared_limit).
 //!
 //! Names identify an application because a table usually fills with generated names, and many clusters have only one
 //! principal. If several principals may use a name, the one with the fewest entries counts. Fixed shares would waste the
@@ -12,7 +13,7 @@ use super::Core;
 use flotilla_machine::controller::{self, Access, Controller};
 use flotilla_machine::groups::{self, Groups, classic};
 use flotilla_machine::queue;
-use flotilla_types::{Action, Failure, Reason, Resource, ResourceClass, TopicId};
+use flotilla_types::{Action, Failure, FeatureLevel, Reason, Resource, ResourceClass, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -57,12 +58,26 @@ fn generated_prefix<'a>(name: &'a str, mut entries: Vec<(&str, usize)>) -> (&'a 
 /// The size of the reserves, and the ACLs that assign names to principals.
 pub(crate) struct Reserve {
     percent: u32,
+    /// Below feature level 17, the state machines accept nothing beyond the limit.
+    is_added: bool,
     access: Arc<Access>,
+}
+
+impl Reserve {
+    /// The size of a table, including its reserve.
+    pub fn capacity(&self, limit: usize) -> usize {
+        if self.is_added { limit * 100 / (100 - self.percent as usize) } else { limit }
+    }
 }
 
 impl Core {
     pub(crate) fn reserve(&self) -> Reserve {
-        Reserve { percent: self.config.reserve_percent, access: Arc::clone(&self.routes.load().access) }
+        let routes = self.routes.load();
+        Reserve {
+            percent: if routes.level < FeatureLevel::V0_3 { 0 } else { self.config.reserve_percent },
+            is_added: routes.level >= FeatureLevel::V0_4,
+            access: Arc::clone(&routes.access),
+        }
     }
 }
 
@@ -93,13 +108,18 @@ impl<'a> Table<'a> {
         Self { class, ..self }
     }
 
-    /// Refuses a new entry if its application or its principal would use the reserve. The caller reports a table that is full.
+    /// Refuses a new entry if the table is full, or if its application or its principal would use the reserve.
     pub fn admit(self, entry: &str, reserve: &Reserve) -> Result<(), Failure> {
         let Self { name, class, used, max, entries } = self;
-        let percent = u128::from(reserve.percent);
+        let (max, percent) = (reserve.capacity(max), u128::from(reserve.percent));
+        if used >= max {
+            let message =
+                format!("{name} has reached its limit of {max}; reuse or delete some of these entries");
+            return Err(Failure::new(Reason::QuotaExceeded, message).action(Action::Fail));
+        }
         let exceeds =
             |held: usize, whole: u128| held as u128 * percent >= (max - used) as u128 * (whole - percent);
-        if used >= max || !exceeds(used, 100) {
+        if !exceeds(used, 100) {
             return Ok(());
         }
         let entries: Vec<(&str, usize)> = entries.collect();
@@ -109,7 +129,7 @@ impl<'a> Table<'a> {
         let refusal = |holder: &str, held: usize, others: &str| {
             let message = format!(
                 "{name} is at {used} of {max}, of which {holder} use {}, and the rest is reserved for other {others}; \
-                 reuse or delete these entries, or lower broker.reserve_percent",
+                 reuse or delete these entries",
                 held.min(used)
             );
             // Most Kafka responses have only an error code.
@@ -242,7 +262,7 @@ mod tests {
 
     #[test]
     fn random_suffixes_leave_capacity_for_similar_names() {
-        let reserve = Reserve { percent: 5, access: Arc::default() };
+        let reserve = Reserve { percent: 5, is_added: false, access: Arc::default() };
         for (prefix, alphabet, length, neighbor) in [
             ("worker-", "bcdfghjklmnpqrstvwxz2456789", 5, "web"),
             ("prod.test-", "abcdefghijklmnopqrstuvwxyz0123456789", 6, "prod.payments"),
@@ -269,14 +289,20 @@ mod tests {
 
     #[test]
     fn each_application_leaves_a_part_of_what_the_others_leave() {
-        for (percent, expected) in [(0, [1000, 0, 0]), (5, [950, 48, 2]), (50, [500, 250, 125])] {
-            let (mut entries, reserve) = (Vec::new(), Reserve { percent, access: Arc::default() });
+        for (percent, is_added, expected) in [
+            (0, true, [1000, 0, 0]),
+            (5, true, [1000, 50, 2]),
+            (50, true, [1000, 500, 250]),
+            (0, false, [1000, 0, 0]),
+            (5, false, [950, 48, 2]),
+            (50, false, [500, 250, 125]),
+        ] {
+            let (mut entries, reserve) = (Vec::new(), Reserve { percent, is_added, access: Arc::default() });
             for (name, expected) in ["a", "b", "c"].into_iter().zip(expected) {
                 let before = entries.len();
-                while entries.len() < 1000
-                    && Table::new("t", entries.len(), 1000, entries.iter().copied())
-                        .admit(name, &reserve)
-                        .is_ok()
+                while Table::new("t", entries.len(), 1000, entries.iter().copied())
+                    .admit(name, &reserve)
+                    .is_ok()
                 {
                     entries.push((name, 1));
                 }

@@ -43,13 +43,16 @@ impl Gateway {
     ) -> Result<Vec<Sent>, Error> {
         let (core, topic) = (&self.core, self.find_topic(name).await?);
         let trace = context.trace.as_ref().map(|call| call.context());
-        let plan = Plan::new(self, &topic, records, &context.trace_headers())?;
+        let mut plan = Plan::new(self, &topic, records, &context.trace_headers())?;
         core.require_quota(context, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
         core.charge(context, Used::Produced, plan.bytes() as u64);
         let now = core.clock.monotonic();
         let timeout = context.remaining(now, core.config.produce_timeout).saturating_sub(DEADLINE_MARGIN);
         let _reservation = self.reserve(plan.bytes(), timeout).await.map_err(failed)?;
         self.validate(&plan).await?;
+        let earlier = self.queues.find_in_earlier_partitions(&topic, records).await;
+        let earlier = earlier.map_err(|error| Error::remote(without_redirect(error.describe())))?;
+        plan.omit(|index| earlier.contains_key(&index));
         let carried = context.carried.map_or(Carried::Absent, Carried::Context);
         let writes: Vec<_> = plan
             .batches
@@ -62,6 +65,9 @@ impl Gateway {
             futures::stream::iter(writes).buffer_unordered(CONCURRENT_PARTITIONS).collect().await;
         let (mut results, mut failures) = (BTreeMap::new(), Vec::new());
         let trace = trace.map(|context| context.trace);
+        for (index, (partition, offset)) in earlier {
+            results.insert(index, Sent { partition, offset, is_duplicate: true, trace });
+        }
         for (partition, stored, failure) in outcomes {
             let sent =
                 |(index, offset, is_duplicate)| (index, Sent { partition, offset, is_duplicate, trace });

@@ -13,15 +13,19 @@ use crate::admin::Error;
 use crate::browse::Record;
 use crate::core::reserve::{SUBSCRIPTIONS_MAX, Table};
 use crate::forward::RequestError;
+use crate::routes::Routes;
 use flotilla_filter::Filter;
 use flotilla_types::{Failure, GroupId, MemberId, Reason, TopicName, duration, limits};
 use futures::stream::BoxStream;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 const DEFAULT_UNACKNOWLEDGED: usize = 1000;
 const UNACKNOWLEDGED_MAX: usize = 10_000;
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(300);
+/// Proxies end a stream without data after 30 to 60 seconds. They do not count the pings of HTTP/2.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const ACK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const ACK_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 3600);
 
@@ -42,7 +46,7 @@ pub struct Subscribe {
     pub filter: Option<Filter>,
     /// 0 selects a limit that follows the rate of acknowledgements.
     pub max_unacknowledged: usize,
-    /// How long one record may be the oldest that is not acknowledged.
+    /// After this time, the oldest unacknowledged record is delivered again. Without any acknowledgement, the stream fails.
     pub ack_timeout: Option<Duration>,
     /// What the caller accepts.
     pub limits: ReadLimits,
@@ -63,6 +67,23 @@ pub struct Update {
     pub assignment: Option<Vec<Partition>>,
     /// Set only with [`ReadLimits::skip_deleted`].
     pub skipped: Vec<Skipped>,
+}
+
+/// Adds an empty update after each idle interval, if the cluster's behavior has keepalives.
+pub fn with_keepalives(
+    updates: Subscribed,
+    routes: watch::Receiver<Arc<Routes>>,
+) -> BoxStream<'static, Result<Update, Failure>> {
+    Box::pin(futures::stream::unfold((updates, routes), |(mut updates, routes)| async move {
+        let update = loop {
+            match tokio::time::timeout(KEEPALIVE_INTERVAL, updates.recv()).await {
+                Ok(update) => break update?,
+                Err(_) if routes.borrow().behavior.subscribe_keepalives => break Ok(Update::default()),
+                Err(_) => {}
+            }
+        };
+        Some((update, (updates, routes)))
+    }))
 }
 
 impl Gateway {
@@ -101,14 +122,13 @@ impl Gateway {
         };
         let counts = self.core.notices.subscriptions.lock();
         let table = Table::subscriptions(&counts);
-        if table.used() >= SUBSCRIPTIONS_MAX {
+        let (used, reserve) = (table.used(), self.core.reserve());
+        if used >= reserve.capacity(SUBSCRIPTIONS_MAX) {
             return Err(overloaded(format!(
-                "the node has {SUBSCRIPTIONS_MAX} subscriptions, which is its limit; use another node"
+                "the node has {used} subscriptions, which is its limit; use another node"
             )));
         }
-        table
-            .admit(request.group.as_str(), &self.core.reserve())
-            .map_err(|failure| overloaded(failure.message))?;
+        table.admit(request.group.as_str(), &reserve).map_err(|failure| overloaded(failure.message))?;
         Ok(ack_timeout)
     }
 }

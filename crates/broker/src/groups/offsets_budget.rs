@@ -59,6 +59,7 @@ impl GroupCoordinator {
         if !may_create {
             return Ok(());
         }
+        self.adopt_level(shard);
         let admit = |table: Table<'_>| table.admit(id.as_str(), &self.reserve()).map_err(Error::remote);
         look(shard, |groups| {
             if groups.get(id).is_none() {
@@ -91,7 +92,7 @@ impl GroupCoordinator {
         {
             *usage = measure_offsets(groups, max, now);
         }
-        if usage.used >= max {
+        if usage.used >= self.reserve().capacity(max) {
             let what =
                 "the bytes of the coordinator's offsets (broker.groups.offsets_bytes; delete unused groups)";
             return Err(Error::Rules(Box::new(Refusal::LimitReached { what, limit: max as u64 })));

@@ -215,6 +215,7 @@ mod tests {
             kafka: Default::default(),
             labels: BTreeMap::new(),
             created_at: 0,
+            earlier_counts: Vec::new(),
             partitions: Vec::new(),
         };
         let topics = (0..PATTERN_TOPICS_MAX + 5).map(|number| Arc::new(route(number)));

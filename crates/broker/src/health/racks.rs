@@ -3,7 +3,6 @@
 use super::{Check, Kind, Status, check, listed};
 use crate::admin::Admin;
 use crate::membership::layout::Layout;
-use crate::placement;
 use flotilla_types::FeatureLevel;
 use flotilla_types::plural::counted;
 
@@ -25,9 +24,9 @@ pub(super) fn check_racks(admin: &Admin, layout: &Layout) -> Check {
         let detail = "every shard with three or more replicas survives the loss of a rack";
         return check(RACKS, Status::Healthy, detail.to_owned());
     }
-    // A cluster in one rack does not try to survive its loss. A rolling upgrade waits for a healthy cluster.
+    // Scripts wait for a healthy cluster, so what no move can correct is only reported.
     let is_required = admin.config.require_rack_redundancy
-        && placement::domain_count(&layout.nodes) > 1
-        && admin.has_level(FeatureLevel::V0_3);
+        && admin.has_level(FeatureLevel::V0_3)
+        && layout.has_avoidable_rack_dependency();
     check(RACKS, if is_required { Status::Degraded } else { Status::Healthy }, listed(&lines, "; "))
 }

@@ -150,6 +150,15 @@ impl Layout {
         counts
     }
 
+    /// Whether a shard depends on a rack although another placement would avoid that.
+    pub fn has_avoidable_rack_dependency(&self) -> bool {
+        self.shards.values().chain([&self.controller]).any(|shard| {
+            shard.target.len() >= 3
+                && !placement::critical_racks(&self.nodes, shard.voters.iter(), shard.quorum).is_empty()
+                && placement::can_survive_rack_loss(&self.nodes, shard.target.len())
+        })
+    }
+
     /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.
     pub fn set_room(&mut self, has_room: impl Fn(NodeId) -> Option<bool>) {
         for (id, node) in &mut self.nodes {

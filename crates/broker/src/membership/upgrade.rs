@@ -4,6 +4,7 @@
 //! delay survives a change of the controller's leader. Only that leader proposes. It uses commands that every build
 //! applies: the level is a feature, and the hold is a setting.
 
+pub(crate) mod behavior;
 mod status;
 
 pub use status::{FeatureUpdate, Features, UpgradeState};
@@ -11,13 +12,13 @@ pub use status::{FeatureUpdate, Features, UpgradeState};
 use super::MembershipManager;
 use super::leaders::TransferLeadership;
 use crate::context::Context;
-use crate::core::INITIAL;
 use crate::core::control::{ControllerLeader, Error, Version, read_state};
 use crate::core::queue_groups::QUEUE_MIGRATION;
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
 use flotilla_machine::controller::{CLUSTER_FEATURE, Command};
+use flotilla_types::behavior::Release;
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, Monotonic, NodeId, ShardId};
 use futures::future::BoxFuture;
@@ -144,26 +145,24 @@ impl MembershipManager {
             },
             FeatureUpdate::Finalize { without } => {
                 let features = self.features()?;
-                self.raise(&features, features.finalize_level(&without)?, "request").await?;
+                self.upgrade_to(&features, features.finalize_level(&without)?, "request").await?;
                 self.set(HOLD, None).await?;
             }
         }
         Ok(self.core.done())
     }
 
-    /// Gives a new cluster the highest level that all its nodes support. If one of them is not connected yet, that is
-    /// left to [`MembershipManager::run_upgrades`].
+    /// Gives a new cluster the newest level. It does not wait for missing nodes, which then need a build with that level.
     pub(crate) async fn initialize_level(&self) -> Result<(), Error> {
         let _decision = self.upgrade.decision.lock().await;
         // Read from the leader's own state: after a restart, its routes may still show an empty cluster.
         let is_new =
             read_state(&*self.core.controller()?, |controller| controller.coordinators().is_empty())?;
         let features = self.features()?;
-        match features.common_level() {
-            _ if !is_new || features.held || features.is_capped() => Ok(()),
-            Some(common) => self.raise(&features, common, "new cluster").await,
-            None => self.set(INITIAL, Some(String::new())).await,
+        if !is_new || features.held {
+            return Ok(());
         }
+        self.raise(&features, features.initial_level(), "new cluster").await
     }
 
     /// Runs on every node: updates the metrics and, on the controller's leader, raises the level when that is due.
@@ -172,7 +171,7 @@ impl MembershipManager {
             if let Ok(features) = self.features() {
                 self.record(&features);
                 if self.core.led(ShardId::CONTROLLER).is_some()
-                    && (features.finalize_in == Some(Duration::ZERO) || self.is_set(INITIAL))
+                    && features.finalize_in == Some(Duration::ZERO)
                     && let Err(error) = self.finalize_if_due().await
                 {
                     tracing::warn!(error = %error.describe(), "feature level not raised yet");
@@ -186,19 +185,18 @@ impl MembershipManager {
         let _decision = self.upgrade.decision.lock().await;
         // A deposed leader may not have seen a hold.
         self.core.version_here().await?;
-        let (features, is_new) = (self.features()?, self.is_set(INITIAL));
-        let due = if is_new {
-            features.initial_level().filter(|_| !features.held)
-        } else {
-            features.common_level().filter(|_| features.finalize_in == Some(Duration::ZERO))
-        };
-        if let Some(level) = due {
-            self.raise(&features, level, if is_new { "new cluster" } else { "delay elapsed" }).await?;
+        let features = self.features()?;
+        let due = features.common_level().filter(|_| features.finalize_in == Some(Duration::ZERO));
+        let Some(level) = due else { return Ok(()) };
+        self.upgrade_to(&features, level, "delay elapsed").await
+    }
+
+    /// Raises the level of a cluster that is in use. It keeps the rules that its programs were written for.
+    async fn upgrade_to(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {
+        if features.level < FeatureLevel::V0_3 && level >= FeatureLevel::V0_3 {
+            self.store_behavior(Release::V0_2).await?;
         }
-        if features.held || features.is_capped() || due.is_some() {
-            self.set(INITIAL, None).await?;
-        }
-        Ok(())
+        self.raise(features, level, cause).await
     }
 
     async fn raise(&self, features: &Features, level: FeatureLevel, cause: &str) -> Result<(), Error> {

@@ -6,7 +6,8 @@
 //! | A caller for which the node builds them, whose retries have only the IDs | the topic's, or else five minutes |
 //! | The cluster, for dead letters and their replays | one day |
 //!
-//! Added partitions would send a retry to another partition, so they are refused during the window of a hashed record.
+//! Added partitions send a retry to another partition, so the node first looks for its ID where the earlier counts put it.
+//! Hashing by the earlier count for one window instead would duplicate the retries that span the end of that window.
 
 use super::NewRecord;
 use flotilla_machine::partitions::Partition;
@@ -17,6 +18,8 @@ const DEFAULT_WINDOW: Duration = Duration::from_secs(300);
 /// A partition stores only the window with its IDs, so its length marks the records that name their partition. Otherwise a
 /// schedule would prevent added partitions forever.
 const UNHASHED_WINDOW: Duration = Duration::from_millis(300_001);
+/// How long IDs are looked up after partitions were added. The second window covers nodes that learn of them late.
+pub(crate) const EARLIER_COUNT_MS: i64 = 2 * DEFAULT_WINDOW.as_millis() as i64;
 pub(super) const COPY_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
 /// The window of a batch that the node builds, in a topic without one.

@@ -152,7 +152,7 @@ impl QueuePartition {
             let reason = LEASE_EXPIRED.to_owned();
             let how = if lease.is_unconfirmed {
                 // The worker had only prefetched the record.
-                self.release((offset, since))
+                self.release((offset, since), 0)
             } else if self.spares(offset) {
                 End::Suspected { reason }
             } else {

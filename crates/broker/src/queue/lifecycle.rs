@@ -132,6 +132,7 @@ impl QueueManager {
 
     fn environment(&self, group: &GroupId) -> Environment {
         Environment {
+            routes: self.watch_routes(),
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             metrics: self.metrics.clone(),

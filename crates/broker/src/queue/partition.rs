@@ -12,12 +12,14 @@ use super::table::{Table, Takeover};
 use crate::background::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
+use crate::routes::Routes;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
+use flotilla_types::behavior::Behavior;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
@@ -59,6 +61,13 @@ pub(super) struct Environment {
     pub maintenance: Arc<Notify>,
     /// The requests that the maintenance task has yet to send.
     pub unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
+    pub routes: watch::Receiver<Arc<Routes>>,
+}
+
+impl Environment {
+    pub fn behavior(&self) -> Behavior {
+        self.routes.borrow().behavior
+    }
 }
 
 /// Identifies a partition by its topic and number.
@@ -116,6 +125,8 @@ pub(crate) struct QueuePartition {
     clock_anchor: AtomicI64,
     /// Whether the grace period has started, which background work does not trigger.
     is_grace_started: AtomicBool,
+    /// The rule with which the table's records were ranked. Changed only with the table.
+    pub(super) clamps_priorities: AtomicBool,
     /// When a worker last requested records.
     polled_at: Mutex<Option<Monotonic>>,
     pub(super) waiters: Waiters,
@@ -153,6 +164,7 @@ impl QueuePartition {
             group,
             place,
             shard,
+            clamps_priorities: AtomicBool::new(env.behavior().clamped_priorities),
             env,
             term,
             created,
@@ -479,6 +491,8 @@ impl QueuePartition {
         let table = self.table.lock();
         self.read_state(|state| state.settings() != table.settings() || state.policy() != table.policy())
             .unwrap_or(false)
+            || (table.settings().priority_by.is_some()
+                && self.clamps_priorities.load(Ordering::Relaxed) != self.env.behavior().clamped_priorities)
     }
 
     /// Like `adopt`, for a caller that holds the delivery lock.
@@ -489,6 +503,7 @@ impl QueuePartition {
         if settings.canary.is_none() {
             *self.outcomes.lock() = Default::default();
         }
+        self.clamps_priorities.store(self.env.behavior().clamped_priorities, Ordering::Relaxed);
         *table = table.with_policy(policy, start).with_settings(settings);
         drop(table);
         self.notify();

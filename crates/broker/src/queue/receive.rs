@@ -232,7 +232,7 @@ impl Receiver {
         let all = queue.table.lock().held_by(self.worker.holder);
         let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
         let release =
-            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since)) };
+            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
         queue.settle_all(others.map(release).collect()).await?;
         Ok(kept.into_values().collect())
     }

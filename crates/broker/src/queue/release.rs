@@ -15,15 +15,19 @@ pub(super) const IMMEDIATE_MAX: u32 = 3;
 pub(super) const RELEASES_MAX: u32 = 20;
 
 impl QueuePartition {
-    /// Counts that a worker returns a record without a result or a delay, and decides how that delivery ends.
-    pub(super) fn release(&self, (offset, since): (Offset, LogIndex)) -> End {
+    /// Counts that a worker returns a record without a result, and decides how that delivery ends. `delay_ms` is the delay
+    /// that the worker requests.
+    pub(super) fn release(&self, (offset, since): (Offset, LogIndex), delay_ms: u64) -> End {
+        if delay_ms > 0 && self.env.behavior().unlimited_snoozes {
+            return End::Released { delay_ms };
+        }
         let mut table = self.table.lock();
         let releases = table.count_release(offset, since);
         if releases <= IMMEDIATE_MAX {
-            return End::Released { delay_ms: 0 };
+            return End::Released { delay_ms };
         }
-        let delay_ms = table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.random.bits());
-
+        let backoff_ms = table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.random.bits());
+        let delay_ms = delay_ms.max(backoff_ms);
         if releases <= RELEASES_MAX {
             return End::Released { delay_ms };
         }

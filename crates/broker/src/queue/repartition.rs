@@ -1,7 +1,7 @@
 //! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
 //! orders by key has unsettled records in the topic: their successors would overtake them.
 //!
-//! It is also refused while the topic compares message IDs: see [`dedup`].
+//! Below feature level 17, it is also refused while the topic compares message IDs: see [`dedup`].
 
 use super::names::letters_group;
 use super::{Error, QueueManager, stats};
@@ -13,7 +13,7 @@ use crate::groups::ListGroups;
 use crate::produce::dedup;
 use flotilla_types::ShardId;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, NodeId, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, NodeId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ impl QueueManager {
         let before = self.routes().topics.get(topic).map(|route| route.partitions.len() as u32);
         let Some(before) = before.filter(|before| *before < after) else { return Ok(()) };
         match self.ordered_backlog(topic).await {
+            Ok(None) if self.has_level(FeatureLevel::V0_4) => Ok(()),
             Ok(None) => self.check_message_ids(topic, before, after).await,
             Ok(Some((group, records))) => {
                 let expected = format!(
@@ -94,7 +95,7 @@ impl QueueManager {
         }
         let expected = format!(
             "expected {before} while the topic deduplicates recent message IDs, whose retries would go to other \
-             partitions; stop sending message IDs, and retry in {}",
+             partitions; finalize the upgrade, or stop sending message IDs and retry in {}",
             flotilla_types::duration::format(Duration::from_secs(remaining.as_secs() + 1))
         );
         Err(admin::Error::invalid("partition_count", after, expected))

@@ -13,6 +13,7 @@ use flotilla_machine::queue::{Cause, End, Queue, Record, Settings, Settlement};
 use flotilla_types::trace::Carried;
 use flotilla_types::{LogIndex, Offset, Share, record};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The size of one read from the log.
@@ -142,7 +143,7 @@ impl QueuePartition {
         excluded: &Excluded,
     ) -> Result<(Vec<Found>, Vec<Settlement>), Error> {
         let by_key = self.table.lock().policy().order_by_key;
-        let share = settings.canary;
+        let (share, clamps) = (settings.canary, self.clamps_priorities.load(Ordering::Relaxed));
         let mut left_over = Vec::new();
         let mut next = from;
         let mut read = Vec::new();
@@ -156,7 +157,9 @@ impl QueuePartition {
                     |key: Option<&[u8]>| share.is_some_and(|share| self.is_in_share(share, key, offset));
                 read.push((
                     offset,
-                    batch.record(offset).and_then(|record| fields(&record, by_key, settings, is_canary)),
+                    batch
+                        .record(offset)
+                        .and_then(|record| fields(&record, by_key, (settings, clamps), is_canary)),
                 ));
             }
         }
@@ -225,7 +228,7 @@ pub(super) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlem
 fn fields(
     record: &[u8],
     by_key: bool,
-    settings: &Settings,
+    (settings, clamps): (&Settings, bool),
     is_canary: impl Fn(Option<&[u8]>) -> bool,
 ) -> Option<RecordFields> {
     let parts = record::Parts::read(record).ok()?;
@@ -237,15 +240,16 @@ fn fields(
         trace: trace.filter(|context| context.sampled),
         is_excluded: false,
         is_canary: is_canary(parts.key),
-        class: if by_key { Class::default() } else { class(record, settings) },
+        class: if by_key { Class::default() } else { class(record, settings, clamps) },
     })
 }
 
-/// Records without a tenant share one.
-fn class(record: &[u8], settings: &Settings) -> Class {
+/// Records without a tenant share one. Unless it `clamps`, a priority out of range is invalid.
+fn class(record: &[u8], settings: &Settings, clamps: bool) -> Class {
     let priority = settings.priority_by.as_ref().and_then(|selector| selector.find(record));
     let tenant = settings.fair_by.as_ref().and_then(|selector| selector.find(record));
     let priority = priority.and_then(|text| std::str::from_utf8(text).ok()?.trim().parse::<i128>().ok());
+    let priority = priority.filter(|number| clamps || (0..=PRIORITY_MAX.into()).contains(number));
     let priority = priority.map_or(DEFAULT_PRIORITY, |number| number.clamp(0, PRIORITY_MAX.into()) as u8);
     Class { tenant: tenant.map_or(0, xxh3_64), priority }
 }

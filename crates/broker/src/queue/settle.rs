@@ -159,10 +159,10 @@ impl QueuePartition {
             Outcome::Acknowledge => End::Acknowledged,
             Outcome::Release => {
                 let delay_ms = delay_ms(said.delay)?.unwrap_or(0);
-                if said.unprocessed || delay_ms > 0 {
+                if said.unprocessed {
                     End::Released { delay_ms }
                 } else {
-                    self.release((offset, since))
+                    self.release((offset, since), delay_ms)
                 }
             }
             Outcome::Retry if is_crash(&said.reason) && self.spares(offset) => {

@@ -112,7 +112,7 @@ impl ShareGroups {
         }
         let creating = if has_records { None } else { Some(self.creation.lock().await) };
         let (stored, record) = (configs::stored(queues, group).await?, queues.current_record(group).await?);
-        let initial = configs::apply(configs::defaults(queues), &stored)?;
+        let mut initial = configs::apply(configs::defaults(queues), &stored)?;
         if record.topics.is_empty() && initial.policy.dead_letter_topic.is_some() {
             queues.permit(
                 context,
@@ -122,6 +122,9 @@ impl ShareGroups {
         let is_native = !record.topics.is_empty() && !configs::is_from_kafka(&record.definition.settings);
         let start_after =
             since.map(|since| configs::start_after(&stored, since, is_native)).transpose()?.flatten();
+        if has_records && !configs::is_from_kafka(&initial.settings) {
+            initial.settings.start_after = start_after;
+        }
         let edit = Edit { initial: Some(initial), topics, start_after, ..Edit::default() };
         let edited = queues.edit_group(context, group, &edit).await?;
         drop(creating);

@@ -136,6 +136,7 @@ impl QueueManager {
                 None => Offset(0),
             };
             self.forget_deleted(&(id, group.clone())).await;
+            self.adopt_level(&shard);
             let (definition, now) = (Box::new(record.definition), self.clock.wall());
             self.configure_queue(&shard, Command::Define { group: group.clone(), definition, start, now })
                 .await?;

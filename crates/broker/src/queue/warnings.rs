@@ -9,7 +9,7 @@ use super::stats::PartitionStats;
 use crate::routes::Routes;
 use flotilla_machine::queue::{Policy, Settings};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::{FeatureLevel, GroupId, TopicName, duration};
+use flotilla_types::{GroupId, TopicName, duration};
 
 /// A contradiction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +41,7 @@ pub(crate) fn warnings<'a>(
         let name = topic_of(policy, &source.name, group);
         let letters = facts(&name);
         if let Err(why) = inherit(routes, (&source, group), &name, letters.as_ref(), true) {
-            let when = if routes.level < FeatureLevel::V0_3 { "from feature level 16, " } else { "" };
+            let when = if routes.behavior.protected_dead_letters { "" } else { "with behavior 0.3, " };
             warnings.push(about(
                 &source.name,
                 format!("{when}dead letters of group {group} have no copy and no reason, because {why}"),

@@ -6,6 +6,7 @@ use super::{
 use flotilla_machine::controller::{
     Changed, Controller, Member, MemberState, NodeState, Replica, ReplicaSet, Topic, topic_restore_setting,
 };
+use flotilla_types::behavior::Behavior;
 use flotilla_types::{LogIndex, NodeId, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,6 +59,7 @@ impl Routes {
             .collect();
         self.kafka_addresses = controller.kafka_addresses().clone();
         self.level = controller.level();
+        self.behavior = Behavior::of(controller.behavior());
         if *self.access != *controller.access() {
             self.access = Arc::new(controller.access().clone());
         }
@@ -146,6 +148,7 @@ impl Routes {
             kafka,
             labels: topic.labels.clone(),
             created_at: topic.created_at,
+            earlier_counts: topic.earlier_counts.clone(),
             is_restoring: topic.id.get() < restored_below
                 || settings.contains_key(&topic_restore_setting(topic.id)),
             partitions: partitions

@@ -5,6 +5,7 @@
 use crate::routes::{KafkaConfigs, RouteError, Topics};
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_machine::controller::{Access, ApplicableAcls};
+use flotilla_types::behavior::Behavior;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
     ClusterId, Failure, FeatureLevel, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, Reason, ShardId,
@@ -36,6 +37,8 @@ pub struct Routes {
     pub next_shard: ShardId,
     /// The feature level of the cluster.
     pub level: FeatureLevel,
+    /// The rules that the cluster follows where releases differ.
+    pub behavior: Behavior,
     /// Tokens and access rules.
     pub access: Arc<Access>,
     /// The schema registry.
@@ -96,6 +99,8 @@ pub struct TopicRoute {
     pub created_at: TimestampMs,
     /// Whether it was restored and is read-only. Until the restore is finished, nothing deletes or delivers its records.
     pub is_restoring: bool,
+    /// Recent partition counts, each with the time until which its partitions may have message IDs.
+    pub earlier_counts: Vec<(u32, TimestampMs)>,
     /// By number.
     pub partitions: Vec<PartitionRoute>,
 }
@@ -131,7 +136,7 @@ pub struct PartitionRoute {
 impl Routes {
     /// The ACLs that apply to a principal.
     pub(crate) fn acls_of(&self, principal: &str) -> ApplicableAcls<'_> {
-        self.access.acls().applicable(principal, self.level)
+        self.access.acls().applicable(principal)
     }
 
     /// Finds a partition.

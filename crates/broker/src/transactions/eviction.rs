@@ -28,16 +28,19 @@ impl TransactionCoordinator {
         id: &TransactionalId,
         is_claim: bool,
     ) -> Result<(), Error> {
-        let limit = self.config.transactions.ids_max as usize;
+        self.adopt_level(shard);
+        let ids_max = self.config.transactions.ids_max as usize;
+        let limit = self.reserve().capacity(ids_max);
         let (is_known, count) = look(shard, |all| (all.get(id).is_some(), all.len()))?;
         let reserve = (limit * self.config.reserve_percent as usize).div_ceil(100);
         if !is_known && !is_claim && count + reserve >= limit {
             let admitted = look(shard, |all| {
                 let evictable = evictable(all, self.clock.wall()).take(reserve + 1).count();
-                if evictable > reserve {
+                // A full table is reported below.
+                if evictable > reserve || all.len() - evictable >= limit {
                     Ok(())
                 } else {
-                    id_table(all, all.len() - evictable, limit).admit(id.as_str(), &self.reserve())
+                    id_table(all, all.len() - evictable, ids_max).admit(id.as_str(), &self.reserve())
                 }
             });
             admitted?.map_err(Error::remote)?;
@@ -64,7 +67,7 @@ impl TransactionCoordinator {
             return Ok(());
         }
         let message = format!(
-            "transactional ids would exceed the limit of {limit} per coordinator (broker.transactions.ids_max), and none \
+            "transactional ids would exceed the limit of {ids_max} per coordinator (broker.transactions.ids_max), and none \
              can be evicted yet; reuse ids, or retry in 5 minutes"
         );
         Err(Error::remote(Failure::new(Reason::QuotaExceeded, message).action(Action::Fail)))

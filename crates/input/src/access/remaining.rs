@@ -5,9 +5,7 @@ use super::{Acl, KnownToken};
 use flotilla_types::access::{AclOperation, AclOperations, Effect, Permissions};
 use flotilla_types::quota::{QuotaEntity, QuotaEntry, QuotaLimits};
 use flotilla_types::scram::Mechanism;
-use flotilla_types::{
-    FeatureLevel, NodeId, Operation, Permission, Resource, ResourceClass, TimestampMs, dead_letter,
-};
+use flotilla_types::{NodeId, Operation, Permission, Resource, ResourceClass, TimestampMs, dead_letter};
 use std::collections::BTreeMap;
 
 /// Maximum number of ACLs, tokens or principals that are listed.
@@ -43,7 +41,7 @@ pub fn after_revoke(before: &[Acl], revoked: &Acl) -> Vec<String> {
             continue;
         };
         let (permissions, state) = match rule.effect {
-            Effect::Allow => (granted.allowed(class, FeatureLevel::LATEST), "may still"),
+            Effect::Allow => (granted.granted(class), "may still"),
             Effect::Deny => (granted.denied(class), "is still denied"),
         };
         // `admin` and `kafka:all` remain only as a whole.
@@ -78,8 +76,7 @@ pub fn dead_letter_access<'a>(
     topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
 ) -> Vec<String> {
     let reads = |acl: &Acl| {
-        acl.effect == Effect::Allow
-            && acl.operations.allowed(ResourceClass::Topic, FeatureLevel::LATEST).has(Permission::Read)
+        acl.effect == Effect::Allow && acl.operations.granted(ResourceClass::Topic).has(Permission::Read)
     };
     let mut warnings = Vec::new();
     for (topic, labels) in topics.into_iter().filter(|_| reads(revoked)) {

@@ -1,7 +1,7 @@
-//! Finds the ACLs that lose a permission at feature level 16, or do not mean what Kafka's tools show.
+//! Finds the ACLs that do not mean what Kafka's tools show.
 
 use flotilla_types::access::{Acl, AclOperations, Effect, Permissions};
-use flotilla_types::{FeatureLevel, ResourceClass, shell};
+use flotilla_types::{ResourceClass, shell};
 
 /// One problem of an ACL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,16 +12,6 @@ pub struct Finding {
     pub remedy: String,
 }
 
-/// What an ACL allows at feature level 15, but not at 16. The remedy works at both levels.
-pub fn loss(acl: &Acl) -> Option<Finding> {
-    let lost = permissions(acl, FeatureLevel::V0_2).without(permissions(acl, FeatureLevel::V0_3));
-    let lost = lost.names().join(",");
-    (!lost.is_empty()).then(|| Finding {
-        problem: format!("loses {lost} at feature level {}", FeatureLevel::V0_3),
-        remedy: shell::command("access grant", &[&acl.principal, &lost, &acl.resource.to_string()], &[]),
-    })
-}
-
 /// How an ACL differs from the one that Kafka's tools show for it. The remedy requires feature level 16.
 pub fn difference_from_kafka(acl: &Acl) -> Option<Finding> {
     if acl.resource.class() == ResourceClass::Subject {
@@ -30,7 +20,7 @@ pub fn difference_from_kafka(acl: &Acl) -> Option<Finding> {
     let shown =
         acl.operations.each().flat_map(|own| AclOperations::KAFKA.with_kafka_code(own.kafka_code()).each());
     let shown = acl.with(shown.collect());
-    let (here, in_kafka) = (permissions(acl, FeatureLevel::V0_3), permissions(&shown, FeatureLevel::V0_3));
+    let (here, in_kafka) = (permissions(acl), permissions(&shown));
     let (command, verb) =
         if acl.effect == Effect::Deny { ("access deny", "denies") } else { ("access grant", "allows") };
     let more = if acl.covers_everything() {
@@ -51,10 +41,10 @@ pub fn difference_from_kafka(acl: &Acl) -> Option<Finding> {
     })
 }
 
-fn permissions(acl: &Acl, level: FeatureLevel) -> Permissions {
+fn permissions(acl: &Acl) -> Permissions {
     let class = acl.resource.class();
     let all = match acl.effect {
-        Effect::Allow => acl.operations.allowed(class, level),
+        Effect::Allow => acl.operations.granted(class),
         Effect::Deny => acl.operations.denied(class),
     };
     all.within(Permissions::required_on(class))

@@ -241,27 +241,21 @@ fn a_grant_reports_the_deny_that_overrides_it() {
 #[test]
 fn the_review_names_each_difference_and_its_remedy() {
     let text = |finding: review::Finding| format!("{}: {}", finding.problem, finding.remedy);
-    for (acl, loss, difference) in [
-        (
-            "w legacy:alter_configs topic:t",
-            "loses describe at feature level 16: flotilla access grant w describe",
-            "",
-        ),
-        ("w describe,legacy:alter_configs topic:t", "", ""),
+    for (acl, difference) in [
+        ("w legacy:alter_configs topic:t", "allows describe: flotilla access grant w kafka:alter_configs"),
+        ("w describe,legacy:alter_configs topic:t", ""),
         (
             "w alter topic:t",
-            "",
             "allows describe_configs,alter_configs: flotilla access grant w kafka:alter topic:t --replace",
         ),
-        ("w admin cluster", "", "allows everything on all resources"),
-        ("w create cluster", "", "and lacks create"),
-        ("w describe cluster", "", "and lacks describe_access"),
-        ("w deny:alter topic:t", "", "denies alter_configs: flotilla access deny"),
-        ("w admin topic:t", "", ""),
-        ("w kafka:alter cluster", "", ""),
-        ("w alter subject:s", "", ""),
+        ("w admin cluster", "allows everything on all resources"),
+        ("w create cluster", "and lacks create"),
+        ("w describe cluster", "and lacks describe_access"),
+        ("w deny:alter topic:t", "denies alter_configs: flotilla access deny"),
+        ("w admin topic:t", ""),
+        ("w kafka:alter cluster", ""),
+        ("w alter subject:s", ""),
     ] {
-        assert_warns(acl, review::loss(&rule(acl)).map(text), loss);
         assert_warns(acl, review::difference_from_kafka(&rule(acl)).map(text), difference);
     }
 }

@@ -93,6 +93,8 @@ pub enum Command {
         /// The nodes of each new partition.
         placement: Vec<Vec<NodeId>>,
     },
+    /// Like `AddPartitions`, and records that message IDs may be in the partitions of the count `from` until `until`.
+    GrowTopic { topic: TopicId, from: u32, placement: Vec<Vec<NodeId>>, now: TimestampMs, until: TimestampMs },
     /// Removes a topic with its partitions.
     DeleteTopic { topic: TopicId },
     /// Reorders a partition's replicas. It cannot change their nodes once replicas have generations.
@@ -270,6 +272,7 @@ mod kind {
     pub const CHANGE_ACLS: u8 = 138;
     pub const CHANGE_QUOTA: u8 = 139;
     pub const PUT_PASSWORD: u8 = 145;
+    pub const GROW_TOPIC: u8 = 146;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -314,6 +317,9 @@ impl Command {
             }
             Self::UpdateTopic { topic, config, labels } => {
                 put!(out, kind::UPDATE_TOPIC, topic, config, labels);
+            }
+            Self::GrowTopic { topic, from, placement, now, until } => {
+                put!(out, kind::GROW_TOPIC, topic, from, placement, now, until);
             }
             Self::AddPartitions { topic, from, placement } => {
                 put!(out, kind::ADD_PARTITIONS, topic, from, placement);
@@ -398,6 +404,7 @@ impl Command {
             }
             kind::PLACE_COORDINATORS => take!(r, PlaceCoordinators { placement, now }),
             kind::UPDATE_TOPIC => take!(r, UpdateTopic { topic, config, labels }),
+            kind::GROW_TOPIC => take!(r, GrowTopic { topic, from, placement, now, until }),
             kind::ADD_PARTITIONS => take!(r, AddPartitions { topic, from, placement }),
             kind::DELETE_TOPIC => take!(r, DeleteTopic { topic }),
             kind::PLACE_REPLICAS => take!(r, PlaceReplicas { shard, from, replicas }),

@@ -1,10 +1,11 @@
 //! The configs of Kafka share groups. As in Kafka, they can be set before a group exists, and remain when it is deleted.
 
 use super::outcome::{Outcome, Refusal};
+use crate::level::shared_limit;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId};
+use flotilla_types::{ChangeSet, FeatureLevel, GroupId};
 use std::collections::BTreeMap;
 
 /// The maximum number of groups that have configs.
@@ -22,8 +23,10 @@ impl GroupConfigs {
         &mut self,
         group: &GroupId,
         values: &BTreeMap<String, Option<String>>,
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
+        let limit = shared_limit(CONFIGURED_GROUPS_MAX, level);
         let mut configs = self.0.get(group).cloned().unwrap_or_default();
         configs.retain(|name, _| !values.contains_key(name));
         configs.extend(values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
@@ -31,11 +34,8 @@ impl GroupConfigs {
             if self.0.remove(group).is_some() {
                 row::delete(changes, RowKind::GroupConfigs, group.as_str().as_bytes());
             }
-        } else if self.0.len() >= CONFIGURED_GROUPS_MAX && !self.0.contains_key(group) {
-            return Err(Refusal::LimitReached {
-                what: "groups with configs",
-                limit: CONFIGURED_GROUPS_MAX as u64,
-            });
+        } else if self.0.len() >= limit && !self.0.contains_key(group) {
+            return Err(Refusal::LimitReached { what: "groups with configs", limit: limit as u64 });
         } else {
             row::put(changes, RowKind::GroupConfigs, group.as_str().as_bytes(), &configs);
             self.0.insert(group.clone(), configs);

@@ -2,11 +2,12 @@
 
 use super::outcome::{Outcome, Refusal};
 use crate::encoding::fields;
+use crate::level::shared_limit;
 use crate::outcome::Broken;
 use crate::queue::{Definition, GROUPS_MAX};
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, LogIndex, TimestampMs, TopicId};
+use flotilla_types::{ChangeSet, FeatureLevel, GroupId, LogIndex, TimestampMs, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of queue groups in a cluster.
@@ -53,14 +54,16 @@ impl QueueGroups {
         at: LogIndex,
         (group, record): (&GroupId, &GroupRecord),
         exists: impl Fn(TopicId) -> bool,
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
         let stored = self.records.get(group).map(|stored| stored.revision);
         if stored.unwrap_or_default() != record.revision {
             return Err(Refusal::QueueGroupChanged);
         }
-        if stored.is_none() && self.records.len() >= QUEUE_GROUPS_MAX {
-            return Err(Refusal::LimitReached { what: "queue groups", limit: QUEUE_GROUPS_MAX as u64 });
+        let [cluster_limit, topic_limit] = [QUEUE_GROUPS_MAX, GROUPS_MAX].map(|max| shared_limit(max, level));
+        if stored.is_none() && self.records.len() >= cluster_limit {
+            return Err(Refusal::LimitReached { what: "queue groups", limit: cluster_limit as u64 });
         }
         for topic in record.all_topics() {
             if !exists(topic) {
@@ -69,11 +72,11 @@ impl QueueGroups {
             if self
                 .by_topic
                 .get(&topic)
-                .is_some_and(|groups| groups.len() >= GROUPS_MAX && !groups.contains(group))
+                .is_some_and(|groups| groups.len() >= topic_limit && !groups.contains(group))
             {
                 return Err(Refusal::LimitReached {
                     what: "queue groups of the topic",
-                    limit: GROUPS_MAX as u64,
+                    limit: topic_limit as u64,
                 });
             }
         }

@@ -3,11 +3,12 @@
 use super::outcome::{Outcome, Refusal};
 use super::settings::check_name;
 use crate::encoding::{Bad, Field, Reader, fields};
+use crate::level::shared_limit;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::schedule::{Recurrence, ScheduleOptions};
-use flotilla_types::{ChangeSet, LogIndex, PartitionId, TimestampMs, TopicId};
+use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -111,14 +112,16 @@ impl Schedules {
         name: &str,
         definition: &Arc<ScheduleDefinition>,
         next: Option<TimestampMs>,
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
         check_name("name", name)?;
+        let limit = shared_limit(SCHEDULES_MAX, level);
         match self.0.get(name) {
             Some(existing) if existing.request == request => return Ok(Outcome::ScheduleSet),
             Some(_) => return Err(Refusal::ScheduleExists { name: name.to_owned() }),
-            None if self.0.len() >= SCHEDULES_MAX => {
-                return Err(Refusal::LimitReached { what: "schedules", limit: SCHEDULES_MAX as u64 });
+            None if self.0.len() >= limit => {
+                return Err(Refusal::LimitReached { what: "schedules", limit: limit as u64 });
             }
             None => {}
         }
@@ -136,6 +139,7 @@ impl Schedules {
         &mut self,
         at: LogIndex,
         put: &PutSchedule,
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
         let PutSchedule { name, definition, options, next, request, replaces } = put;
@@ -149,7 +153,7 @@ impl Schedules {
             };
         }
         if stored.is_none() {
-            self.create((at, *request), name, definition, *next, &mut ChangeSet::default())?;
+            self.create((at, *request), name, definition, *next, level, &mut ChangeSet::default())?;
         }
         let schedule = self.0.get_mut(name).ok_or_else(changed)?;
         schedule.replace(Arc::clone(definition), *options, *next);

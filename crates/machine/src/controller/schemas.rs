@@ -21,7 +21,8 @@ use super::recovery::SKIPPED_INDEXES;
 use flotilla_types::schema::{SchemaReference, SubjectMode};
 use flotilla_types::topic::{SubjectPatterns, TopicSettings};
 use flotilla_types::{
-    LogIndex, MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaVersion, SubjectName, TimestampMs,
+    FeatureLevel, LogIndex, MessageName, SchemaCheck, SchemaFraming, SchemaId, SchemaVersion, SubjectName,
+    TimestampMs,
 };
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -193,14 +194,17 @@ impl Schemas {
     }
 
     /// Checks the size limit for new settings of a subject, and `added` further bytes.
-    fn check_size(&self, name: &SubjectName, settings: &Settings, added: usize) -> Result<(), Refusal> {
+    fn check_size(
+        &self,
+        name: &SubjectName,
+        settings: &Settings,
+        added: usize,
+        level: FeatureLevel,
+    ) -> Result<(), Refusal> {
         let replaced = self.subjects.get(name).map_or(0, |subject| subject.settings().bytes(name));
         let bytes = self.bytes() - replaced + settings.bytes(name) + added;
-        if bytes > REGISTRY_MAX_BYTES {
-            Err(Refusal::RegistryFull { bytes, limit: REGISTRY_MAX_BYTES })
-        } else {
-            Ok(())
-        }
+        let limit = crate::level::shared_limit(REGISTRY_MAX_BYTES, level);
+        if bytes > limit { Err(Refusal::RegistryFull { bytes, limit }) } else { Ok(()) }
     }
 
     fn subject_mut(&mut self, name: &SubjectName) -> &mut Subject {

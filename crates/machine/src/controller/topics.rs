@@ -30,6 +30,8 @@ pub struct Topic {
     pub created_at: TimestampMs,
     /// The request that created it; 0 = unknown.
     pub request: u128,
+    /// Recent partition counts, oldest first, each with the time until which its partitions may have message IDs.
+    pub earlier_counts: Vec<(u32, TimestampMs)>,
 }
 
 /// A topic's row. Its partitions have rows of their own.
@@ -156,6 +158,7 @@ impl Topics {
             partitions: Vec::with_capacity(new.placement.len()),
             created_at: new.now,
             request: new.request,
+            earlier_counts: Vec::new(),
         };
         put_topic(new.name, &topic, changes);
         self.by_name.insert(new.name.clone(), topic);
@@ -211,6 +214,20 @@ impl Topics {
         Ok(Outcome::PartitionsAdded { topic: id, shards })
     }
 
+    /// Adds an earlier partition count, and removes those that have expired.
+    pub fn record_growth(
+        &mut self,
+        id: TopicId,
+        earlier: (u32, TimestampMs),
+        now: TimestampMs,
+        changes: &mut ChangeSet,
+    ) {
+        let Some(Topic { earlier_counts, .. }) = self.by_id_mut(id) else { return };
+        earlier_counts.retain(|(count, until)| *count != earlier.0 && *until > now);
+        earlier_counts.push(earlier);
+        row::put(changes, RowKind::TopicGrowth, &id.get().to_be_bytes(), earlier_counts);
+    }
+
     pub fn delete(&mut self, at: LogIndex, id: TopicId, changes: &mut ChangeSet) -> Result<Outcome, Refusal> {
         if id.get() >= at.get() {
             return Err(Refusal::TopicUnknown { topic: id });
@@ -219,6 +236,9 @@ impl Topics {
         // Ids are never reused, so a topic that is not there was deleted. This is the answer to a repeat.
         let Some(topic) = topic else { return Ok(Outcome::TopicDeleted { topic: id, shards: Vec::new() }) };
         row::delete(changes, RowKind::Topic, &id.get().to_be_bytes());
+        if !topic.earlier_counts.is_empty() {
+            row::delete(changes, RowKind::TopicGrowth, &id.get().to_be_bytes());
+        }
         let shards: Vec<ShardId> = topic.partitions.iter().map(|partition| partition.shard).collect();
         for PlacedPartition { shard, replicas } in &topic.partitions {
             self.counts.add(replicas, -1);
@@ -259,9 +279,12 @@ impl Topics {
         Ok(Outcome::ReplicasPlaced { shard })
     }
 
+    fn by_id_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
+        self.by_name.get_mut(self.names.get(&id)?)
+    }
+
     fn placed_mut(&mut self, topic: TopicId, partition: PartitionId) -> Option<&mut PlacedPartition> {
-        let topic = self.by_name.get_mut(self.names.get(&topic)?)?;
-        topic.partitions.get_mut(partition.get() as usize)
+        self.by_id_mut(topic)?.partitions.get_mut(partition.get() as usize)
     }
 
     /// Refuses partitions that cannot be added to a topic that has `existing` ones.
@@ -332,15 +355,26 @@ impl Topics {
         }
     }
 
+    pub fn growth_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        let topics = self.names.values().filter_map(|name| self.by_name.get(name));
+        for topic in topics.filter(|topic| !topic.earlier_counts.is_empty()) {
+            out.push(row::row(RowKind::TopicGrowth, &topic.id.get().to_be_bytes(), &topic.earlier_counts));
+        }
+    }
+
     pub fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         if row.kind == RowKind::Topic {
             let id = TopicId(row.id_u64()?);
             let StoredTopic { name, config, labels, created_at, request } = row.value()?;
-            let topic = Topic { id, config, labels, partitions: Vec::new(), created_at, request };
+            let (partitions, earlier_counts) = Default::default();
+            let topic = Topic { id, config, labels, partitions, created_at, request, earlier_counts };
             self.names.insert(id, name.clone());
             if let Some(other) = self.by_name.insert(name.clone(), topic) {
                 return Err(Broken::new(format!("topics {} and {id} are both called {name}", other.id)));
             }
+        } else if row.kind == RowKind::TopicGrowth {
+            self.by_id_mut(TopicId(row.id_u64()?)).ok_or_else(|| row.bad_key())?.earlier_counts =
+                row.value()?;
         } else {
             let shard = ShardId(row.id_u32()?);
             let StoredPartition { topic, partition, replicas } = row.value()?;

@@ -110,7 +110,7 @@ impl Groups {
     }
 
     fn check_classic_join(&self, id: &GroupId, now: TimestampMs) -> Result<(), Refusal> {
-        let Some(group) = self.all.get(id) else { return super::limits::check_groups(self.all.len()) };
+        let Some(group) = self.all.get(id) else { return self.check_new_group() };
         if !group.members.is_empty() {
             let why = "its members do not use Kafka's classic protocol; stop them, or use another group id";
             return Err(Refusal::ProtocolMismatch { group: id.clone(), why });

@@ -6,7 +6,7 @@ use super::membership::all_members;
 use super::outcome::{Answer, Cause};
 use super::reconcile::Touched;
 use super::refusal::Refusal;
-use super::{Groups, Step, limits};
+use super::{Groups, Step};
 use crate::row::{self, RowKind};
 use flotilla_types::GroupId;
 
@@ -51,7 +51,7 @@ impl Groups {
         match self.all.get(id) {
             Some(group) if group.filter() == filter => return Ok(Answer::Configured),
             Some(_) => self.check_no_kafka_members(id, "set a filter on")?,
-            None if create && filter.is_some() => limits::check_groups(self.all.len())?,
+            None if create && filter.is_some() => self.check_new_group()?,
             None => return Err(Refusal::GroupUnknown { group: id.clone() }),
         }
         let group = self.all.entry(id.clone()).or_insert_with(|| Group::after(*step.last_epoch));

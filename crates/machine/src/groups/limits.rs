@@ -1,7 +1,9 @@
 //! Limits of groups. Those that an operator may lower come with the commands.
 
+use super::Groups;
 use super::command::{Join, OffsetCommit, Subscription, TopicMetadata};
 use super::refusal::Refusal;
+use crate::level::shared_limit;
 use flotilla_types::limits::{
     GROUP_OFFSETS_MAX, OFFSET_COMMITS_MAX, OFFSET_METADATA_MAX, SUBSCRIPTION_MAX_TOPICS,
     TOPIC_MAX_PARTITIONS, TOPIC_PATTERN_MAX_LEN,
@@ -67,12 +69,15 @@ pub(super) fn check_subscription(subscription: &Subscription) -> Result<(), Refu
     Ok(())
 }
 
-/// Refuses a group beyond the limit.
-pub(super) fn check_groups(groups: usize) -> Result<(), Refusal> {
-    if groups >= GROUPS_MAX {
-        return Err(Refusal::LimitReached { what: "groups", limit: GROUPS_MAX as u64 });
+impl Groups {
+    /// Refuses a group beyond the limit.
+    pub(super) fn check_new_group(&self) -> Result<(), Refusal> {
+        let limit = shared_limit(GROUPS_MAX, self.level);
+        if self.all.len() >= limit {
+            return Err(Refusal::LimitReached { what: "groups", limit: limit as u64 });
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Checks the parts of a join that do not depend on the group.

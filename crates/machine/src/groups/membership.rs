@@ -31,7 +31,7 @@ impl Groups {
         self.check_server_assignment(&join.group)?;
         let existing = self.all.get(&join.group);
         if existing.is_none() {
-            limits::check_groups(self.all.len())?;
+            self.check_new_group()?;
         }
         let holder = existing.map(|group| other_holder(group, join)).transpose()?.flatten();
         let rejoins = existing.is_some_and(|group| group.members.contains_key(&join.member));

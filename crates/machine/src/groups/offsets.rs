@@ -246,7 +246,7 @@ impl Groups {
     /// Creates the group if needed. If it is empty, its retention starts anew.
     pub(super) fn make(&mut self, step: &mut Step<'_>, id: &GroupId) -> Result<(), Refusal> {
         if !self.all.contains_key(id) {
-            limits::check_groups(self.all.len())?;
+            self.check_new_group()?;
         }
         let first = GroupEpoch(step.last_epoch.get().saturating_add(1));
         let group = self.all.entry(id.clone()).or_insert_with(|| Group::after(first));

@@ -135,8 +135,9 @@ impl Transactions {
     }
 
     pub(super) fn make(&mut self, step: &mut Step<'_>, init: &Init) -> Result<Answer, Refusal> {
-        if self.all.len() >= IDS_MAX {
-            return Err(Refusal::LimitReached { what: "transactional ids", limit: IDS_MAX });
+        let limit = crate::level::shared_limit(IDS_MAX, self.level);
+        if self.all.len() >= limit {
+            return Err(Refusal::LimitReached { what: "transactional ids", limit });
         }
         let producer = init.fresh.ok_or_else(|| Refusal::NoProducerId { id: init.id.clone() })?;
         let head = Head {

@@ -4665,6 +4665,43 @@ pub mod features {
         }
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBehaviorRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateBehaviorRequest {
+    /// One of Behavior.releases.
+    #[prost(string, tag = "1")]
+    pub release: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Behavior {
+    /// The release whose rules the cluster follows, such as "0.3".
+    #[prost(string, tag = "1")]
+    pub release: ::prost::alloc::string::String,
+    /// The releases that it can follow, oldest first.
+    #[prost(string, repeated, tag = "2")]
+    pub releases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub differences: ::prost::alloc::vec::Vec<behavior::Difference>,
+}
+/// Nested message and enum types in `Behavior`.
+pub mod behavior {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Difference {
+        /// A stable identifier.
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        /// A human-readable description of the situation.
+        #[prost(string, tag = "2")]
+        pub subject: ::prost::alloc::string::String,
+        /// What happens in that situation, by release.
+        #[prost(map = "string, string", tag = "3")]
+        pub rules: ::std::collections::HashMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubRequest {
     /// If empty, all topics, the coordinators and the controller are scrubbed.
@@ -5464,6 +5501,51 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the release whose rules the cluster follows where releases differ.
+        pub async fn get_behavior(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBehaviorRequest>,
+        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/GetBehavior",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetBehavior"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Selects that release. Idempotent. Requires feature level 17. Fails with INVALID_ARGUMENT if the
+        /// dead letters of a queue group would lose their copies.
+        pub async fn update_behavior(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateBehaviorRequest>,
+        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/UpdateBehavior",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateBehavior"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
         /// feature level 2.
         pub async fn reset_log_time(
@@ -5963,6 +6045,17 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::UpdateFeaturesRequest>,
         ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
+        /// Returns the release whose rules the cluster follows where releases differ.
+        async fn get_behavior(
+            &self,
+            request: tonic::Request<super::GetBehaviorRequest>,
+        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status>;
+        /// Selects that release. Idempotent. Requires feature level 17. Fails with INVALID_ARGUMENT if the
+        /// dead letters of a queue group would lose their copies.
+        async fn update_behavior(
+            &self,
+            request: tonic::Request<super::UpdateBehaviorRequest>,
+        ) -> std::result::Result<tonic::Response<super::Behavior>, tonic::Status>;
         /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
         /// feature level 2.
         async fn reset_log_time(
@@ -7017,6 +7110,96 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateFeaturesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/GetBehavior" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetBehaviorSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::GetBehaviorRequest>
+                    for GetBehaviorSvc<T> {
+                        type Response = super::Behavior;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBehaviorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::get_behavior(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetBehaviorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/UpdateBehavior" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateBehaviorSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::UpdateBehaviorRequest>
+                    for UpdateBehaviorSvc<T> {
+                        type Response = super::Behavior;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateBehaviorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::update_behavior(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateBehaviorSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -12971,8 +13154,9 @@ pub struct Subscription {
     /// the number follows the rate of acknowledgements, from 16 to 1,000.
     #[prost(int32, tag = "5")]
     pub max_unacknowledged: i32,
-    /// The stream fails with DEADLINE_EXCEEDED if one record is its oldest unacknowledged one for this
-    /// long. It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
+    /// The stream fails with DEADLINE_EXCEEDED if it has records, and none is acknowledged for this
+    /// long. If only some are overdue, they are delivered again, out of order and with the same ack_id.
+    /// It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
     #[prost(message, optional, tag = "6")]
     pub ack_timeout: ::core::option::Option<::prost_types::Duration>,
     /// Shown in the description of the group.

@@ -6,7 +6,7 @@ use crate::grpc::groups::wire::{group_id, named};
 use crate::grpc::queue::wire::filter_from_wire;
 use crate::grpc::{Api, count};
 use flotilla_broker::browse::Record;
-use flotilla_broker::gateway::{Read, ReadLimits, ReadPage, Skipped, Subscribe, Update};
+use flotilla_broker::gateway::{Read, ReadLimits, ReadPage, Skipped, Subscribe, Update, with_keepalives};
 use flotilla_broker::produce::{NewRecord, Sent};
 use flotilla_proto::convert::{self, Invalid, errors};
 use flotilla_proto::v1;
@@ -17,9 +17,6 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Proxies end a stream without data after 30 to 60 seconds. They do not count the pings of HTTP/2.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 #[flotilla_macros::service]
 impl Messaging for Api {
@@ -79,7 +76,7 @@ impl Messaging for Api {
                 &context,
                 std::sync::Arc::clone(&api.broker).subscribe(&context, subscribe, acks.boxed()).await,
             )?;
-            Ok(with_keepalives(updates).map(move |update| {
+            Ok(with_keepalives(updates, api.broker.watch_routes()).map(move |update| {
                 update.map(update_to_wire).map_err(|failure| api.calls.refuse(CALL, &context, &failure))
             }))
         };
@@ -88,15 +85,6 @@ impl Messaging for Api {
             futures::TryFutureExt::try_flatten_stream(open).boxed(),
         ))
     }
-}
-
-fn with_keepalives(
-    updates: flotilla_broker::gateway::Subscribed,
-) -> impl futures::Stream<Item = Result<Update, flotilla_types::Failure>> {
-    futures::stream::unfold(updates, |mut updates| async move {
-        let next = tokio::time::timeout(KEEPALIVE_INTERVAL, updates.recv()).await;
-        Some((next.unwrap_or_else(|_| Some(Ok(Update::default())))?, updates))
-    })
 }
 
 fn send_from_wire(wire: v1::SendRequest) -> Result<(TopicName, Vec<NewRecord>), Invalid> {
@@ -252,7 +240,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_idle_subscription_receives_empty_responses_until_it_ends() {
         let (sender, updates) = tokio::sync::mpsc::channel(1);
-        let mut responses = std::pin::pin!(with_keepalives(updates));
+        let mut responses = with_keepalives(updates, tokio::sync::watch::channel(Default::default()).1);
         let next = tokio::time::timeout(Duration::from_secs(30), responses.next()).await;
         assert_eq!(update_to_wire(next.unwrap().unwrap().unwrap()), v1::SubscribeResponse::default());
         drop(sender);

@@ -44,8 +44,8 @@ const TABLE: &[Definition] = &[
     ),
     define("describe", 8, Operation::Describe, VIEW, &[]),
     define("admin", 2, Operation::Admin, Permission::ALL, &[]),
-    define("legacy:describe_configs", 10, Operation::Describe, &[DescribeConfigs], &[]),
-    define("legacy:alter_configs", 11, Operation::Alter, &[AlterConfigs], &[DescribeConfigs]),
+    define("legacy:describe_configs", 10, Operation::Describe, &[DescribeConfigs], VIEW),
+    define("legacy:alter_configs", 11, Operation::Alter, &[AlterConfigs], VIEW),
     define("legacy:idempotent_write", 12, Operation::Write, &[IdempotentWrite], &[]),
     define("kafka:all", 2, Operation::Admin, ALL_BUT_ADMIN, &[]),
     define("kafka:read", 3, Operation::Read, &[Read], &[Describe, DescribeAccess, AlterShareOffsets]),
@@ -116,11 +116,8 @@ impl AclOperation {
         if is_void { Permissions::default() } else { TABLE[self.0].own }
     }
 
-    fn allowed(self, class: ResourceClass, level: FeatureLevel) -> Permissions {
-        let allowed = self.own(class).and(TABLE[self.0].implied);
-        let describes =
-            level < FeatureLevel::V0_3 && AclOperations::LEGACY.has(self) && allowed.has(DescribeConfigs);
-        if describes { allowed.and(Permissions::of(VIEW)) } else { allowed }
+    fn allowed(self, class: ResourceClass) -> Permissions {
+        self.own(class).and(TABLE[self.0].implied)
     }
 }
 
@@ -164,7 +161,7 @@ impl AclOperations {
     pub const ALL: Self = Self((1 << TABLE.len()) - 1);
     /// The operations of [`Operation`].
     pub const NATIVE: Self = Self((1 << LEGACY_START) - 1);
-    /// The operations without a native equivalent that Kafka's tools store at feature level 15.
+    /// The operations without a native equivalent that Kafka's tools store under the behavior of release 0.2.
     pub const LEGACY: Self = Self((1 << KAFKA_START) - 1).without(Self::NATIVE);
     /// The operations with Kafka's meaning. They require feature level 16.
     pub const KAFKA: Self = Self::ALL.without(Self::NATIVE).without(Self::LEGACY);
@@ -215,8 +212,13 @@ impl AclOperations {
     }
 
     /// What an ACL with this set allows on a class of resource.
-    pub fn allowed(self, class: ResourceClass, level: FeatureLevel) -> Permissions {
-        self.each().fold(Permissions::default(), |all, operation| all.and(operation.allowed(class, level)))
+    pub fn granted(self, class: ResourceClass) -> Permissions {
+        self.each().fold(Permissions::default(), |all, operation| all.and(operation.allowed(class)))
+    }
+
+    /// Like [`AclOperations::granted`]. The feature level has no effect.
+    pub fn allowed(self, class: ResourceClass, _level: FeatureLevel) -> Permissions {
+        self.granted(class)
     }
 
     /// What a deny ACL with this set denies on a class of resource.

@@ -21,6 +21,10 @@ impl Admin {
             Err(failure) if self.routes().level < FeatureLevel::V0_3 => {
                 older_request(change).ok_or_else(|| Error::remote(failure))?
             }
+            // Only Kafka's tools keep a rate.
+            _ if change.kept.contains(&true) && !self.behavior().inherited_quota_rates => {
+                older_request(change.clone()).unwrap_or(Change::Quota(change))
+            }
             _ => Change::Quota(change),
         };
         if validate_only { Ok(()) } else { self.change_access(request).await.map(drop) }
@@ -45,7 +49,7 @@ impl Admin {
     }
 }
 
-/// The request for a cluster below feature level 16, if there is one.
+/// The request of release 0.2, if there is one. It stores no inherited rates.
 fn older_request(QuotaChange { entity, limits, kept }: QuotaChange) -> Option<Change> {
     let rate = |is_kept: bool, limit: Option<u64>| (!is_kept).then_some(limit.unwrap_or(0));
     match kept {

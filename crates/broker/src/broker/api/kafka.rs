@@ -213,10 +213,14 @@ impl Broker {
     }
 
     /// Allocates an id, at epoch 0, for a producer without a transactional id. The client increments the epoch itself.
+    ///
+    /// Only a deny ACL prevents it. The id grants nothing, and a refusal is fatal for a producer that starts before its ACLs.
     #[exempt("it calls `init_producer`")]
     pub async fn init_kafka_producer(&self, context: &Context) -> Result<ProducerId, admin::Error> {
-        if !self.core.may_any(context, Permission::Write, ResourceClass::Topic) {
-            self.authorize_unless_native(context, Permission::IdempotentWrite)?;
+        if self.core.is_denied(context, Permission::IdempotentWrite, &Resource::CLUSTER)
+            && !self.core.may_any(context, Permission::Write, ResourceClass::Topic)
+        {
+            self.authorize(context, Permission::IdempotentWrite, Resource::CLUSTER)?;
         }
         self.init_producer(context, None).await.map(|(id, _)| id)
     }

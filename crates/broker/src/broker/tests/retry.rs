@@ -190,6 +190,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
     table.row(schemas, sample::<schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;
     table.row(schemas, sample::<schemas::DeleteVersions>(), &CONTROLLER_WRITE).await;
+    table.row(membership, sample::<membership::upgrade::behavior::SetBehavior>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::FeatureUpdate>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
     table.row(membership, sample::<membership::moves::ReportMembership>(), &CONTROLLER_WRITE).await;
@@ -275,6 +276,7 @@ async fn every_request_follows_its_retry_rule() {
     let queues = &*broker.queues;
     table.row(queues, sample::<queue::settle::Settle>(), &QUEUE).await;
     table.row(queues, sample::<queue::stage::StageSettlements>(), &QUEUE_IDEMPOTENT).await;
+    table.row(queues, sample::<queue::message_ids::FindMessageIds>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::sync::SyncGroup>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::ReleaseUnsent>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::jobs::FindJobs>(), &QUEUE_IDEMPOTENT).await;

@@ -90,6 +90,13 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
+    /// Removes records from their batches, by index.
+    pub fn omit(&mut self, is_omitted: impl Fn(usize) -> bool) {
+        for batch in self.batches.values_mut().flatten() {
+            batch.retain(|index| !is_omitted(*index));
+        }
+    }
+
     pub fn has_queue_times(&self) -> bool {
         self.records.iter().any(|record| record.deliver_at.or(record.expire_at).is_some())
     }

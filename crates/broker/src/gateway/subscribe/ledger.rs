@@ -2,15 +2,17 @@
 //!
 //! A partition's offset is committed up to its first unacknowledged record. A revoked partition is released when all
 //! its records are acknowledged and committed, or at a deadline.
+//!
+//! Overdue records are read again and delivered with their first ID, so either delivery can be acknowledged.
 
 use super::window::{MIN_RECORDS, Window};
 use super::{DEFAULT_UNACKNOWLEDGED, Subscribe, Update};
 use crate::gateway::Partition;
-use crate::gateway::feed::{Feed, Position, Taken};
+use crate::gateway::feed::{Feed, Position, ReadLimits, Taken, about};
 use crate::groups::{Assigned, OffsetCommit};
 use flotilla_types::mutant::{Mutant, planted};
 use flotilla_types::{Failure, Monotonic, Offset, Reason, Term, TopicId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -58,6 +60,14 @@ pub(crate) struct Ledger {
     outstanding: BTreeMap<u64, (Partition, Monotonic)>,
     /// The first of them, and since when it has been.
     oldest: Option<(u64, Monotonic)>,
+    /// The last acknowledgement, or the delivery that followed a time without unacknowledged records.
+    progress_at: Monotonic,
+    highest_acknowledged: u64,
+    /// The IDs of the records that wait for their redelivery.
+    overdue: BTreeSet<u64>,
+    /// Reads the first of them, which has this ID.
+    rereading: Option<(u64, Feed)>,
+    limits: ReadLimits,
     max_outstanding: usize,
     /// `None` if the caller has set the limit.
     window: Option<Window>,
@@ -82,6 +92,11 @@ impl Ledger {
             is_revoking: false,
             outstanding: BTreeMap::new(),
             oldest: None,
+            progress_at: Monotonic(Duration::ZERO),
+            highest_acknowledged: last_id,
+            overdue: BTreeSet::new(),
+            rereading: None,
+            limits: request.limits,
             max_outstanding: if is_adaptive { DEFAULT_UNACKNOWLEDGED } else { request.max_unacknowledged },
             window: is_adaptive.then(|| Window::new(last_id, DEFAULT_UNACKNOWLEDGED, ack_timeout)),
             pace: Pace::Open,
@@ -220,11 +235,60 @@ impl Ledger {
         Some((partition.clone(), *self.owned.get(partition)?.unacknowledged.get(id)?, since))
     }
 
+    /// When the caller last acknowledged a record, or received one while it had none.
+    pub fn progress_at(&self) -> Monotonic {
+        self.progress_at
+    }
+
+    /// Schedules the redelivery of the records that the caller has passed over, and has had for `timeout`.
+    pub fn mark_overdue(&mut self, timeout: Duration, now: Monotonic) {
+        let passed = self.outstanding.range(..self.highest_acknowledged);
+        self.overdue.extend(passed.filter(|(_, (_, at))| now.since(*at) >= timeout).map(|(id, _)| *id));
+    }
+
+    /// The ID of the next overdue record, and the feed that has yet to read it.
+    pub fn reread(&mut self) -> Option<&mut (u64, Feed)> {
+        // The record may have been acknowledged, or its partition released.
+        self.rereading.take_if(|(id, _)| !self.outstanding.contains_key(id));
+        while self.rereading.is_none() {
+            let id = self.overdue.pop_first()?;
+            let Some((partition, _)) = self.outstanding.get(&id) else { continue };
+            let (owned, mut feed) = (&self.owned[partition], Feed::new(None, self.limits));
+            feed.insert(partition.clone(), owned.topic_id, Position::at(owned.unacknowledged[&id], None));
+            self.rereading = Some((id, feed));
+        }
+        self.rereading.as_mut().filter(|(_, feed)| !is_read(feed))
+    }
+
+    /// Takes the overdue record that was read. Fails if it no longer exists, because nothing else would end the wait for it.
+    fn take_overdue(&mut self, now: Monotonic) -> Result<Option<Update>, Failure> {
+        let Some((id, mut feed)) = self.rereading.take_if(|(_, feed)| is_read(feed)) else { return Ok(None) };
+        let Some((partition, delivered_at)) = self.outstanding.get_mut(&id) else { return Ok(None) };
+        let (mut taken, offset) = (Taken::default(), self.owned[partition].unacknowledged[&id]);
+        feed.take(&mut taken, 1)?;
+        let Some((topic, record)) = taken.records.pop().filter(|(_, record)| record.offset == offset) else {
+            let message =
+                format!("offset {offset} is not acknowledged, and was deleted; acknowledge every record");
+            return Err(about(partition, Failure::new(Reason::RequestTimedOut, message)));
+        };
+        *delivered_at = now;
+        Ok(Some(Update { records: vec![(id, topic, record)], ..Update::default() }))
+    }
+
     pub fn has_update(&self) -> bool {
-        self.must_report || !self.feed.skipped.is_empty() || (self.feed.has_records() && self.capacity() > 0)
+        self.rereading.as_ref().is_some_and(|(_, feed)| is_read(feed))
+            || self.must_report
+            || !self.feed.skipped.is_empty()
+            || (self.feed.has_records() && self.capacity() > 0)
     }
 
     pub fn take_update(&mut self, now: Monotonic) -> Result<Update, Failure> {
+        if let Some(update) = self.take_overdue(now)? {
+            return Ok(update);
+        }
+        if self.outstanding.is_empty() {
+            self.progress_at = now;
+        }
         let (mut taken, capacity) = (Taken::default(), self.capacity());
         self.feed.take(&mut taken, capacity)?;
         if let Some(window) = &mut self.window {
@@ -255,6 +319,7 @@ impl Ledger {
             return Err(Failure::new(Reason::InvalidArgument, message).with("field", "ack_ids"));
         }
         let Some((partition, delivered_at)) = self.outstanding.remove(&id) else { return Ok(()) };
+        (self.progress_at, self.highest_acknowledged) = (now, self.highest_acknowledged.max(id));
         if let Some(owned) = self.owned.get_mut(&partition) {
             owned.unacknowledged.remove(&id);
         }
@@ -291,4 +356,9 @@ impl Ledger {
             owned.committed = Some(Offset(commit.offset as u64));
         }
     }
+}
+
+/// Whether a feed has a result for its position.
+fn is_read(feed: &Feed) -> bool {
+    feed.has_records() || (feed.is_drained() && feed.failures().next().is_none())
 }

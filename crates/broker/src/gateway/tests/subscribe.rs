@@ -237,33 +237,53 @@ async fn a_new_stream_fences_its_predecessor_and_ignores_its_ids() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_missing_acknowledgement_is_explained_and_times_out_during_a_steady_flow() {
+async fn missing_acknowledgements_are_explained_and_their_records_delivered_again() {
     let cluster = start(1).await;
     let broker = cluster.broker(NodeId(1));
     let mut caller = subscribe(broker, Subscribe { ack_timeout: Some(Duration::from_secs(5)), ..request() })
         .await
         .unwrap();
-    let mut explained = String::new();
-    let flow = async {
-        for next in 0..30 {
-            send_numbers(broker, next..next + 1, 1).await;
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            let records = caller.updates.recv().await.unwrap()?.records;
-            let ids = records.iter().filter(|(.., record)| number(record) != 3).map(|(id, ..)| *id);
-            caller.acks.unbounded_send(Ok(ids.collect())).ok();
-            explained.extend(
-                broker
-                    .explain_group(&context(), group())
-                    .await
-                    .unwrap()
-                    .into_iter()
-                    .map(|found| found.detail),
-            );
+    let (mut explained, mut dropped, mut repeated) = (String::new(), Vec::new(), Vec::new());
+    for next in 0..40 {
+        send_numbers(broker, next..next + 1, 1).await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        while let Ok(update) = caller.updates.try_recv() {
+            for (id, _, record) in update.unwrap().records {
+                match (id, number(&record)) {
+                    delivery if dropped.contains(&delivery) => repeated.push((delivery, next)),
+                    delivery @ (_, 3..=5) => {
+                        dropped.push(delivery);
+                        continue;
+                    }
+                    _ => {}
+                }
+                caller.ack(&[id]);
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        Ok(())
-    };
-    assert_fails(flow.await, Reason::RequestTimedOut, "offset 3 is not acknowledged");
+        let causes = broker.explain_group(&context(), group()).await.unwrap();
+        explained.extend(causes.into_iter().map(|found| found.detail));
+    }
+    assert_eq!(repeated.iter().map(|(delivery, _)| *delivery).collect::<Vec<_>>(), dropped);
+    assert!(repeated.iter().all(|((_, number), round)| *round >= number + 9), "too early: {repeated:?}");
     assert!(explained.contains("has not acknowledged offset 3"), "{explained}");
+    assert_eq!((caller.drain().await.unwrap().1, committed(broker).await), (vec![], vec![40]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overdue_record_that_was_deleted_fails_the_stream() {
+    for skip_deleted in [false, true] {
+        let cluster = start(1).await;
+        let broker = cluster.broker(NodeId(1));
+        send_numbers(broker, 0..3, 1).await;
+        let (limits, ack_timeout) = (ReadLimits { skip_deleted, max_bytes: 0 }, Some(QUIET * 3 / 2));
+        let mut caller = subscribe(broker, Subscribe { ack_timeout, limits, ..request() }).await.unwrap();
+        let (ids, _) = caller.drain().await.unwrap();
+        trim(broker, 1).await;
+        caller.ack(&ids[1..]);
+        let reason = if skip_deleted { Reason::RequestTimedOut } else { Reason::OffsetOutOfRange };
+        assert_fails(caller.drain().await, reason, "deleted");
+    }
 }
 
 #[tokio::test(start_paused = true)]

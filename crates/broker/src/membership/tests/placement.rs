@@ -131,8 +131,8 @@ async fn every_request_for_two_replicas_is_rounded_up_on_request() {
 
 #[tokio::test(start_paused = true)]
 async fn health_the_metric_and_a_warning_name_the_racks_that_cannot_stop() {
-    // The racks of the nodes, whether redundancy is required, the racks that cannot stop, and whether that is a fault.
-    for (racks, is_required, critical, is_fault) in [
+    // The racks of the nodes, whether redundancy is required, the racks that cannot stop, and whether that is reported.
+    for (racks, is_required, critical, is_reported) in [
         (["a", "b", "c"], true, None, false),
         (["a", "a", "b"], true, Some("a"), true),
         (["a", "a", "b"], false, Some("a"), false),
@@ -145,7 +145,7 @@ async fn health_the_metric_and_a_warning_name_the_racks_that_cannot_stop() {
         tokio::time::sleep(Duration::from_secs(31)).await;
         let health = broker.health(&context()).await.unwrap();
         let check = health.checks.iter().find(|check| check.name == "racks").unwrap();
-        assert_eq!(check.status == Status::Degraded, is_fault, "{racks:?}: {check:?}");
+        assert_eq!(check.status, Status::Healthy, "no move would help in {racks:?}: {check:?}");
         for rack in BTreeSet::from(racks) {
             let nodes = (1..).map(NodeId).zip(racks).filter(|(_, of)| *of == rack).map(|(node, _)| node);
             let stopped = broker.check_stop(&context(), &nodes.collect()).await.unwrap().shards;
@@ -161,10 +161,24 @@ async fn health_the_metric_and_a_warning_name_the_racks_that_cannot_stop() {
             let gauges = cluster
                 .brokers()
                 .filter_map(|of| Some(of.core.metrics.rack_dependent_shards.get(&label)?.get()));
-            assert_eq!(gauges.sum::<i64>(), if is_fault { stopped.cast_signed() } else { 0 }, "{racks:?}");
+            assert_eq!(gauges.sum::<i64>(), if is_reported { stopped.cast_signed() } else { 0 }, "{racks:?}");
         }
         let topic = broker.get_topic(&context(), &name).await.unwrap();
         let warnings = broker.topic_warnings(&context(), &topic, None).await.concat();
-        assert_eq!(warnings.contains("loss of rack \"a\""), is_fault, "{warnings}");
+        assert_eq!(warnings.contains("loss of rack \"a\""), is_reported, "{warnings}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rack_dependency_degrades_health_if_a_move_would_remove_it() {
+    for (is_required, expected) in [(true, Status::Degraded), (false, Status::Healthy)] {
+        let config = Config { require_rack_redundancy: is_required, ..config() };
+        let cluster = Cluster::start_in_racks(4, &["a", "b", "c", "a"], config).await;
+        let broker = cluster.broker(NodeId(1));
+        let topic = CreateTopic { replication_factor: 3, ..crate::testing::create("orders") };
+        crate::testing::create_on(broker, topic, [1, 2, 4].map(NodeId).to_vec()).await;
+        let health = broker.health(&context()).await.unwrap();
+        let check = health.checks.iter().find(|check| check.name == "racks").unwrap();
+        assert_eq!(check.status, expected, "{check:?}");
     }
 }

@@ -88,16 +88,9 @@ impl Features {
         self.online_levels().min().filter(|_| is_complete)
     }
 
-    /// The level of a new cluster; `None` until every node has completed a handshake. A node that has stopped since then
-    /// still counts, because it may have been connected only between two checks.
-    pub(super) fn initial_level(&self) -> Option<FeatureLevel> {
-        // `None` is the minimum.
-        self.nodes.iter().map(|node| node.levels.map(|levels| levels.max)).min().flatten()
-    }
-
-    /// Whether a connected node supports no higher level than the current one.
-    pub(super) fn is_capped(&self) -> bool {
-        self.online_levels().any(|max| max <= self.level)
+    /// The level of a new cluster: the highest one of all nodes that have completed a handshake, even if they have stopped.
+    pub(super) fn initial_level(&self) -> FeatureLevel {
+        self.nodes.iter().filter_map(|node| Some(node.levels?.max)).min().unwrap_or_default()
     }
 
     /// The level after a request to finalize without these nodes.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::health::Status;
 use crate::testing::{Cluster, context};
-use flotilla_types::{Action, LevelRange, NodeSupport, Reason};
+use flotilla_types::{LevelRange, NodeSupport, Reason};
 use tokio::time::sleep;
 
 const OLD: LevelRange = LevelRange::BASE;
@@ -78,45 +78,57 @@ async fn a_new_cluster_starts_at_the_highest_level_that_all_nodes_support() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_cluster_waits_for_its_last_node_but_not_for_the_delay() {
-    for (third, expected) in [(NEW, LATEST), (OLD, BASE)] {
-        let mut cluster = start(&[Some(NEW), Some(NEW), None]).await;
-        assert_eq!(
-            status(&cluster, NODES[0]).await.detail(),
-            "feature level 0, cannot rise yet: node 3 is offline"
-        );
-        let refusal = |cluster: &Cluster| {
-            cluster.broker(NODES[0]).core.require_level(LATEST).err().map(|failure| failure.action)
-        };
-        assert_eq!(refusal(&cluster), Some(Action::Retry));
-        cluster.restart(NODES[2], third).await;
-        sleep(DELAY / 4).await;
-        assert_eq!(refusal(&cluster), (expected == BASE).then_some(Action::Fail));
-        assert_eq!(levels(&cluster), [expected; 3]);
-        // From here on it is an upgrade like any other.
-        cluster.restart(NODES[2], NEW).await;
-        sleep(DELAY / 2).await;
-        assert_eq!(levels(&cluster), [expected; 3]);
-    }
+async fn a_new_cluster_does_not_wait_for_a_missing_node() {
+    let mut cluster = start(&[Some(NEW), Some(NEW), None]).await;
+    assert_eq!(levels(&cluster), [LATEST; 2]);
+    assert!(cluster.brokers().all(|broker| !broker.is_initializing_level()));
+    assert_eq!(behavior(&cluster).await, Release::V0_3);
+
+    cluster.restart(NODES[2], OLD).await;
+    sleep(DELAY / 4).await;
+    let detail = status(&cluster, NODES[0]).await.detail();
+    assert_eq!(detail, format!("feature level {LATEST}; node 3 is refused until it is upgraded"));
+    cluster.restart(NODES[2], NEW).await;
+    cluster.until("node 3 has the level", |cluster| levels(cluster) == [LATEST; 3]).await;
+}
+
+async fn behavior(cluster: &Cluster) -> Release {
+    cluster.broker(NODES[0]).get_behavior(&context()).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_level_is_initializing_only_while_no_node_prevents_it() {
-    for (third, expected) in [(NEW, LATEST), (OLD, BASE)] {
-        let mut cluster = start(&[Some(NEW), Some(NEW), None]).await;
-        let leader = controller_leader(&cluster).await;
-        let broker = cluster.broker(leader).clone();
-        assert!(!broker.is_initializing_level());
-
-        let decision = broker.membership.upgrade.decision.lock().await;
-        cluster.restart(NODES[2], third).await;
-        sleep(2 * CHECK_INTERVAL).await;
-        assert_eq!(broker.is_initializing_level(), expected == LATEST);
-
-        drop(decision);
-        sleep(DELAY / 4).await;
-        assert_eq!(levels(&cluster), [expected; 3]);
-        assert!(!broker.is_initializing_level());
+async fn an_upgrade_keeps_the_behavior_until_it_is_changed() {
+    let [v0_2, v0_3] = [FeatureLevel::V0_2, FeatureLevel::V0_3].map(LevelRange::up_to);
+    // The builds that all nodes run in turn, whether the level rises on request, and the behavior throughout.
+    for (builds, is_requested, kept) in [
+        (&[OLD, NEW][..], true, Release::V0_2),
+        (&[v0_2, NEW], true, Release::V0_2),
+        (&[v0_2, NEW], false, Release::V0_2),
+        (&[v0_2, v0_3, NEW], true, Release::V0_2),
+        (&[v0_3, NEW], false, Release::V0_3),
+    ] {
+        let mut cluster = start(&[Some(builds[0]); 3]).await;
+        let other = Release::ALL.iter().copied().find(|release| *release != kept).unwrap();
+        for build in &builds[1..] {
+            for node in NODES {
+                cluster.restart(node, *build).await;
+                controller_leader(&cluster).await;
+            }
+            sleep(DELAY / 4).await;
+            assert_eq!(behavior(&cluster).await, kept, "{builds:?}");
+            let refused = cluster.broker(NODES[0]).set_behavior(&context(), other).await.unwrap_err();
+            assert_eq!(refused.describe().reason, Reason::UnsupportedVersion, "{refused}");
+            if is_requested {
+                update(&cluster, NODES[0], finalize(&[])).await.unwrap();
+            }
+            cluster.until("the new level", |cluster| levels(cluster) == [build.max; 3]).await;
+            assert_eq!(behavior(&cluster).await, kept, "{builds:?}");
+        }
+        sleep(DELAY).await;
+        for release in [other, kept, other] {
+            cluster.broker(NODES[1]).set_behavior(&context(), release).await.unwrap();
+            assert!(cluster.brokers().all(|broker| broker.routes().behavior.release == release));
+        }
     }
 }
 
@@ -259,7 +271,7 @@ async fn an_excluded_node_returns_only_with_a_newer_build() {
 #[test]
 fn a_new_cluster_counts_a_node_that_has_stopped_after_its_handshake() {
     // The last handshake of node 3, which is offline, and the level of the new cluster.
-    for (third, expected) in [(None, None), (Some(NEW), Some(LATEST)), (Some(OLD), Some(BASE))] {
+    for (third, expected) in [(None, LATEST), (Some(NEW), LATEST), (Some(OLD), BASE)] {
         let mut nodes = NODES.map(|node| NodeSupport { node, levels: Some(NEW), online: true });
         nodes[2] = NodeSupport { node: NODES[2], levels: third, online: false };
         let features = Features { level: BASE, held: false, finalize_in: None, nodes: nodes.to_vec() };

@@ -13,7 +13,7 @@ use crate::routes::Routes;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
 use flotilla_types::dead_letter::{self, GROUP_LABEL, LABEL, SEPARATOR};
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{GroupId, TopicName};
+use flotilla_types::{FeatureLevel, GroupId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// In a topic with this many labels, sources share a label, which leaves capacity for the owner's labels.
@@ -68,7 +68,7 @@ pub(crate) enum Withheld {
 }
 
 /// The rules with which the topic `name` can store a group's dead letters. `existing` is that topic. Without
-/// `is_enforced`, as during an upgrade, the rules that it cannot get are omitted.
+/// `is_enforced`, as in release 0.2, the rules that it cannot get are omitted.
 pub(crate) fn inherit(
     routes: &Routes,
     (source, group): (&Facts, &GroupId),
@@ -106,11 +106,14 @@ pub(crate) fn inherit(
         missing.remove(known);
     }
     for added in missing {
-        let is_harmless = is_dedicated || additional_readers(routes, to, added).is_empty();
+        // Where copies are stored anyway, a label takes nothing from a reader whose ACL bypasses it.
+        let is_unaffected = |principal: &str| !is_enforced && bypasses_label(routes, principal, to, added);
+        let is_harmless =
+            is_dedicated || additional_readers(routes, to, added).into_iter().all(is_unaffected);
         if is_enforced && !is_harmless {
             return Err(readers(added, unused_label(&labels)));
         }
-        if is_enforced {
+        if is_enforced || (is_harmless && routes.level >= FeatureLevel::V0_3) {
             add_source(&mut labels, added);
         } else if is_default || (is_harmless && labels.len() < SEPARATE_LABELS_MAX) {
             // Release 0.2 cannot read a shared label.
@@ -118,6 +121,9 @@ pub(crate) fn inherit(
         }
     }
     if labels.len() > LABELS_MAX {
+        if let Some(topic) = existing.filter(|_| !is_enforced) {
+            return Ok(Rules { labels: topic.labels.clone(), is_archived });
+        }
         return Err(Withheld::Labels { topic: name.clone(), limit: LABELS_MAX });
     }
     Ok(Rules { labels, is_archived })

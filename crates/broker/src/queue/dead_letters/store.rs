@@ -4,23 +4,17 @@
 //! and the dead-letter topic deduplicates repeated appends.
 
 use super::format::{self, Source};
-use super::inherit::{Facts, Rules, Withheld, inherit};
 use super::settle::Finish;
-use crate::admin::{CreateTopic, UpdateTopic};
-use crate::context::Context;
 use crate::forward::Component;
 use crate::queue::append_once::{AppendOnce, UniqueRecord};
 use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
-use crate::queue::names::{letters_group, topic_of};
+use crate::queue::names::letters_group;
 use crate::queue::partition::{QueuePartition, TopicPartition};
-use crate::routes::{RouteError, TopicRoute};
 use crate::telemetry::metrics::CauseLabel;
-use flotilla_machine::queue::{Policy, Record, Settlement};
-use flotilla_types::error::Describe;
-use flotilla_types::topic::{Retention, TopicSettings};
+use flotilla_machine::queue::{Record, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
-use flotilla_types::{FeatureLevel, Offset, Reason, ShardId, TopicName, limits, record};
+use flotilla_types::{FeatureLevel, Offset, limits, record};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,8 +24,6 @@ const BATCH_RECORDS: usize = 100;
 const BATCH_BYTES: usize = 2 << 20;
 /// A record is copied only if it fits into a batch together with this much for the dead-letter headers.
 const HEADERS_BYTES: usize = 16 << 10;
-/// A topic may need a creation, an update and a final check.
-const PREPARE_ATTEMPTS: usize = 3;
 /// The bounds of the exponential backoff between attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -95,7 +87,7 @@ impl QueueManager {
             return Ok(dead.len());
         }
         let policy = definition.policy;
-        let (shard, withheld) = self.destination(queue, &policy).await?;
+        let (shard, withheld) = self.destination(&queue.place.topic, &queue.group, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
@@ -134,67 +126,6 @@ impl QueueManager {
         Ok(stored.len())
     }
 
-    /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
-    /// exist, and gives it the rules of the source.
-    async fn destination(
-        &self,
-        queue: &QueuePartition,
-        policy: &Policy,
-    ) -> Result<(ShardId, Option<Withheld>), Error> {
-        let name = topic_of(policy, &queue.place.topic, &queue.group);
-        for _ in 0..PREPARE_ATTEMPTS {
-            let routes = self.routes();
-            let source = Facts::of(&routes, &queue.place.topic)
-                .ok_or_else(|| RouteError::UnknownTopic(queue.place.topic.clone()))?;
-            let rules = inherit(
-                &routes,
-                (&source, &queue.group),
-                &name,
-                Facts::of(&routes, &name).as_ref(),
-                routes.level >= FeatureLevel::V0_3,
-            );
-            match (routes.topics.get(&name), rules) {
-                (None, rules) => self.create_dead_letter_topic(&name, &source, rules.ok()).await?,
-                (Some(topic), Ok(rules))
-                    if rules.labels != topic.labels || rules.is_archived != topic.resolved.archive =>
-                {
-                    self.admin
-                        .update_topic_if(&Context::internal(), with_rules(topic, rules), &topic.labels)
-                        .await?;
-                    self.freshen().await?;
-                }
-                (Some(topic), rules) => return Ok((topic.partitions[0].shard, rules.err())),
-            }
-        }
-        Err(Error::Unavailable(format!("the changes of topic {name} are not yet known to this node")))
-    }
-
-    async fn create_dead_letter_topic(
-        &self,
-        name: &TopicName,
-        source: &Facts,
-        rules: Option<Rules>,
-    ) -> Result<(), Error> {
-        let archive = (!source.resolved.archive).then_some(false);
-        let create = CreateTopic {
-            name: name.clone(),
-            partition_count: 1,
-            replication_factor: source.replicas as u32,
-            // Dead letters are kept until an operator replays or purges them.
-            config: TopicSettings {
-                retention: Some(Retention::Unlimited),
-                archive,
-                ..TopicSettings::default()
-            },
-            labels: rules.map(|rules| rules.labels).unwrap_or_default(),
-            validate_only: false,
-        };
-        match self.admin.create_topic(&Context::internal(), create, None).await {
-            Err(error) if error.describe().reason != Reason::AlreadyExists => Err(error.into()),
-            _ => Ok(()),
-        }
-    }
-
     /// Records the metrics, log events and spans of stored dead letters.
     fn record_dead_letters(
         &self,
@@ -225,20 +156,6 @@ impl QueueManager {
                 .with("messaging.flotilla.attempt", state.failures);
             self.tracer.record(span);
         }
-    }
-}
-
-fn with_rules(topic: &TopicRoute, Rules { labels, is_archived }: Rules) -> UpdateTopic {
-    let archive = (!is_archived).then_some(false);
-    UpdateTopic {
-        name: topic.name.clone(),
-        id: Some(topic.id),
-        fields: archive.map(|_| "config.archive").into_iter().chain(["labels"]).map(str::to_owned).collect(),
-        config: TopicSettings { archive, ..TopicSettings::default() },
-        labels,
-        partition_count: 0,
-        replication_factor: 0,
-        validate_only: false,
     }
 }
 

@@ -274,24 +274,27 @@ pub(super) async fn stored(core: &Core, group: &GroupId) -> Result<Values, Error
     Ok(core.read_controller(|state| state.group_configs().get(group).cloned().unwrap_or_default())?)
 }
 
-/// The definition of a group that a Kafka client creates. As in Kafka, it has no effect on its topics, and no backoff.
+/// The definition of a group that a Kafka client creates.
 pub(super) fn defaults(core: &Core) -> Definition {
+    if core.behavior().kafka_share_defaults { kafka_defaults() } else { Definition::default() }
+}
+
+/// As in Kafka, the group has no effect on its topics, and no backoff.
+fn kafka_defaults() -> Definition {
     let mut definition = Definition::default();
-    if core.has_level(FeatureLevel::V0_3) {
-        definition.policy.backoff.initial_ms = 0;
-        definition.settings.hold_retention = Some(false);
-        definition.settings.dead_letters = Some(false);
-        definition.settings.close_uses_attempt = Some(true);
-    }
+    definition.policy.backoff.initial_ms = 0;
+    definition.settings.hold_retention = Some(false);
+    definition.settings.dead_letters = Some(false);
+    definition.settings.close_uses_attempt = Some(true);
     definition
 }
 
-/// Deleting a config must not take retention or dead letters from a group that has them by default.
+/// A group keeps the defaults with which it was created, so deleting a config does not take its retention or dead letters.
 fn defaults_for(core: &Core, record: &GroupRecord) -> Definition {
-    if record.topics.is_empty() || record.definition.settings.close_uses_attempt.is_some() {
-        defaults(core)
-    } else {
-        Definition::default()
+    match record.definition.settings.close_uses_attempt {
+        _ if record.topics.is_empty() => defaults(core),
+        Some(_) => kafka_defaults(),
+        None => Definition::default(),
     }
 }
 

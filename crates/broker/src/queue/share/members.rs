@@ -244,7 +244,7 @@ impl Members {
             .filter(|member| member.id != request.member);
         let (members, subscriptions) =
             others.fold((1, topics.len()), |(count, sum), member| (count + 1, sum + member.topics.len()));
-        if members > MEMBERS_MAX || subscriptions > SUBSCRIPTIONS_MAX {
+        if members > reserve.capacity(MEMBERS_MAX) || subscriptions > reserve.capacity(SUBSCRIPTIONS_MAX) {
             return Err(HeartbeatError::Full);
         }
         let known = self.0.get(&request.group).and_then(|group| group.members.get(&request.member));

@@ -72,11 +72,7 @@ fn record_rows() -> Vec<Row> {
         Row::new(12, &metadata_request(&[TOPIC]), &describe),
         Row::new(12, &metadata_request(&["missing"]), &[("describe", "topic:missing", 29)]),
         Row::new(12, &MetadataRequest::default().with_topics(None), &[]).listing(),
-        Row::new(4, &InitProducerIdRequest::default().with_transactional_id(None), &[]).only_in_kafka((
-            "idempotent_write",
-            "cluster",
-            31,
-        )),
+        Row::new(4, &InitProducerIdRequest::default().with_transactional_id(None), &[]),
         Row::new(3, &coordinator(0), &[("describe", "group:billing", 30)]),
         Row::new(3, &coordinator(1), &[("describe", "transactional_id:billing", 53)]),
     ]

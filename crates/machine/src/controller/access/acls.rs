@@ -12,7 +12,7 @@ use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, KafkaOperations};
 use flotilla_types::principal::{ANONYMOUS, rule_name};
-use flotilla_types::{ChangeSet, FeatureLevel, Operations, Resource, ResourcePattern, StateWrite};
+use flotilla_types::{ChangeSet, Operations, Resource, ResourcePattern, StateWrite};
 use index::Index;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,11 +58,11 @@ impl Acls {
         acl.map_or_else(AclOperations::default, |acl| acl.operations)
     }
 
-    /// The ACLs of a principal and of `*`, with their meaning at a feature level.
-    pub fn applicable(&self, principal: &str, level: FeatureLevel) -> ApplicableAcls<'_> {
+    /// The ACLs of a principal and of `*`.
+    pub fn applicable(&self, principal: &str) -> ApplicableAcls<'_> {
         let indexes =
             [rule_name(principal), EVERYBODY].map(|name| self.principals.get(name).map(Arc::as_ref));
-        ApplicableAcls { indexes, level, is_anonymous: principal == ANONYMOUS }
+        ApplicableAcls { indexes, is_anonymous: principal == ANONYMOUS }
     }
 
     /// The namespace of each principal that contains a resource.

@@ -3,7 +3,7 @@
 use super::{Definition, Schemas, Version, version_bytes};
 use crate::controller::{Outcome, Refusal};
 use flotilla_types::schema::{SchemaReference, SubjectMode, SubjectSetting};
-use flotilla_types::{ChangeSet, LogIndex, SchemaId, SchemaVersion, SubjectName, TimestampMs};
+use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, SchemaId, SchemaVersion, SubjectName, TimestampMs};
 use std::collections::BTreeMap;
 
 /// Skipped after a forced recovery.
@@ -33,9 +33,9 @@ impl Schemas {
         })
     }
 
-    /// Returns the refusal that a registration would get now.
+    /// Returns the refusal that a registration would get now, at the latest feature level.
     pub fn check_registration(&self, new: &Registration) -> Result<(), Refusal> {
-        self.clone().register(new.revision, new, &mut ChangeSet::default()).map(drop)
+        self.clone().register(new.revision, new, FeatureLevel::LATEST, &mut ChangeSet::default()).map(drop)
     }
 
     /// Refuses references to versions that are missing or deleted.
@@ -50,12 +50,13 @@ impl Schemas {
         &mut self,
         at: LogIndex,
         new: &Registration,
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
         let Registration { subject, definition, import, .. } = new;
         if let Some((version, id)) = self.registered(new) {
             if !new.settings.is_empty() {
-                self.configure(at, Some(subject), &new.settings, changes)?;
+                self.configure(at, Some(subject), &new.settings, level, changes)?;
             }
             return Ok(Outcome::SchemaRegistered { id, version });
         }
@@ -74,7 +75,7 @@ impl Schemas {
         let version = SchemaVersion(scope.counter.allocate(at, SKIPPED_VERSIONS, version)?);
         let is_new = !self.definitions.contains_key(&id);
         let added = version_bytes(subject, &new.labels) + if is_new { definition.bytes() } else { 0 };
-        self.check_size(subject, &scope.settings, added)?;
+        self.check_size(subject, &scope.settings, added, level)?;
 
         if is_new {
             self.global.counter = ids;

@@ -3,7 +3,7 @@
 use super::{Counter, ITEM_BYTES, Schemas, Scope};
 use crate::controller::{Outcome, Refusal};
 use flotilla_types::schema::{SubjectMode, SubjectSetting};
-use flotilla_types::{ChangeSet, LogIndex, SubjectName};
+use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, SubjectName};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -39,11 +39,12 @@ impl Schemas {
         at: LogIndex,
         subject: Option<&SubjectName>,
         updates: &[SubjectSetting],
+        level: FeatureLevel,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {
         if let Some(name) = subject {
             let scope = self.next_scope(at, name, updates);
-            self.check_size(name, &scope.settings, 0)?;
+            self.check_size(name, &scope.settings, 0, level)?;
             self.put_subject(name, scope, changes);
         } else {
             self.global.settings = self.global.settings.with(updates);

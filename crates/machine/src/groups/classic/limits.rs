@@ -97,7 +97,7 @@ impl Groups {
         at_most(
             "the size of the coordinator's classic members in bytes",
             total + growth,
-            COORDINATOR_MAX_BYTES,
+            crate::level::shared_limit(COORDINATOR_MAX_BYTES, self.level),
         )
     }
 }

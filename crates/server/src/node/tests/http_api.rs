@@ -195,13 +195,13 @@ async fn a_schema_encodes_and_decodes_json() {
     let schedule = super::entrances::schedule("t", r#"{"n":3}"#, Vec::new());
     super::entrances::run_schedule(&dev.node, schedule).await.unwrap();
     assert_eq!(ok(&dev.node, &format!("GET {RECORDS}")).await["records"][1]["decoded"], json!({"n": 3}));
-    for (number, expected) in [(json!(2), 200), (json!(2.0), 200), (json!(7), 400)] {
+    for (number, expected) in [(json!(2), false), (json!(2.0), false), (json!(7), true)] {
         let mut copy = records[0].clone();
         copy["decoded"]["n"] = number;
         let (status, body) = rest(&dev.node, &send(&copy.to_string()), &[]).await;
         assert_eq!(
-            (status, body.to_string().contains("decoded differs")),
-            (expected, expected == 400),
+            (status, body["warnings"].to_string().contains("decoded differs")),
+            (200, expected),
             "{body}"
         );
     }

@@ -127,10 +127,6 @@ fn encode(converter: &Converter, parsed: Vec<Parsed>) -> Result<(Vec<NewRecord>,
             Some(Document::ToCompare(json)) if super::decoded::differs(converter, &record, &json) => {
                 let problem = format!("record {index}: decoded differs from value");
                 let remedy = "to store it, send it as the value of a record without offset, schema_id and value_encoding";
-                // If the value is a JSON object too, it may be the one that was edited.
-                if record.value.as_deref().is_none_or(|value| parse::<IgnoredAny>(value).is_err()) {
-                    return Err(invalid(format!("{problem}; {remedy}, or else remove it")));
-                }
                 warning.get_or_insert_with(|| format!("{problem} and was ignored; {remedy}"));
             }
             _ => {}

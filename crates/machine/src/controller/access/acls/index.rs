@@ -1,7 +1,7 @@
 //! Finds the ACLs that match a resource, without allocating and without visiting the others.
 
 use flotilla_types::access::{Acl, AclOperations, Effect};
-use flotilla_types::{FeatureLevel, Permission, Resource, ResourceClass};
+use flotilla_types::{Permission, Resource, ResourceClass};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
@@ -20,7 +20,6 @@ pub(super) struct Index(BTreeMap<(Effect, ResourceClass, bool), Section>);
 pub struct ApplicableAcls<'a> {
     /// Its own, and those of `*`.
     pub(super) indexes: [Option<&'a Index>; 2],
-    pub(super) level: FeatureLevel,
     pub(super) is_anonymous: bool,
 }
 
@@ -31,7 +30,7 @@ pub struct Namespace<'a>(pub(super) &'a Index);
 impl Namespace<'_> {
     pub fn contains(self, resource: Resource<'_>) -> bool {
         self.0.covering(Effect::Allow, resource).any(|acl| {
-            let allowed = acl.operations.allowed(resource.class(), FeatureLevel::LATEST);
+            let allowed = acl.operations.granted(resource.class());
             !acl.resource.resource().name().is_empty()
                 && (allowed.has(Permission::Read) || allowed.has(Permission::Write))
         })
@@ -80,10 +79,7 @@ impl<'a> ApplicableAcls<'a> {
     /// Whether an operation other than Kafka's allows a permission, unless [`Self::denying`] finds an ACL.
     pub fn allows_natively(self, permission: Permission, resource: Resource<'_>) -> bool {
         self.allowing(permission, resource).filter(|acl| !self.excludes_native(acl)).any(|acl| {
-            acl.operations
-                .without(AclOperations::KAFKA)
-                .allowed(acl.resource.class(), self.level)
-                .has(permission)
+            acl.operations.without(AclOperations::KAFKA).granted(acl.resource.class()).has(permission)
         })
     }
 
@@ -109,12 +105,10 @@ impl<'a> ApplicableAcls<'a> {
 
     fn includes(self, acl: &Acl, permission: Permission) -> bool {
         match acl.effect {
-            Effect::Allow if self.excludes_native(acl) => acl
-                .operations
-                .within(AclOperations::KAFKA)
-                .allowed(acl.resource.class(), self.level)
-                .has(permission),
-            Effect::Allow => acl.operations.allowed(acl.resource.class(), self.level).has(permission),
+            Effect::Allow if self.excludes_native(acl) => {
+                acl.operations.within(AclOperations::KAFKA).granted(acl.resource.class()).has(permission)
+            }
+            Effect::Allow => acl.operations.granted(acl.resource.class()).has(permission),
             Effect::Deny => acl.operations.denied(acl.resource.class()).has(permission),
         }
     }

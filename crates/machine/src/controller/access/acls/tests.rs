@@ -23,8 +23,8 @@ fn patterns(texts: &str) -> Vec<ResourcePattern> {
     texts.split(' ').map(|text| text.parse().unwrap()).collect()
 }
 
-fn may(access: &Access, level: FeatureLevel, permission: Permission, resource: Resource<'_>) -> bool {
-    let acls = access.acls().applicable("p", level);
+fn may(access: &Access, permission: Permission, resource: Resource<'_>) -> bool {
+    let acls = access.acls().applicable("p");
     acls.denying(permission, resource).is_none() && acls.allowing(permission, resource).next().is_some()
 }
 
@@ -52,7 +52,7 @@ fn released(acl: &Acl, permission: Permission, resource: Resource<'_>) -> bool {
 }
 
 #[test]
-fn no_stored_acl_gains_a_permission_and_native_ones_lose_none() {
+fn no_stored_acl_gains_or_loses_a_permission() {
     let patterns = patterns("cluster topic:a topic:a* group:a subject:* transactional_id:a");
     let stored = AclOperations::ALL.without(AclOperations::KAFKA);
     for operations in (1..=stored.bits()).filter_map(AclOperations::from_bits) {
@@ -67,10 +67,7 @@ fn no_stored_acl_gains_a_permission_and_native_ones_lose_none() {
             for resource in patterns.iter().map(ResourcePattern::resource) {
                 for &permission in Permission::ALL {
                     let before = released(&acl, permission, resource);
-                    let is_lost = operations.native().is_empty() && permission == Permission::Describe;
-                    let found = [FeatureLevel::V0_2, FeatureLevel::V0_3]
-                        .map(|level| may(&access, level, permission, resource));
-                    assert_eq!(found, [before, before && !is_lost], "{acl}: {permission} {resource}");
+                    assert_eq!(may(&access, permission, resource), before, "{acl}: {permission} {resource}");
                 }
             }
         }
@@ -103,7 +100,7 @@ fn operations_and_denies_have_their_documented_meaning() {
     ] {
         let (access, pattern) = (table(parse(acls)), patterns(resource).remove(0));
         let mut found = flotilla_types::access::Permissions::required_on(pattern.class()).names();
-        found.retain(|name| may(&access, FeatureLevel::V0_3, name.parse().unwrap(), pattern.resource()));
+        found.retain(|name| may(&access, name.parse().unwrap(), pattern.resource()));
         assert_eq!(found.join(" "), expected, "{acls}");
     }
 }
@@ -121,7 +118,7 @@ fn the_index_finds_what_a_scan_finds() {
         });
         let acls: Vec<Acl> = acls.collect();
         let access = table(acls.clone());
-        let found = access.acls().applicable("p", FeatureLevel::V0_3);
+        let found = access.acls().applicable("p");
         let (allows, denies): (Vec<Acl>, Vec<Acl>) =
             acls.into_iter().partition(|acl| acl.effect == Effect::Allow);
         for pattern in &requested {

@@ -1,0 +1,122 @@
+//! Creates dead-letter topics, and gives them the rules that they [inherit] from their sources.
+
+use super::inherit::{Facts, Rules, Withheld, inherit};
+use crate::admin::{CreateTopic, UpdateTopic};
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::queue::error::Error;
+use crate::queue::manager::QueueManager;
+use crate::queue::names::topic_of;
+use crate::routes::{RouteError, TopicRoute};
+use flotilla_machine::queue::Policy;
+use flotilla_types::error::Describe;
+use flotilla_types::topic::{Retention, TopicSettings};
+use flotilla_types::{Failure, GroupId, Reason, ShardId, TopicName};
+
+/// A topic may need a creation, an update and a final check.
+const PREPARE_ATTEMPTS: usize = 3;
+
+impl QueueManager {
+    /// Prepares a cluster with the behavior of release 0.2 for protected dead letters. It labels the destinations that would
+    /// otherwise lose their copies, and fails if a label would not help or would remove a reader.
+    #[crate::boxed]
+    pub(crate) async fn label_dead_letter_topics(&self) -> Result<(), Error> {
+        if !self.has_queue_records() {
+            return Err(Error::Unavailable("the upgrade of the queue groups has not finished".to_owned()));
+        }
+        for (group, record) in self.read_controller(|state| state.queue_groups().all().clone())? {
+            let policy = &record.definition.policy;
+            for topic in self.topics_of(&record).iter().filter(|_| record.definition.stores_dead_letters()) {
+                if self.withheld_if_protected(topic, &group, policy).is_some() {
+                    self.destination(topic, &group, policy).await?;
+                }
+                if let Some(why) = self.withheld_if_protected(topic, &group, policy) {
+                    let message = format!("dead letters of group {group} would have no copy, because {why}");
+                    return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn withheld_if_protected(&self, topic: &TopicName, group: &GroupId, policy: &Policy) -> Option<Withheld> {
+        let (routes, name) = (self.routes(), topic_of(policy, topic, group));
+        let source = Facts::of(&routes, topic)?;
+        inherit(&routes, (&source, group), &name, Facts::of(&routes, &name).as_ref(), true).err()
+    }
+
+    /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
+    /// exist, and gives it the rules of the source.
+    pub(super) async fn destination(
+        &self,
+        topic: &TopicName,
+        group: &GroupId,
+        policy: &Policy,
+    ) -> Result<(ShardId, Option<Withheld>), Error> {
+        let name = topic_of(policy, topic, group);
+        for _ in 0..PREPARE_ATTEMPTS {
+            let routes = self.routes();
+            let source = Facts::of(&routes, topic).ok_or_else(|| RouteError::UnknownTopic(topic.clone()))?;
+            let rules = inherit(
+                &routes,
+                (&source, group),
+                &name,
+                Facts::of(&routes, &name).as_ref(),
+                routes.behavior.protected_dead_letters,
+            );
+            match (routes.topics.get(&name), rules) {
+                (None, rules) => self.create_dead_letter_topic(&name, &source, rules.ok()).await?,
+                (Some(topic), Ok(rules))
+                    if rules.labels != topic.labels || rules.is_archived != topic.resolved.archive =>
+                {
+                    self.admin
+                        .update_topic_if(&Context::internal(), with_rules(topic, rules), &topic.labels)
+                        .await?;
+                    self.freshen().await?;
+                }
+                (Some(topic), rules) => return Ok((topic.partitions[0].shard, rules.err())),
+            }
+        }
+        Err(Error::Unavailable(format!("the changes of topic {name} are not yet known to this node")))
+    }
+
+    async fn create_dead_letter_topic(
+        &self,
+        name: &TopicName,
+        source: &Facts,
+        rules: Option<Rules>,
+    ) -> Result<(), Error> {
+        let archive = (!source.resolved.archive).then_some(false);
+        let create = CreateTopic {
+            name: name.clone(),
+            partition_count: 1,
+            replication_factor: source.replicas as u32,
+            // Dead letters are kept until an operator replays or purges them.
+            config: TopicSettings {
+                retention: Some(Retention::Unlimited),
+                archive,
+                ..TopicSettings::default()
+            },
+            labels: rules.map(|rules| rules.labels).unwrap_or_default(),
+            validate_only: false,
+        };
+        match self.admin.create_topic(&Context::internal(), create, None).await {
+            Err(error) if error.describe().reason != Reason::AlreadyExists => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn with_rules(topic: &TopicRoute, Rules { labels, is_archived }: Rules) -> UpdateTopic {
+    let archive = (!is_archived).then_some(false);
+    UpdateTopic {
+        name: topic.name.clone(),
+        id: Some(topic.id),
+        fields: archive.map(|_| "config.archive").into_iter().chain(["labels"]).map(str::to_owned).collect(),
+        config: TopicSettings { archive, ..TopicSettings::default() },
+        labels,
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
+    }
+}
