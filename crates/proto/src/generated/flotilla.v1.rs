@@ -9172,7 +9172,8 @@ pub mod settle_request {
         #[prost(enumeration = "Outcome", tag = "2")]
         pub outcome: i32,
         /// For RETRY, overrides the backoff. For EXTEND, the new lease duration. A RELEASE with a delay
-        /// snoozes the record: it never uses an attempt, however often it is repeated.
+        /// snoozes the record: it never uses an attempt, however often it is repeated, unless the
+        /// cluster has the behavior of release 0.2.
         #[prost(message, optional, tag = "3")]
         pub delay: ::core::option::Option<::prost_types::Duration>,
         /// The failure reason, which is stored with the dead letter.
@@ -13330,7 +13331,8 @@ pub mod messaging_client {
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
         /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
+        /// unless the cluster has the behavior of release 0.2.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SubscribeRequest>,
@@ -13396,7 +13398,8 @@ pub mod messaging_server {
         /// Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
         /// commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
         /// and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
+        /// CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
+        /// unless the cluster has the behavior of release 0.2.
         async fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,

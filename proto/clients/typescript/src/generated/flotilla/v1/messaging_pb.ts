@@ -474,8 +474,9 @@ export type Subscription = Message<"flotilla.v1.Subscription"> & {
   maxUnacknowledged: number;
 
   /**
-   * The stream fails with DEADLINE_EXCEEDED if one record is its oldest unacknowledged one for this
-   * long. It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
+   * The stream fails with DEADLINE_EXCEEDED if it has records, and none is acknowledged for this
+   * long. If only some are overdue, they are delivered again, out of order and with the same ack_id.
+   * It also limits the wait for the records of a revoked partition. Defaults to 5 minutes.
    *
    * @generated from field: google.protobuf.Duration ack_timeout = 6;
    */
@@ -584,7 +585,8 @@ export const Messaging: GenService<{
    * Consumes as a member of a consumer group, at least once. The node sends the heartbeats and
    * commits the offsets of acknowledged records. After a half-close, it commits, leaves the group
    * and ends the stream. If the stream fails with UNAVAILABLE, RESOURCE_EXHAUSTED or a proxy's
-   * CANCELLED, open another one. An idle stream receives an empty response every 15 seconds.
+   * CANCELLED, open another one. An idle stream receives an empty response every 15 seconds,
+   * unless the cluster has the behavior of release 0.2.
    *
    * @generated from rpc flotilla.v1.Messaging.Subscribe
    */
