@@ -25,3 +25,7 @@ mod tests;
 
 /// The controller setting of a restored cluster that is not finished. The topics with lower ids come from the archive.
 pub(crate) const RESTORED_BELOW: &str = "archive.restored_below";
+
+/// How long message IDs are looked up under a topic's earlier partition count: the default deduplication window, and as long
+/// again for nodes that learn of the new count late.
+pub(crate) const EARLIER_COUNT_MS: i64 = 600_000;

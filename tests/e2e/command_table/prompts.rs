@@ -112,6 +112,12 @@ const CASES: &[[&str; 4]] = &[
         "flotilla topic list --token-file $DIR/new; ! flotilla topic list --token-file $DIR/token",
     ],
     ["txn abort $(begin)", "true", "_ABORT", "flotilla txn describe $ID | grep _ABORT"],
+    [
+        "cluster behavior 0.2",
+        "flotilla cluster behavior 0.2 --yes",
+        "from 0.3 to 0.2",
+        "flotilla cluster behavior -o csv | grep ',0.2$'",
+    ],
 ];
 
 const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1";

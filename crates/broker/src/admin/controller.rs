@@ -7,7 +7,7 @@ use crate::core::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
 use crate::membership::capacity::{check_memory, gained, place};
 use crate::placement;
-use crate::produce::dedup;
+use crate::routes::EARLIER_COUNT_MS;
 use flotilla_machine::Outcome as Applied;
 use flotilla_machine::controller::{Command, Outcome};
 use flotilla_types::error::Describe;
@@ -290,7 +290,7 @@ impl Admin {
             if after > before {
                 let (topic, from, now) = (current.id, before, self.clock.wall());
                 let command = if self.has_level(FeatureLevel::V0_4) {
-                    Command::GrowTopic { topic, from, placement, now, until: now + dedup::EARLIER_COUNT_MS }
+                    Command::GrowTopic { topic, from, placement, now, until: now + EARLIER_COUNT_MS }
                 } else {
                     Command::AddPartitions { topic, from, placement }
                 };

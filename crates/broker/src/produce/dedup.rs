@@ -18,8 +18,7 @@ const DEFAULT_WINDOW: Duration = Duration::from_secs(300);
 /// A partition stores only the window with its IDs, so its length marks the records that name their partition. Otherwise a
 /// schedule would prevent added partitions forever.
 const UNHASHED_WINDOW: Duration = Duration::from_millis(300_001);
-/// How long IDs are looked up after partitions were added. The second window covers nodes that learn of them late.
-pub(crate) const EARLIER_COUNT_MS: i64 = 2 * DEFAULT_WINDOW.as_millis() as i64;
+const _: () = assert!(crate::routes::EARLIER_COUNT_MS >= 2 * DEFAULT_WINDOW.as_millis() as i64);
 pub(super) const COPY_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
 /// The window of a batch that the node builds, in a topic without one.

@@ -156,8 +156,11 @@ async fn an_older_leader_needs_an_upgrade() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_are_added_only_when_no_retry_can_go_to_another_one() {
-    let cluster = start(2).await;
+async fn below_level_17_partitions_are_added_only_when_no_retry_can_go_to_another_one() {
+    use flotilla_types::{FeatureLevel, LevelRange};
+    let builds = [Some(LevelRange::up_to(FeatureLevel::V0_3)); 3];
+    let cluster = Cluster::start_builds(&builds, |_| {}).await;
+    add_topic(&cluster, CreateTopic { partition_count: 2, replication_factor: 3, ..create("orders") }).await;
     let broker = cluster.broker(NodeId(1));
     send(broker, &[with_id("names its partition")]).await.unwrap();
     grow(broker, 3).await.unwrap();

@@ -129,7 +129,8 @@ async fn a_burst_of_producers_is_admitted_up_to_its_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_coordinator_accepts_only_commits_that_take_no_more_space() {
-    let (node, topic) = start(|config| config.groups.offsets_bytes = ByteSize(4096)).await;
+    let (node, topic) =
+        start(|config| (config.groups.offsets_bytes, config.reserve_percent) = (ByteSize(4096), 0)).await;
     node.produce(batch(&topic, &["a"], None)).await.unwrap();
     let offset =
         |offset, bytes| OffsetCommit { metadata: "m".repeat(bytes), ..offset_commit("orders", 0, offset) };

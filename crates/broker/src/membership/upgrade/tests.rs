@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::health::Status;
-use crate::testing::{Cluster, context};
+use crate::testing::{Cluster, administrator, context};
 use flotilla_types::{LevelRange, NodeSupport, Reason};
 use tokio::time::sleep;
 
@@ -116,7 +116,7 @@ async fn an_upgrade_keeps_the_behavior_until_it_is_changed() {
             }
             sleep(DELAY / 4).await;
             assert_eq!(behavior(&cluster).await, kept, "{builds:?}");
-            let refused = cluster.broker(NODES[0]).set_behavior(&context(), other).await.unwrap_err();
+            let refused = cluster.broker(NODES[0]).set_behavior(&administrator(), other).await.unwrap_err();
             assert_eq!(refused.describe().reason, Reason::UnsupportedVersion, "{refused}");
             if is_requested {
                 update(&cluster, NODES[0], finalize(&[])).await.unwrap();
@@ -126,7 +126,7 @@ async fn an_upgrade_keeps_the_behavior_until_it_is_changed() {
         }
         sleep(DELAY).await;
         for release in [other, kept, other] {
-            cluster.broker(NODES[1]).set_behavior(&context(), release).await.unwrap();
+            cluster.broker(NODES[1]).set_behavior(&administrator(), release).await.unwrap();
             assert!(cluster.brokers().all(|broker| broker.routes().behavior.release == release));
         }
     }

@@ -178,7 +178,7 @@ async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_
     for name in ["orders", "failed"] {
         broker.create_topic(&context(), create(name)).await.unwrap();
     }
-    let (resource, operations) = ("topic:failed".parse().unwrap(), "read".parse().unwrap());
+    let (resource, operations) = ("topic:fail*".parse().unwrap(), "read".parse().unwrap());
     broker
         .grant(&administrator(), Rule { principal: "alerts".to_owned(), resource, operations })
         .await
@@ -191,7 +191,7 @@ async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_
     assert!(until_letters(broker, 1).await[0].is_copy);
     let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
     assert!(
-        warnings.iter().any(|warning| warning.message.starts_with("from feature level 16")),
+        warnings.iter().any(|warning| warning.message.starts_with("with behavior 0.3")),
         "{warnings:?}"
     );
 }

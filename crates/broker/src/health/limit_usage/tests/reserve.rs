@@ -146,23 +146,35 @@ async fn add(node: &Node, table: &str, name: &str, streams: &mut Vec<Subscribed>
     }
 }
 
-/// The larger tables get the largest reserve, which halves the entries to add. Health does not warn at that usage.
 #[tokio::test(start_paused = true)]
 async fn the_largest_application_is_refused_and_a_newcomer_is_admitted() {
-    for (table, percent, admitted, is_reused) in [
-        ("offsets_bytes", 5, 71, true),
-        ("transactional_ids", 5, 19, true),
-        ("schedules", 5, 950, false),
-        ("schema_bytes", 50, 68, true),
-        ("member_bytes", 50, 34, true),
-        ("groups", 50, 25_000, true),
-        ("queue_groups", 50, 500, true),
-        ("group_configs", 50, 5000, true),
-        ("share_subscriptions", 50, 50, true),
-        ("subscriptions", 50, 2048, false),
-    ] {
+    fill_tables(&[
+        ("offsets_bytes", 75, true),
+        ("transactional_ids", 20, true),
+        ("schedules", 1000, false),
+        ("member_bytes", 68, true),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_large_tables_keep_a_reserve_too() {
+    fill_tables(&[
+        ("schema_bytes", 135, true),
+        ("groups", 50_000, true),
+        ("queue_groups", 1000, true),
+        ("group_configs", 10_000, true),
+        ("share_subscriptions", 100, true),
+        ("subscriptions", 4096, false),
+    ])
+    .await;
+}
+
+/// Each case is a table, the entries that one application gets, and whether an entry can be used again.
+async fn fill_tables(cases: &[(&str, usize, bool)]) {
+    for &(table, admitted, is_reused) in cases {
         let (node, _) = start(|config| {
-            (config.reserve_percent, config.transactions.ids_max) = (percent, 20);
+            config.transactions.ids_max = 20;
             if table == "offsets_bytes" {
                 config.groups.offsets_bytes = ByteSize(4250);
             }
@@ -181,7 +193,7 @@ async fn the_largest_application_is_refused_and_a_newcomer_is_admitted() {
         }
         let error = add(&node, table, "job-f81d", &mut streams).await.expect_err(table);
         assert!(error.contains(table) && error.contains("`job-*`"), "{table}: {error}");
-        if percent == 5 {
+        if ["offsets_bytes", "transactional_ids", "schedules"].contains(&table) {
             let warning = warning(&node).await.expect(table);
             assert!(warning.contains(table) && warning.contains("`job-*`"), "{table}: {warning}");
         }
@@ -198,10 +210,10 @@ async fn the_largest_application_is_refused_and_a_newcomer_is_admitted() {
 #[tokio::test(start_paused = true)]
 async fn a_principal_that_varies_its_names_leaves_capacity_for_the_others() {
     for (table, class, admitted) in [
-        ("offsets_bytes", "group", 55),
-        ("transactional_ids", "transactional_id", 15),
-        ("schema_bytes", "subject", 101),
-        ("queue_groups", "group", 750),
+        ("offsets_bytes", "group", 110),
+        ("transactional_ids", "transactional_id", 30),
+        ("schema_bytes", "subject", 202),
+        ("queue_groups", "group", 1500),
     ] {
         let (node, _) = start(|config| {
             (config.reserve_percent, config.transactions.ids_max) = (50, 20);
