@@ -1,9 +1,11 @@
-//! A rolling upgrade from the previous release, under load from the clients of both versions.
+//! A rolling upgrade from an earlier release, under load from the clients of both versions.
 
 mod applications;
+mod dead_letters;
 mod resources;
 
 use applications::{Application, Client};
+use dead_letters::DeadLetters;
 use flotilla_proto::v1::TopicConfig;
 use flotilla_testkit::{PROGRESS, until};
 use flotilla_tests::binaries::{self, Binaries};
@@ -67,7 +69,7 @@ async fn logged(cluster: &mut Cluster, id: u32, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the previous release: scripts/soak"]
+#[ignore = "needs an earlier release: scripts/soak"]
 async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let old = provided::previous_release();
     let new = binaries::plain();
@@ -78,13 +80,16 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
         node.use_build(&old, &[]);
         node.init = "--init";
     }
+    if files.is_some() {
+        dead_letters::enable_kafka(&cluster);
+    }
     cluster.start_all().await;
     Wire::to(&cluster.nodes[0].client())
         .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())
         .await;
     let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
     let resources = match &files {
-        Some(files) => Some(Resources::create(&cluster, &old, files).await),
+        Some(files) => Some(Resources::create(&cluster, &files.admin(&old)).await),
         None => None,
     };
     let load = Workload { records: Running::start(&cluster, paced).await, resources };
@@ -97,6 +102,11 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
             applications.push(Application::start(&cluster, &old, client, load.resources.as_ref()).await);
         }
     }
+    let has_behavior_0_2 = old_level < FeatureLevel::V0_3.get();
+    let letters = match &files {
+        Some(files) => Some(DeadLetters::start(&cluster, &old, files.admin(&old), has_behavior_0_2).await),
+        None => None,
+    };
     if old_level == latest {
         // No level is raised, so every node can be rolled back at any time.
         for build in [new, &old, new] {
@@ -111,6 +121,12 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     }
     let arguments = ["cluster", "health", "--endpoints", &cluster.nodes[0].client()];
     ended(binaries::command(&old.cli).args(arguments), &arguments, "").succeeded();
+    if let Some(mut letters) = letters {
+        letters.add_share_consumer(&cluster, "share-after").await;
+        letters.finish(&cluster).await;
+    }
+    let behavior = flotilla(&cluster, "cluster behavior -o json", "").json();
+    assert_eq!(behavior["behavior"], if has_behavior_0_2 { "0.2" } else { "0.3" }, "{behavior}");
 
     for application in applications {
         application.finish(&cluster).await;

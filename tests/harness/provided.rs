@@ -87,25 +87,26 @@ pub fn kubernetes_validate() -> PathBuf {
     )
 }
 
-/// The programs of the previous release: in the directory that `FLOTILLA_TEST_PREVIOUS` names, else those that
-/// `scripts/soak` has built.
+/// The programs of an earlier release, in the directory that `FLOTILLA_TEST_PREVIOUS` names. `scripts/soak` sets it for
+/// each release in turn.
 pub fn previous_release() -> Binaries {
     const VARIABLE: &str = "FLOTILLA_TEST_PREVIOUS";
-    let directory = settings::text(VARIABLE).map_or_else(|| cache().join("previous"), PathBuf::from);
-    let programs = binaries::within(&directory);
-    if !programs.server.is_file() || !programs.cli.is_file() {
-        let why = format!("{} lacks flotilla or flotilla-server; set {VARIABLE}", directory.display());
-        missing("the previous release", &why);
-    }
-    programs
+    let programs = settings::text(VARIABLE).map(|directory| binaries::within(Path::new(&directory)));
+    programs.filter(|programs| programs.server.is_file() && programs.cli.is_file()).unwrap_or_else(|| {
+        let why = format!("set {VARIABLE} to a directory with its flotilla and flotilla-server");
+        missing("an earlier release", &why)
+    })
 }
 
-/// The directory in which `scripts/soak` has prepared the client packages of the previous release: `python`, and
-/// `flotilla-client` for TypeScript.
-pub fn previous_packages() -> PathBuf {
-    let directory = cache().join("previous-packages");
+/// The tree in which `scripts/soak` has prepared the client packages of the release of these programs. TypeScript's is
+/// linked as `flotilla-client`.
+pub fn released_packages(programs: &Binaries) -> PathBuf {
+    let output = binaries::command(&programs.cli).arg("--version").output().expect("the CLI starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.split_whitespace().nth(1).expect("the version follows the name");
+    let directory = cache().join("released-packages").join(version);
     if !directory.join("commit").is_file() {
-        missing("the previous release's client packages", "run scripts/soak once upgrade");
+        missing(&format!("the client packages of release {version}"), "run scripts/soak once upgrade");
     }
     directory
 }

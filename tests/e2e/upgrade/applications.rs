@@ -8,13 +8,13 @@ use flotilla_tests::command::{Going, flotilla};
 use flotilla_tests::{provided, root};
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The time between two records of a producer.
-const PAUSE: Duration = Duration::from_millis(20);
+const RECORD_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 pub enum Client {
@@ -43,13 +43,12 @@ impl Client {
                 };
             }
             Self::Python => {
-                command = binaries::command(&provided::python());
-                command.env("PYTHONPATH", provided::previous_packages().join("python/src")).arg("-B");
+                command = python(old);
                 command.arg(root().join("tests/interop/released.py")).args([role, &topic, &group]);
             }
             Self::TypeScript => {
                 command = binaries::command("node".as_ref());
-                command.env("NODE_PATH", provided::previous_packages());
+                command.env("NODE_PATH", provided::released_packages(old));
                 command.arg(root().join("tests/interop/released.cjs")).args([role, &topic, &group]);
             }
         }
@@ -57,15 +56,54 @@ impl Client {
     }
 }
 
-/// The records are the numbers from 0.
-pub struct Application {
-    client: Client,
-    producer: Going,
-    receivers: [Going; 2],
-    /// Dropping it ends the producer's input.
+/// Python with the package of the old release.
+pub fn python(old: &Binaries) -> Command {
+    let mut command = binaries::command(&provided::python());
+    command.env("PYTHONPATH", provided::released_packages(old).join("proto/clients/python/src")).arg("-B");
+    command
+}
+
+/// A process that produces the lines of its input, which are the numbers from 0.
+pub struct Producer {
+    process: Going,
+    /// Dropping it ends the input.
     stop: SyncSender<()>,
     /// Returns the number of records.
     input: JoinHandle<u64>,
+}
+
+impl Producer {
+    pub fn start(cluster: &Cluster, command: &mut Command, topic: &str, interval: Duration) -> Self {
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        let process = Going::spawn(command.stdin(reader), cluster.path(), &format!("{topic}-produce"));
+        // Closes this process's end of the pipe, so that a write fails if the producer has exited.
+        command.stdin(Stdio::null());
+        let (stop, stopped) = sync_channel(0);
+        let input = std::thread::spawn(move || {
+            let mut count = 0;
+            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                writeln!(writer, "{count}").expect("the producer is running");
+                count += 1;
+            }
+            count
+        });
+        Self { process, stop, input }
+    }
+
+    /// Verifies that the process succeeds, and returns the number of records.
+    pub fn finish(self) -> u64 {
+        let Self { mut process, stop, input } = self;
+        drop(stop);
+        let count = input.join().unwrap_or_else(|_| panic!("{process:?}: {}", process.errors()));
+        assert_eq!(process.wait(), Some(0), "{process:?}: {}", process.errors());
+        count
+    }
+}
+
+pub struct Application {
+    client: Client,
+    producer: Producer,
+    receivers: [Going; 2],
 }
 
 impl Application {
@@ -80,34 +118,23 @@ impl Application {
         let topic = client.topic();
         let tiering = resources.map_or("", |_| " --local-retention 1s");
         flotilla(cluster, &format!("topic create {topic} --partitions 3{tiering}"), "").succeeded();
-        let (reader, mut writer) = std::io::pipe().expect("a pipe");
-        let start = |role: &str, input: std::process::Stdio| {
+        let command = |role: &str| {
             let mut command = client.command(old, role);
-            command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(input);
-            command.envs(resources.map(|resources| ("FLOTILLA_TOKEN", &resources.token)));
-            Going::spawn(&mut command, cluster.path(), &format!("{topic}-{role}"))
+            command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).stdin(Stdio::null());
+            command.envs(resources.map(|resources| ("FLOTILLA_TOKEN", &resources.app.token)));
+            command
         };
-        let producer = start("produce", reader.into());
-        let receivers = ["consume", "work"].map(|role| start(role, std::process::Stdio::null()));
-        let (stop, stopped) = sync_channel(0);
-        let input = std::thread::spawn(move || {
-            let mut count = 0;
-            while stopped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
-                writeln!(writer, "{count}").expect("the producer is running");
-                count += 1;
-            }
-            count
-        });
+        let producer = Producer::start(cluster, &mut command("produce"), &topic, RECORD_INTERVAL);
+        let receivers = ["consume", "work"]
+            .map(|role| Going::spawn(&mut command(role), cluster.path(), &format!("{topic}-{role}")));
         await_numbers(client, &receivers, 1).await;
-        Self { client, producer, receivers, stop, input }
+        Self { client, producer, receivers }
     }
 
     /// Verifies that no client has failed, that each record is stored once, and that both receivers have all of them.
     pub async fn finish(self, cluster: &Cluster) {
-        let Self { client, mut producer, receivers, stop, input } = self;
-        drop(stop);
-        let count = input.join().unwrap_or_else(|_| panic!("{client:?}: {}", producer.errors()));
-        assert_eq!(producer.wait(), Some(0), "{client:?}: {}", producer.errors());
+        let Self { client, producer, receivers } = self;
+        let count = producer.finish();
         await_numbers(client, &receivers, count).await;
         let read = flotilla(cluster, &format!("consume {} --until-end", client.topic()), "").succeeded();
         let mut stored: Vec<u64> = read.out.lines().map(|line| line.parse().expect("a number")).collect();

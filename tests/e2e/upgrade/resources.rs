@@ -4,6 +4,8 @@ use flotilla_testkit::until;
 use flotilla_tests::binaries::{self, Binaries};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{Ended, ended};
+use std::path::PathBuf;
+use std::process::Command;
 use tempfile::TempDir;
 
 /// The bucket and the administrator's token of a release that has an archive.
@@ -32,13 +34,42 @@ impl Files {
              [broker]\nretention_interval = \"1s\"\n"
         )
     }
+
+    pub fn admin(&self, old: &Binaries) -> Principal {
+        let token = std::fs::read_to_string(self.0.path().join("admin.token")).expect("the file exists");
+        Principal { cli: old.cli.clone(), token: token.trim().to_owned() }
+    }
+}
+
+/// A caller of the old CLI.
+pub struct Principal {
+    cli: PathBuf,
+    pub token: String,
+}
+
+impl Principal {
+    /// Creates a token for another principal.
+    pub fn create(&self, cluster: &Cluster, name: &str) -> Self {
+        let token = self.run(cluster, &format!("token create {name}"), "").succeeded().out;
+        Self { cli: self.cli.clone(), token: token.trim().to_owned() }
+    }
+
+    pub fn run(&self, cluster: &Cluster, line: &str, input: &str) -> Ended {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        ended(self.command(cluster).args(&arguments), &arguments, input)
+    }
+
+    pub fn command(&self, cluster: &Cluster) -> Command {
+        let mut command = binaries::command(&self.cli);
+        command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).env("FLOTILLA_TOKEN", &self.token);
+        command
+    }
 }
 
 /// A tiered topic, a queue group with settled jobs, and a principal with ACLs.
 pub struct Resources {
-    old: Binaries,
-    /// Its principal may use the topics and groups whose names start with `app-`.
-    pub token: String,
+    /// It may use the topics and groups whose names start with `app-`.
+    pub app: Principal,
 }
 
 const TIERED_RECORDS: u32 = 500;
@@ -48,9 +79,7 @@ fn numbers(count: u32) -> String {
 }
 
 impl Resources {
-    pub async fn create(cluster: &Cluster, old: &Binaries, files: &Files) -> Self {
-        let token = std::fs::read_to_string(files.0.path().join("admin.token")).expect("the file exists");
-        let admin = Self { old: old.clone(), token: token.trim().to_owned() };
+    pub async fn create(cluster: &Cluster, admin: &Principal) -> Self {
         let run = |line, input: &str| admin.run(cluster, line, input).succeeded().out;
         run("topic create secret", "");
         run("topic create app-tiered --retention unlimited --local-retention 1s", "");
@@ -61,31 +90,24 @@ impl Resources {
         run("queue receive app-jobs --group app-jobs --ack -n 10", "");
         run("access grant app read,write topic:app-*", "");
         run("access grant app read group:app-*", "");
-        let resources = Self { old: old.clone(), token: run("token create app", "").trim().to_owned() };
+        let app = admin.create(cluster, "app");
         until("the records are read from the archive", async || {
-            resources.run(cluster, "consume app-tiered --until-end", "").succeeded();
+            app.run(cluster, "consume app-tiered --until-end", "").succeeded();
             let downloaded =
                 cluster.nodes.iter().map(|node| node.metric("flotilla_archive_downloaded_bytes_total", ""));
             (downloaded.sum::<f64>() > 0.0).then_some(()).ok_or("they are still on the disks")
         })
         .await;
-        resources
+        Self { app }
     }
 
     /// Uses the resources with the old CLI.
     pub fn verify(&self, cluster: &Cluster) {
-        let run = |line, input| self.run(cluster, line, input);
+        let run = |line, input| self.app.run(cluster, line, input);
         assert_eq!(run("consume app-tiered --until-end", "").succeeded().out, numbers(TIERED_RECORDS));
         assert_eq!(run("topic describe secret -o json", "").refused().0, "PERMISSION_DENIED");
         // A job that lost its acknowledgement would come first.
         run("produce app-jobs", "new\n").succeeded();
         assert_eq!(run("queue receive app-jobs --group app-jobs --ack -n 1", "").succeeded().out, "new\n");
-    }
-
-    fn run(&self, cluster: &Cluster, line: &str, input: &str) -> Ended {
-        let arguments: Vec<&str> = line.split(' ').collect();
-        let mut command = binaries::command(&self.old.cli);
-        command.env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(",")).env("FLOTILLA_TOKEN", &self.token);
-        ended(command.args(&arguments), &arguments, input)
     }
 }
