@@ -47,8 +47,8 @@ fn live_objects(values: &str, pods: &str) -> Value {
 fn copy_chart(directory: &Path) -> PathBuf {
     let chart = directory.join("flotilla");
     let copied = Command::new("cp").arg("-R").arg(repository::root().join(CHART)).arg(&chart).status();
-    assert!(copied.unwrap().success());
-    std::fs::write(chart.join("templates/_lookup.tpl"), LOOKUP).unwrap();
+    assert!(copied.expect("cp runs").success());
+    std::fs::write(chart.join("templates/_lookup.tpl"), LOOKUP).expect("the copy is writable");
     chart
 }
 

@@ -190,8 +190,5 @@ async fn during_an_upgrade_an_unprotected_dead_letter_keeps_its_copy_and_causes_
     assert_eq!(settle(broker, says(&take(broker, 1).await[0], Outcome::Reject)).await, None);
     assert!(until_letters(broker, 1).await[0].is_copy);
     let warnings = broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
-    assert!(
-        warnings.iter().any(|warning| warning.message.starts_with("with behavior 0.3")),
-        "{warnings:?}"
-    );
+    assert!(warnings.iter().any(|warning| warning.message.starts_with("with behavior 0.3")), "{warnings:?}");
 }
