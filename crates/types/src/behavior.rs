@@ -114,6 +114,9 @@ differences! {
     subscribe_keepalives since V0_3, "An idle `Subscribe` stream",
         "receives nothing",
         "receives an empty response every 15 seconds";
+    subscribe_redelivery since V0_3, "A record of a `Subscribe` stream that is overdue while later ones are acknowledged",
+        "stays outstanding",
+        "is delivered again";
     unlimited_snoozes since V0_3, "Releasing a job with a delay",
         "uses an attempt after the job's 20th release",
         "never uses an attempt";

@@ -115,7 +115,7 @@ const CASES: &[[&str; 4]] = &[
     [
         "cluster behavior 0.2",
         "flotilla cluster behavior 0.2 --yes",
-        "from 0.3 to 0.2",
+        "^  0.2: closes its connections",
         "flotilla cluster behavior -o csv | grep ',0.2$'",
     ],
 ];

@@ -3,7 +3,7 @@
 
 pub(crate) use super::dead_letters::inherit::Facts;
 
-use super::dead_letters::inherit::inherit;
+use super::dead_letters::inherit::withheld;
 use super::names::topic_of;
 use super::stats::PartitionStats;
 use crate::routes::Routes;
@@ -40,7 +40,7 @@ pub(crate) fn warnings<'a>(
         );
         let name = topic_of(policy, &source.name, group);
         let letters = facts(&name);
-        if let Err(why) = inherit(routes, (&source, group), &name, letters.as_ref(), true) {
+        if let Some(why) = withheld(routes, (&source, group), &name, letters.clone()) {
             let when = if routes.behavior.protected_dead_letters { "" } else { "with behavior 0.3, " };
             warnings.push(about(
                 &source.name,

@@ -2,7 +2,6 @@
 
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
-use crate::escape::printable;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
@@ -59,8 +58,9 @@ fn print_changes(behavior: &Behavior, release: &str) {
     for difference in &behavior.differences {
         let rules = difference.rules.get(&behavior.release).zip(difference.rules.get(release));
         if let Some((before, after)) = rules.filter(|(before, after)| before != after) {
-            let [subject, before, after] = [&difference.subject, before, after].map(|text| printable(text));
-            eprintln!("{subject}\n  {}: {before}\n  {release}: {after}", printable(&behavior.release));
+            eprintln!("{}", difference.subject);
+            eprintln!("  {}: {before}", behavior.release);
+            eprintln!("  {release}: {after}");
         }
     }
 }

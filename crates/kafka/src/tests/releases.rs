@@ -44,6 +44,7 @@ const ROWS: &[(&str, Program, [&str; 2])] = rows! {
     inherited_quota_rates => ["fetch rate 0", "fetch rate 30"],
     password_keeps_connections => ["sends false", "sends true"],
     subscribe_keepalives => ["silent true", "silent false"],
+    subscribe_redelivery => ["deliveries [0, 1, 2], open true", "deliveries [0, 1, 2, 0], open true"],
     unlimited_snoozes => ["dead after Some(21)", "dead after None"],
     clamped_priorities => ["order [1, 0, 2, 3]", "order [2, 1, 3, 0]"],
     protected_dead_letters => ["copies [true], readable true", "copies [false], readable true"],
@@ -51,7 +52,6 @@ const ROWS: &[(&str, Program, [&str; 2])] = rows! {
     follower_reads => ["replica -1", "replica 3"],
     dead_letters_of_an_existing_group => ["copies [true], readable true"; 2],
     stored_describe_configs => ["metadata 0"; 2],
-    slow_record => ["deliveries [0, 1, 2, 0], open true"; 2],
     added_partitions => ["partitions 4, stored 40"; 2],
     full_table => ["created 1000, neighbor true"; 2],
     producer_before_its_grant => ["init 0, produce 29, then 0"; 2],
@@ -84,6 +84,15 @@ async fn the_behavior_does_not_change_while_dead_letters_would_lose_their_copies
     grant(&site.broker, "support", "read", "topic:orders").await;
     site.broker.set_behavior(&administrator(), Release::V0_3).await.unwrap();
     assert_eq!(site.reject_and_read().await, "copies [true], readable true");
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_behavior_0_2_a_reader_can_be_added_after_the_first_dead_letter() {
+    let site = Site::start(Release::V0_2).await;
+    site.queue_with_letters("topic:other").await;
+    site.reject().await;
+    grant(&site.broker, "support", "read", "topic:de*").await;
+    assert_eq!(site.reject_and_read().await, "copies [true, true], readable true");
 }
 
 #[tokio::test(start_paused = true)]
@@ -312,7 +321,7 @@ async fn stored_describe_configs(site: &mut Site) -> String {
 }
 
 /// The first record takes longer than the timeout, while the others are acknowledged.
-async fn slow_record(site: &mut Site) -> String {
+async fn subscribe_redelivery(site: &mut Site) -> String {
     site.send(&[record(), record(), record()]).await;
     let (acks, stream) = futures::channel::mpsc::unbounded();
     let (mut updates, mut records) = (site.subscribe(10 * SECOND, stream.boxed()).await, Vec::new());

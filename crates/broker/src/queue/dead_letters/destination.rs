@@ -1,6 +1,6 @@
 //! Creates dead-letter topics, and gives them the rules that they [inherit] from their sources.
 
-use super::inherit::{Facts, Rules, Withheld, inherit};
+use super::inherit::{Facts, Labeling, Rules, Withheld, inherit, withheld};
 use crate::admin::{CreateTopic, UpdateTopic};
 use crate::context::Context;
 use crate::forward::RequestError;
@@ -17,8 +17,8 @@ use flotilla_types::{Failure, GroupId, Reason, ShardId, TopicName};
 const PREPARE_ATTEMPTS: usize = 3;
 
 impl QueueManager {
-    /// Prepares a cluster with the behavior of release 0.2 for protected dead letters. It labels the destinations that would
-    /// otherwise lose their copies, and fails if a label would not help or would remove a reader.
+    /// Prepares a cluster with the behavior of release 0.2 for protected dead letters. It labels their topics, and fails
+    /// if a group would lose its copies.
     #[crate::boxed]
     pub(crate) async fn label_dead_letter_topics(&self) -> Result<(), Error> {
         if !self.has_queue_records() {
@@ -27,8 +27,9 @@ impl QueueManager {
         for (group, record) in self.read_controller(|state| state.queue_groups().all().clone())? {
             let policy = &record.definition.policy;
             for topic in self.topics_of(&record).iter().filter(|_| record.definition.stores_dead_letters()) {
-                if self.withheld_if_protected(topic, &group, policy).is_some() {
-                    self.destination(topic, &group, policy).await?;
+                let exists = self.routes().topics.get(&topic_of(policy, topic, &group)).is_some();
+                if exists || self.withheld_if_protected(topic, &group, policy).is_some() {
+                    self.prepare_destination(topic, &group, policy, Labeling::IfHarmless).await?;
                 }
                 if let Some(why) = self.withheld_if_protected(topic, &group, policy) {
                     let message = format!("dead letters of group {group} would have no copy, because {why}");
@@ -42,7 +43,7 @@ impl QueueManager {
     fn withheld_if_protected(&self, topic: &TopicName, group: &GroupId, policy: &Policy) -> Option<Withheld> {
         let (routes, name) = (self.routes(), topic_of(policy, topic, group));
         let source = Facts::of(&routes, topic)?;
-        inherit(&routes, (&source, group), &name, Facts::of(&routes, &name).as_ref(), true).err()
+        withheld(&routes, (&source, group), &name, Facts::of(&routes, &name))
     }
 
     /// The partition that stores the group's dead letters, and why it may not store copies. Creates the topic if it does not
@@ -53,17 +54,24 @@ impl QueueManager {
         group: &GroupId,
         policy: &Policy,
     ) -> Result<(ShardId, Option<Withheld>), Error> {
+        let is_protected = self.behavior().protected_dead_letters;
+        let labeling = if is_protected { Labeling::Required } else { Labeling::DefaultNames };
+        self.prepare_destination(topic, group, policy, labeling).await
+    }
+
+    async fn prepare_destination(
+        &self,
+        topic: &TopicName,
+        group: &GroupId,
+        policy: &Policy,
+        labeling: Labeling,
+    ) -> Result<(ShardId, Option<Withheld>), Error> {
         let name = topic_of(policy, topic, group);
         for _ in 0..PREPARE_ATTEMPTS {
             let routes = self.routes();
             let source = Facts::of(&routes, topic).ok_or_else(|| RouteError::UnknownTopic(topic.clone()))?;
-            let rules = inherit(
-                &routes,
-                (&source, group),
-                &name,
-                Facts::of(&routes, &name).as_ref(),
-                routes.behavior.protected_dead_letters,
-            );
+            let existing = Facts::of(&routes, &name);
+            let rules = inherit(&routes, (&source, group), &name, existing.as_ref(), labeling);
             match (routes.topics.get(&name), rules) {
                 (None, rules) => self.create_dead_letter_topic(&name, &source, rules.ok()).await?,
                 (Some(topic), Ok(rules))

@@ -13,7 +13,7 @@ use crate::routes::Routes;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
 use flotilla_types::dead_letter::{self, GROUP_LABEL, LABEL, SEPARATOR};
 use flotilla_types::topic::ResolvedSettings;
-use flotilla_types::{FeatureLevel, GroupId, TopicName};
+use flotilla_types::{GroupId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// In a topic with this many labels, sources share a label, which leaves capacity for the owner's labels.
@@ -67,15 +67,26 @@ pub(crate) enum Withheld {
     Labels { topic: TopicName, limit: usize },
 }
 
-/// The rules with which the topic `name` can store a group's dead letters. `existing` is that topic. Without
-/// `is_enforced`, as in release 0.2, the rules that it cannot get are omitted.
+/// Which labels an existing topic gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Labeling {
+    /// Those of all its sources, or else it stores no copies.
+    Required,
+    /// Those that remove no reader. This prepares for `Required`.
+    IfHarmless,
+    /// None, unless it has the default name, as in release 0.2. A label would lock out the readers that are added later.
+    DefaultNames,
+}
+
+/// The rules with which the topic `name` can store a group's dead letters. `existing` is that topic.
 pub(crate) fn inherit(
     routes: &Routes,
     (source, group): (&Facts, &GroupId),
     name: &TopicName,
     existing: Option<&Facts>,
-    is_enforced: bool,
+    labeling: Labeling,
 ) -> Result<Rules, Withheld> {
+    let is_enforced = labeling == Labeling::Required;
     let (from, to) = (source.name.as_str(), name.as_str());
     let is_default = dead_letter::topic_name(None, from, group.as_str()) == to;
     let mut labels = existing.map(|topic| topic.labels.clone()).unwrap_or_default();
@@ -113,9 +124,9 @@ pub(crate) fn inherit(
         if is_enforced && !is_harmless {
             return Err(readers(added, unused_label(&labels)));
         }
-        if is_enforced || (is_harmless && routes.level >= FeatureLevel::V0_3) {
+        if is_harmless && labeling != Labeling::DefaultNames {
             add_source(&mut labels, added);
-        } else if is_default || (is_harmless && labels.len() < SEPARATE_LABELS_MAX) {
+        } else if is_default {
             // Release 0.2 cannot read a shared label.
             labels.insert(unused_label(&labels), added.to_owned());
         }
@@ -127,6 +138,19 @@ pub(crate) fn inherit(
         return Err(Withheld::Labels { topic: name.clone(), limit: LABELS_MAX });
     }
     Ok(Rules { labels, is_archived })
+}
+
+/// Why a topic would store no copies under behavior 0.3, with the labels that the change to that behavior adds.
+pub(crate) fn withheld(
+    routes: &Routes,
+    of: (&Facts, &GroupId),
+    name: &TopicName,
+    mut existing: Option<Facts>,
+) -> Option<Withheld> {
+    if let Some(topic) = existing.as_mut().filter(|_| !routes.behavior.protected_dead_letters) {
+        topic.labels = inherit(routes, of, name, Some(topic), Labeling::IfHarmless).ok()?.labels;
+    }
+    inherit(routes, of, name, existing.as_ref(), Labeling::Required).err()
 }
 
 fn add_source(labels: &mut Labels, source: &str) {
