@@ -30,7 +30,9 @@ mod tracking;
 
 pub use command::{Command, End, Settlement};
 pub use definition::Definition;
-pub use group::{DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
+pub use group::{
+    DEAD_MAX, ERROR_MAX_BYTES, FATES_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX, limits_results,
+};
 pub use outcome::{Outcome, Refusal, Settled};
 pub use policy::{
     Backoff, DELAY_MAX_MS, DELIVERIES_MAX, IN_FLIGHT_MAX, InvalidPolicy, LEASE_MAX_MS, LEASE_MIN_MS, Policy,

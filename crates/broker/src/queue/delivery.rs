@@ -294,8 +294,8 @@ impl QueuePartition {
     }
 
     fn check_ranges(&self) -> Result<(), Error> {
-        let mut table = self.table.lock();
-        self.read_state(|state| table.check_ranges(state))
+        let (is_limited, mut table) = (self.limits_gaps(), self.table.lock());
+        self.read_state(|state| table.check_ranges(state, is_limited))
     }
 
     /// Releases the records that an earlier leader may have delivered and that no worker claimed in the grace period.

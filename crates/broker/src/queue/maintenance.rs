@@ -73,6 +73,7 @@ impl QueueManager {
     }
 
     fn maintain(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
+        self.adopt_level(&queue.shard);
         if queue.take_clock_set_back() {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.adopt().await });

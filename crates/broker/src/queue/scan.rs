@@ -9,7 +9,7 @@ use super::request::{PRIORITY_MAX, Side};
 use super::table::{Class, RecordFields};
 use super::timeline::Run;
 use crate::fetch::Isolation;
-use flotilla_machine::queue::{Cause, End, Queue, Record, Settings, Settlement};
+use flotilla_machine::queue::{Cause, End, Queue, Record, Settings, Settlement, limits_results};
 use flotilla_types::trace::Carried;
 use flotilla_types::{LogIndex, Offset, Share, record};
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl QueueManager {
             queue.table.lock().add_read((position, bound), |_| ());
             return Ok(false);
         }
-        if !queue.table.lock().may_scan(from, pieces) {
+        if queue.limits_gaps() && !queue.table.lock().may_scan(from, pieces) {
             return Ok(false);
         }
         let (mut batches, mut end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
@@ -120,6 +120,11 @@ impl QueueManager {
 }
 
 impl QueuePartition {
+    /// Whether the partition would refuse the acknowledgements that leave too many gaps.
+    pub(super) fn limits_gaps(&self) -> bool {
+        limits_results(self.shard.read(flotilla_machine::Shard::level))
+    }
+
     /// Returns the number of reads that a scan may use.
     fn start_scan(&self, side: Side) -> usize {
         let now = self.now();

@@ -7,6 +7,7 @@ mod skip;
 mod tracked;
 
 pub use pending::PENDING_MAX;
+pub use room::limits_results;
 pub use tracked::{ERROR_MAX_BYTES, FATES_MAX};
 
 use super::command::{End, Settlement};
@@ -27,11 +28,11 @@ use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most records that came back to the partition and are not settled: delayed ones among them.
+/// No record is replayed or rescheduled while this many have come back and are not settled.
 pub const RETURNED_MAX: usize = 100_000;
-/// Most records that wait to be written to the dead-letter topic.
+/// No record expires while this many wait to be written to the dead-letter topic.
 pub const DEAD_MAX: usize = 10_000;
-/// Most pieces in which settled records may lie.
+/// The limit on the ranges of settled records, below feature level 17.
 pub const RANGES_MAX: usize = 250_000;
 
 /// A queue group's state in a partition.
@@ -248,7 +249,7 @@ impl Queue {
                 if self.pending.contains_key(offset) {
                     return Err(Refusal::Pending { offset: *offset });
                 }
-                self.check_room(*offset, &record, how)?;
+                self.check_room(step, (*offset, &record), how)?;
                 Ok(self.end(step, (*offset, record), how, touched))
             }
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),

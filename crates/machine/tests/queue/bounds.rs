@@ -4,11 +4,11 @@ use super::transactions::{marker, rejected, stage};
 use super::world::{FIRST, World, group};
 use crate::harness::append;
 use flotilla_machine::queue::{
-    Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, PENDING_MAX, Policy, RETURNED_MAX, Refusal,
-    Settled, Settlement,
+    Cause, Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, PENDING_MAX, Policy, RANGES_MAX,
+    RETURNED_MAX, Refusal, Settled, Settlement,
 };
 use flotilla_machine::{Command as Entry, Kind, Outcome as Applied, Shard};
-use flotilla_types::{GroupId, LogId, LogIndex, Offset, Reason, Term, error::Describe};
+use flotilla_types::{FeatureLevel, GroupId, LogId, LogIndex, Offset, Reason, Term, error::Describe};
 
 fn apply(shard: &mut Shard, command: &Entry) -> Applied {
     let last = shard.applied().map_or(0, |last| last.index.get());
@@ -23,7 +23,11 @@ fn tell(shard: &mut Shard, command: Command) -> Outcome {
 }
 
 /// Ends hand-outs of records that were handed out once.
-fn end_all(shard: &mut Shard, offsets: std::ops::Range<u64>, how: &End) -> Vec<Result<Settled, Refusal>> {
+fn end_all(
+    shard: &mut Shard,
+    offsets: impl Iterator<Item = u64>,
+    how: &End,
+) -> Vec<Result<Settled, Refusal>> {
     let end = |offset| Settlement::End { offset: Offset(offset), since: FIRST, how: how.clone() };
     let settlements = offsets.map(end).collect();
     match tell(shard, Command::Settle { group: group(), settlements, reach: Offset(1 << 30), now: 0 }) {
@@ -45,12 +49,12 @@ fn delayed_records_have_a_limit_and_others_go_on() {
     let mut shard = filled(RETURNED_MAX as u32 + 10);
     let delayed = End::Released { delay_ms: 1 };
     assert!(end_all(&mut shard, 0..most, &delayed).iter().all(Result::is_ok));
-    let refused = end_all(&mut shard, most..most + 1, &delayed).remove(0).unwrap_err();
+    let refused = end_all(&mut shard, most..=most, &delayed).remove(0).unwrap_err();
     let failure = refused.describe();
     assert_eq!(failure.reason, Reason::QuotaExceeded);
     assert!(failure.message.contains("100000") && failure.retry_after.is_some(), "{failure:?}");
     assert!(failure.metadata.contains(&("limit", "100000".to_owned())));
-    assert!(end_all(&mut shard, most..most + 1, &End::Released { delay_ms: 0 }).remove(0).is_ok());
+    assert!(end_all(&mut shard, most..=most, &End::Released { delay_ms: 0 }).remove(0).is_ok());
     assert_eq!(end_all(&mut shard, most + 1..most + 2, &End::Acknowledged), [Ok(Settled::Done)]);
 }
 
@@ -58,14 +62,67 @@ fn delayed_records_have_a_limit_and_others_go_on() {
 fn dead_letters_that_cannot_be_stored_hold_the_next_ones_back() {
     let most = DEAD_MAX as u64;
     let mut shard = filled(DEAD_MAX as u32 + 1);
-    let cause = flotilla_machine::queue::Cause::Rejected;
+    let cause = Cause::Rejected;
     let rejected = End::Rejected { cause, reason: String::new(), delivered_at: None };
     assert!(end_all(&mut shard, 0..most, &rejected).iter().all(Result::is_ok));
-    let refused = end_all(&mut shard, most..most + 1, &rejected).remove(0);
+    let refused = end_all(&mut shard, most..=most, &rejected).remove(0);
     assert!(matches!(refused, Err(Refusal::Full { limit: DEAD_MAX, .. })), "{refused:?}");
     let settlements = vec![Settlement::Finish { from: Offset(0), to: Offset(1) }];
     tell(&mut shard, Command::Settle { group: group(), settlements, reach: Offset(0), now: 0 });
-    assert_eq!(end_all(&mut shard, most..most + 1, &rejected), [Ok(Settled::Dead)]);
+    assert_eq!(end_all(&mut shard, most..=most, &rejected), [Ok(Settled::Dead)]);
+}
+
+/// One group is at all of its limits, as after an upgrade.
+#[test]
+fn from_level_17_no_limit_refuses_the_result_of_a_worker() {
+    let (retries, dead, gaps) = (RETURNED_MAX as u64, DEAD_MAX as u64, RANGES_MAX as u64);
+    let failed = End::Failed { delay_ms: 7, reason: String::new(), delivered_at: 0 };
+    let rejected_at =
+        |delivered_at| End::Rejected { cause: Cause::Rejected, reason: String::new(), delivered_at };
+    let free = retries + dead + 2 * gaps;
+    let mut full = filled(free as u32 + 100);
+    end_all(&mut full, 0..retries, &failed);
+    end_all(&mut full, retries..retries + dead, &rejected_at(Some(0)));
+    let every_second = (retries + dead..free).step_by(2);
+    assert!(end_all(&mut full, every_second, &End::Acknowledged).iter().all(Result::is_ok));
+
+    // The result, and the attempts of the policy.
+    let results = [
+        (End::Acknowledged, 5),
+        (End::Released { delay_ms: 7 }, 5),
+        (failed.clone(), 5),
+        (failed, 1),
+        (rejected_at(Some(0)), 5),
+    ];
+    let is_full = |refusal: Option<&Refusal>| matches!(refusal, Some(Refusal::Full { .. }));
+    for level in [FeatureLevel::V0_3, FeatureLevel::V0_4] {
+        apply(&mut full, &Entry::AdoptLevel(level));
+        for (offset, (how, max_deliveries)) in (free + 10..).step_by(4).zip(&results) {
+            let policy = Some(Policy { max_deliveries: *max_deliveries, ..Policy::default() });
+            tell(&mut full, Command::Configure { group: group(), policy, now: 0 });
+            let settled = end_all(&mut full, offset..=offset, how).remove(0).err();
+            let Outcome::Staged(mut staged) = tell(&mut full, stage((5, 0), offset + 2..offset + 3, how))
+            else {
+                panic!("{how:?}")
+            };
+            for refusal in [settled, staged.remove(0).err()] {
+                let expected = level == FeatureLevel::V0_3;
+                assert_eq!((refusal.is_some(), is_full(refusal.as_ref())), (expected, expected), "{how:?}");
+            }
+        }
+    }
+    // New work is still refused.
+    assert!(is_full(end_all(&mut full, free + 90..=free + 90, &rejected_at(None))[0].as_ref().err()));
+    let settlements = vec![
+        Settlement::Reopen { offset: Offset(free + 10) },
+        Settlement::Reschedule { offset: Offset(free + 92), ready_at: 9 },
+    ];
+    let Outcome::Settled(results) =
+        tell(&mut full, Command::Settle { group: group(), settlements, reach: Offset(0), now: 0 })
+    else {
+        panic!("the group exists")
+    };
+    assert!(results.iter().all(|result| is_full(result.as_ref().err())), "{results:?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The order in which ready records are delivered: log order, or by priority and tenant.
 //!
-//! A record that overtakes others adds a range to the settled offsets. Near the limit on ranges, the table delivers only
-//! records that extend an existing one, in log order.
+//! A record that overtakes others adds a range to the settled offsets. Near their limit below feature level 17, the table
+//! delivers only records that extend an existing one, in log order.
 
 use super::{PIECES_MAX, State, Table};
 use crate::queue::obstacle::Obstacle;
@@ -22,10 +22,10 @@ impl Table {
     }
 
     /// Enters or leaves the fallback to log order. Call it before each delivery.
-    pub fn check_ranges(&mut self, state: &Queue) {
+    pub fn check_ranges(&mut self, state: &Queue, is_limited: bool) {
         let may_overtake = self.is_ranked() || self.policy.order_by_key;
         self.in_order = None;
-        if !may_overtake || state.pieces() < PIECES_MAX {
+        if !is_limited || !may_overtake || state.pieces() < PIECES_MAX {
             return;
         }
         let mut lanes: [Vec<Offset>; 2] = Default::default();

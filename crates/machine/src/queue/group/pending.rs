@@ -3,7 +3,7 @@
 //! A marker cannot be refused, so the group's limits are checked when a settlement is staged. Markers can exceed each
 //! limit by at most [`PENDING_MAX`].
 
-use super::{Queue, Touched};
+use super::{Queue, Touched, limits_results};
 use crate::queue::{
     End, IN_FLIGHT_MAX, Pending, Refusal, Resolved, Settlement, Stage, Staged, Step, TRANSACTION_ABORTED,
 };
@@ -51,8 +51,8 @@ impl Queue {
             return Err(Refusal::Full { what, limit: PENDING_MAX });
         }
         let pending = Pending { producer: stage.producer, on_commit, abort_delay_ms, delivered_at };
-        self.check_room(offset, &record, &pending.on_commit)?;
-        self.check_room(offset, &record, &self.on_abort(offset, &pending))?;
+        self.check_room(step, (offset, &record), &pending.on_commit)?;
+        self.check_room(step, (offset, &record), &self.on_abort(step, offset, &pending))?;
         touched.pending.insert(offset);
         self.pending.insert(offset, pending);
         Ok(true)
@@ -72,7 +72,7 @@ impl Queue {
         for offset in offsets {
             let Some(pending) = self.pending.remove(&offset) else { continue };
             touched.pending.insert(offset);
-            let how = if commit { pending.on_commit } else { self.on_abort(offset, &pending) };
+            let how = if commit { pending.on_commit } else { self.on_abort(step, offset, &pending) };
             let record = self.record(offset).cloned().unwrap_or_default();
             let since = record.since;
             results.push(Ok(self.end(step, (offset, record), &how, touched)));
@@ -89,11 +89,12 @@ impl Queue {
     }
 
     /// An abort counts as an attempt, so that a record whose transactions always fail is eventually dead-lettered.
-    fn on_abort(&self, offset: Offset, pending: &Pending) -> End {
+    fn on_abort(&self, step: &Step<'_>, offset: Offset, pending: &Pending) -> End {
         if matches!(pending.on_commit, End::Released { .. }) {
             return End::Released { delay_ms: 0 };
         }
-        let delay_ms = if self.has_room_to_delay(offset) { pending.abort_delay_ms } else { 0 };
+        let has_room = !limits_results(step.level) || self.check_room_to_delay(offset).is_ok();
+        let delay_ms = if has_room { pending.abort_delay_ms } else { 0 };
         End::Failed { delay_ms, reason: TRANSACTION_ABORTED.to_owned(), delivered_at: pending.delivered_at }
     }
 

@@ -126,7 +126,7 @@ impl Queue {
             return Err(Refusal::Stale { offset });
         }
         // It needs a row even without a delay.
-        self.check_room(offset, &record, &End::Released { delay_ms: 1 })?;
+        self.check_room_to_delay(offset)?;
         (record.since, record.ready_at) = (step.at, ready_at.max(step.now));
         record.details_mut().due = Some(record.ready_at);
         touched.records.insert(offset);
