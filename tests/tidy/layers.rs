@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("schema", &["types"]),
     ("store", &["types"]),
     ("archive", &["store", "tls", "types"]),
-    ("machine", &["types"]),
+    ("machine", &["types", "macros"]),
     ("raft", &["machine", "store", "types", "macros"]),
     ("broker", &["raft", "machine", "store", "filter", "schema", "types", "macros"]),
     ("console", &["broker", "export", "filter", "schema", "input", "types"]),

@@ -3,54 +3,58 @@
 //! The first byte is a version, the second the kind; numbers are little-endian. Kinds and versions are
 //! never reused, and a command is always written in the lowest version that can carry it, so that an
 //! entry has the same bytes in every build that can read it. Two builds may then replicate side by side
-//! as long as only commands known to both are proposed ([`crate::level`] lists those).
+//! as long as only commands known to both are proposed (see [`crate::level`]).
 
 mod round;
 
 pub use round::ROUND_BATCHES_MAX;
 
 use crate::controller;
-use crate::encoding::{Bad, Field, Reader};
+use crate::encoding::{Bad, Field, Reader, Variants};
 use crate::partitions::{Marker, Seal, Settings};
 use bytes::Bytes;
 use flotilla_types::{BatchHeader, FeatureLevel, LogIndex, Offset, TimestampMs, TransactionalId};
 
 /// A command. `now` is the leader's clock when it proposed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// Partition: append the batch whose body is the entry's payload.
+    #[flatten]
     Append(Append),
     /// Partition: append 2 to [`ROUND_BATCHES_MAX`] batches, each accepted or refused on its own. The entry's payload is the
     /// concatenation of their bodies.
-    AppendRound(Vec<Append>),
+    #[kind(15, V0_2)]
+    AppendRound(#[with(round)] Vec<Append>),
     /// Partition: delete the records before `log_start`. The start never moves back; disk space is freed with
     /// the next checkpoint.
+    #[kind(2, BASE)]
     Trim {
         /// First offset to keep.
         log_start: Offset,
         now: TimestampMs,
     },
     /// Partition: a trim that also counts, per queue group, the unsettled records that it deletes.
+    #[kind(9, RETENTION)]
     Discard {
         /// First offset to keep.
         log_start: Offset,
         now: TimestampMs,
     },
     /// Partition: like `Discard`, but the message ids of the deleted records remain for the rest of their window.
+    #[kind(14, V0_2)]
     TrimKeepingIds {
         /// First offset to keep.
         log_start: Offset,
         now: TimestampMs,
     },
     /// Partition or coordinator: move the log time back to `now`, after a wrong clock has advanced it.
-    ResetTime {
-        now: TimestampMs,
-    },
+    #[kind(8, RETENTION)]
+    ResetTime { now: TimestampMs },
     /// Partition: make a checkpoint now, on quiet partitions where bytes alone would not.
-    Checkpoint {
-        now: TimestampMs,
-    },
+    #[kind(3, BASE)]
+    Checkpoint { now: TimestampMs },
     /// Any shard: compare the hash chain with the proposer's.
+    #[kind(4, BASE)]
     Audit {
         /// A multiple of [`crate::chain::MARK_EVERY`].
         at: LogIndex,
@@ -58,25 +62,35 @@ pub enum Command {
     },
     /// Partition or coordinator: apply later commands with the limits of this feature level. The shard's level never falls.
     /// Without this command, replicas would switch at different entries.
+    #[kind(17, V0_4)]
     AdoptLevel(FeatureLevel),
     /// Partition: replace the limits.
+    #[kind(5, BASE)]
     Configure(Settings),
     /// Partition: commit or abort a producer's transaction.
+    #[kind(7, BASE)]
     EndTransaction(Marker),
     /// Partition: change the list of chunks.
+    #[kind(12, COMPACTION)]
     Seal(Seal),
     /// Partition: like `Seal`, but the added chunks are in the archive and have all committed records of their range.
+    #[kind(16, V0_2)]
     SealRemote(Seal),
     /// Partition: turn ranges that a forced recovery has lost into gaps. Removes the chunks that end in a range, and moves
     /// `entries_start` to the end of the range that contains it.
+    #[kind(13, COMPACTION)]
     DropChunks {
         /// The start and the exclusive end of each range.
         ranges: Vec<(Offset, Offset)>,
         now: TimestampMs,
     },
+    #[flatten]
     Controller(controller::Command),
+    #[flatten]
     Group(crate::groups::Command),
+    #[flatten]
     Transaction(crate::transactions::Command),
+    #[flatten]
     Queue(crate::queue::Command),
 }
 
@@ -119,8 +133,9 @@ impl Append {
             kind::APPEND
         }
     }
+}
 
-    /// Writes the kind and the fields.
+impl Field for Append {
     fn put(&self, out: &mut Vec<u8>) {
         let kind = self.kind();
         out.push(kind);
@@ -141,13 +156,29 @@ impl Append {
         self.dedup_window_ms.put(out);
     }
 
-    fn take(kind: u8, reader: &mut Reader<'_>) -> Result<Self, Bad> {
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Self::take_variant(u8::take(reader)?, reader)?.ok_or(Bad("a batch that is not an append"))
+    }
+}
+
+impl Variants for Append {
+    fn level_of_kind(kind: u8) -> Option<FeatureLevel> {
+        match kind {
+            kind::APPEND | kind::APPEND_JOINING => Some(FeatureLevel::BASE),
+            kind::APPEND_EXTENDED => Some(FeatureLevel::KAFKA),
+            kind::APPEND_KAFKA_TRANSACTIONAL => Some(FeatureLevel::KAFKA_TRANSACTIONS),
+            _ => None,
+        }
+    }
+
+    fn take_variant(kind: u8, reader: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
         let (joins, max_timestamp, any_sequence) = match kind {
             kind::APPEND_EXTENDED | kind::APPEND_KAFKA_TRANSACTIONAL => {
                 (Field::take(reader)?, Field::take(reader)?, Field::take(reader)?)
             }
             kind::APPEND_JOINING => (Some(TransactionalId::take(reader)?), None, false),
-            _ => (None, None, false),
+            kind::APPEND => (None, None, false),
+            _ => return Ok(None),
         };
         let append = Self {
             append_time: Field::take(reader)?,
@@ -163,7 +194,7 @@ impl Append {
         if append.kind() != kind {
             return Err(Bad("a kind that does not match its fields"));
         }
-        Ok(append)
+        Ok(Some(append))
     }
 }
 
@@ -185,34 +216,17 @@ impl From<Bad> for Malformed {
 
 const VERSION: u8 = 1;
 
-/// The second byte. The controller's are from 32 on, in its own file.
+/// The kinds of appends.
 mod kind {
     pub const APPEND: u8 = 1;
-    pub const TRIM: u8 = 2;
-    pub const CHECKPOINT: u8 = 3;
-    pub const AUDIT: u8 = 4;
-    pub const CONFIGURE: u8 = 5;
     /// An append that joins a transaction: the transactional id, then the fields of an append.
     pub const APPEND_JOINING: u8 = 6;
-    pub const END_TRANSACTION: u8 = 7;
-    pub const RESET_TIME: u8 = 8;
-    pub const DISCARD: u8 = 9;
     /// `joins`, `max_timestamp` and `any_sequence`, then the fields of an append. Its batch may be in Kafka's format.
     pub const APPEND_EXTENDED: u8 = 10;
     /// The same fields, for a transactional batch in Kafka's format.
     pub const APPEND_KAFKA_TRANSACTIONAL: u8 = 11;
-    pub const SEAL: u8 = 12;
-    pub const DROP_CHUNKS: u8 = 13;
-    pub const TRIM_KEEPING_IDS: u8 = 14;
-    /// The number of batches as a `u16`, then the kind and the fields of each append.
+    /// That of [`super::Command::AppendRound`].
     pub const APPEND_ROUND: u8 = 15;
-    pub const SEAL_REMOTE: u8 = 16;
-    pub const ADOPT_LEVEL: u8 = 17;
-
-    /// Whether the command appends one batch.
-    pub const fn is_append(kind: u8) -> bool {
-        matches!(kind, APPEND | APPEND_JOINING | APPEND_EXTENDED | APPEND_KAFKA_TRANSACTIONAL)
-    }
 }
 
 impl Command {
@@ -225,67 +239,7 @@ impl Command {
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
-        match self {
-            Self::Append(append) => append.put(out),
-            Self::AppendRound(appends) => round::put(appends, out),
-            Self::Trim { log_start, now } => {
-                out.push(kind::TRIM);
-                log_start.put(out);
-                now.put(out);
-            }
-            Self::Discard { log_start, now } => {
-                out.push(kind::DISCARD);
-                log_start.put(out);
-                now.put(out);
-            }
-            Self::TrimKeepingIds { log_start, now } => {
-                out.push(kind::TRIM_KEEPING_IDS);
-                log_start.put(out);
-                now.put(out);
-            }
-            Self::ResetTime { now } => {
-                out.push(kind::RESET_TIME);
-                now.put(out);
-            }
-            Self::Checkpoint { now } => {
-                out.push(kind::CHECKPOINT);
-                now.put(out);
-            }
-            Self::Audit { at, chain } => {
-                out.push(kind::AUDIT);
-                at.put(out);
-                chain.put(out);
-            }
-            Self::AdoptLevel(level) => {
-                out.push(kind::ADOPT_LEVEL);
-                level.get().put(out);
-            }
-            Self::Configure(settings) => {
-                out.push(kind::CONFIGURE);
-                settings.put(out);
-            }
-            Self::EndTransaction(marker) => {
-                out.push(kind::END_TRANSACTION);
-                marker.put(out);
-            }
-            Self::Seal(seal) => {
-                out.push(kind::SEAL);
-                seal.put(out);
-            }
-            Self::SealRemote(seal) => {
-                out.push(kind::SEAL_REMOTE);
-                seal.put(out);
-            }
-            Self::DropChunks { ranges, now } => {
-                out.push(kind::DROP_CHUNKS);
-                ranges.put(out);
-                now.put(out);
-            }
-            Self::Controller(command) => command.encode_to(out),
-            Self::Group(command) => command.encode_to(out),
-            Self::Transaction(command) => command.encode_to(out),
-            Self::Queue(command) => command.encode_to(out),
-        }
+        self.put(out);
     }
 
     /// Decodes exactly what [`Command::encode`] writes, in this build or an earlier one.
@@ -298,40 +252,8 @@ impl Command {
         if version != VERSION {
             return Err(Malformed::Unknown { version, kind });
         }
-        let command = match kind {
-            kind if kind::is_append(kind) => Self::Append(Append::take(kind, reader)?),
-            kind::APPEND_ROUND => Self::AppendRound(round::take(reader)?),
-            kind::END_TRANSACTION => Self::EndTransaction(Field::take(reader)?),
-            kind::TRIM => Self::Trim { log_start: Field::take(reader)?, now: Field::take(reader)? },
-            kind::DISCARD => Self::Discard { log_start: Field::take(reader)?, now: Field::take(reader)? },
-            kind::TRIM_KEEPING_IDS => {
-                Self::TrimKeepingIds { log_start: Field::take(reader)?, now: Field::take(reader)? }
-            }
-            kind::RESET_TIME => Self::ResetTime { now: Field::take(reader)? },
-            kind::CHECKPOINT => Self::Checkpoint { now: Field::take(reader)? },
-            kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },
-            kind::ADOPT_LEVEL => Self::AdoptLevel(FeatureLevel(Field::take(reader)?)),
-            kind::CONFIGURE => Self::Configure(Field::take(reader)?),
-            kind::SEAL => Self::Seal(Field::take(reader)?),
-            kind::SEAL_REMOTE => Self::SealRemote(Field::take(reader)?),
-            kind::DROP_CHUNKS => Self::DropChunks { ranges: Field::take(reader)?, now: Field::take(reader)? },
-            _ => Self::take_of_a_shard(kind, reader)?.ok_or(Malformed::Unknown { version, kind })?,
-        };
+        let command = Self::take_variant(kind, reader)?.ok_or(Malformed::Unknown { version, kind })?;
         reader.end()?;
         Ok(command)
-    }
-
-    /// The commands of controllers, coordinators and queue groups, which know their own kinds.
-    fn take_of_a_shard(kind: u8, reader: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
-        if let Some(command) = controller::Command::take(kind, reader)? {
-            return Ok(Some(Self::Controller(command)));
-        }
-        if let Some(command) = crate::groups::Command::take(kind, reader)? {
-            return Ok(Some(Self::Group(command)));
-        }
-        if let Some(command) = crate::transactions::Command::take(kind, reader)? {
-            return Ok(Some(Self::Transaction(command)));
-        }
-        Ok(crate::queue::Command::take(kind, reader)?.map(Self::Queue))
     }
 }

@@ -65,6 +65,24 @@ pub trait Field: Sized {
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad>;
 }
 
+/// An enum that is written as a byte, its *kind*, and then its fields in the order of their declaration. The derive macro
+/// also implements [`Field`].
+///
+/// | Attribute | Meaning |
+/// | --- | --- |
+/// | `#[kind(7)]`, or a discriminant | The variant's kind, which is never reused |
+/// | `#[kind(7, V0_3)]` | Also the feature level that a command requires |
+/// | `#[kind(8, V0_4, if function)]`, before the plain kind | The kind of the values that `function` selects |
+/// | `#[flatten]` | The only field has its own kinds |
+/// | `#[with(module)]`, on a field | The module has the field's `put` and `take` |
+pub trait Variants: Sized {
+    /// Reads the fields of a kind. `None` if the type has no such kind.
+    fn take_variant(kind: u8, reader: &mut Reader<'_>) -> Result<Option<Self>, Bad>;
+    /// `None` unless it is the kind of a command.
+    fn level_of_kind(kind: u8) -> Option<FeatureLevel>;
+}
+pub(crate) use flotilla_macros::Variants;
+
 /// Writes and reads a struct as its fields, in the order given here.
 macro_rules! fields {
     ($name:ty { $($field:ident),* $(,)? }) => {
@@ -111,7 +129,7 @@ macro_rules! wrapped {
 wrapped!(flotilla_types::GroupEpoch, flotilla_types::TokenId, flotilla_types::Generation);
 fields!(flotilla_types::ReplicaId { node, generation });
 wrapped!(LogIndex, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, ShardId, Term, TopicId);
-wrapped!(flotilla_types::SchemaId, flotilla_types::SchemaVersion);
+wrapped!(FeatureLevel, flotilla_types::SchemaId, flotilla_types::SchemaVersion);
 fields!(LogId { term, index });
 fields!(Quota { produce_bytes, fetch_bytes, requests });
 
@@ -193,6 +211,16 @@ impl Field for Bytes {
 }
 
 impl<T: Field> Field for Arc<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        T::take(reader).map(Self::new)
+    }
+}
+
+impl<T: Field> Field for Box<T> {
     fn put(&self, out: &mut Vec<u8>) {
         T::put(self, out);
     }

@@ -1,11 +1,12 @@
-//! The feature level of each kind of command and state row.
+//! The feature level of each kind of state row, and of the commands whose level depends on their fields. The other commands
+//! declare it on their variant.
 //!
-//! A kind that is missing here has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The
-//! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
+//! A kind without a level has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The kinds of a
+//! released level never change: a new kind, or a new version of one, gets a new level.
 
 use crate::command::Command;
 use crate::controller::topic_config;
-use crate::encoding::{Field, Reader};
+use crate::encoding::{Field, Reader, Variants};
 use crate::queue::settings_level_after;
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
 use flotilla_types::{
@@ -24,24 +25,8 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
             .map_or(FeatureLevel::BASE, |(_, resource)| of_resource(resource.as_bytes())),
         // `Init` and `InitKafka` start with a transactional id and a timeout.
         [1, 96 | 105, fields @ ..] if has_long_timeout(fields) => FeatureLevel::V0_2,
-        [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
-        [1, 8..=9, ..] => FeatureLevel::RETENTION,
-        [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
-        [1, 53..=59, ..] => FeatureLevel::NODES,
-        [1, 115..=118, ..] => FeatureLevel::QUEUE_CONTROL,
         [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
-        [1, 79..=80 | 121, ..] => FeatureLevel::FILTERS,
-        [1, 60..=62, ..] => FeatureLevel::SCHEMAS,
-        [1, 103..=104 | 122, ..] => FeatureLevel::SETTLEMENTS,
-        [1, 10 | 63, ..] => FeatureLevel::KAFKA,
-        [1, 81, ..] => FeatureLevel::KAFKA_GROUPS,
-        [1, 111, ..] => FeatureLevel::KAFKA_GROUPS,
-        [1, 11 | 105..=106, ..] => FeatureLevel::KAFKA_TRANSACTIONS,
-        [1, 82..=83, ..] => FeatureLevel::KAFKA_ASSIGNMENT,
-        [1, 12..=13, ..] => FeatureLevel::COMPACTION,
-        [1, 14..=16 | 123..=124 | 128..=135, ..] => FeatureLevel::V0_2,
-        [1, 84..=85 | 107 | 125..=126 | 136..=139 | 145, ..] => FeatureLevel::V0_3,
-        [1, 17 | 146, ..] => FeatureLevel::V0_4,
+        [1, kind, ..] => Command::level_of_kind(*kind).unwrap_or(FeatureLevel::UNASSIGNED),
         _ => FeatureLevel::UNASSIGNED,
     }
 }

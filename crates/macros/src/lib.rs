@@ -1,4 +1,4 @@
-//! Procedural macros for the broker's gate, and those that shorten the build.
+//! Procedural macros for the broker's gate and the encodings of the state machines, and those that shorten the build.
 //!
 //! See "The build" in `docs/internals/performance.md`.
 
@@ -6,6 +6,7 @@ mod boxed;
 mod commit;
 mod operations;
 mod service;
+mod variants;
 
 use proc_macro::TokenStream;
 use quote::ToTokens;
@@ -34,6 +35,12 @@ pub fn operations(arguments: TokenStream, item: TokenStream) -> TokenStream {
 pub fn service(arguments: TokenStream, item: TokenStream) -> TokenStream {
     parse_macro_input!(arguments as syn::parse::Nothing);
     into_tokens(service::expand(parse_macro_input!(item)))
+}
+
+/// Implements `Field` and `Variants` of `flotilla-machine`, which documents the attributes.
+#[proc_macro_derive(Variants, attributes(kind, flatten, with))]
+pub fn variants(item: TokenStream) -> TokenStream {
+    into_tokens(variants::expand(parse_macro_input!(item)))
 }
 
 /// Expands to the abbreviated commit as a `&'static str`, or to `"unknown"` outside a checkout. The variable

@@ -1,7 +1,7 @@
 //! Entries with several batches: their encoding, and access to the batches of any entry.
 
 use super::{Append, Command, VERSION, kind};
-use crate::encoding::{Bad, Field, Reader};
+use crate::encoding::{Bad, Field, Reader, Variants};
 use bytes::Bytes;
 use std::ops::Range;
 
@@ -11,15 +11,15 @@ pub const ROUND_BATCHES_MAX: usize = 256;
 impl Command {
     /// Whether this is the encoding of a [`Command::Append`].
     pub fn is_encoded_append(header: &[u8]) -> bool {
-        matches!(header, [VERSION, kind, ..] if kind::is_append(*kind))
+        matches!(header, [VERSION, kind, ..] if Append::level_of_kind(*kind).is_some())
     }
 
     /// Encodes the [`Command::AppendRound`] of appends that are already encoded.
     pub fn encode_round(headers: &[&[u8]]) -> Bytes {
         assert!(is_round_size(headers.len()), "a round has 2 to {ROUND_BATCHES_MAX} batches");
         let mut out = Vec::with_capacity(4 + headers.iter().map(|header| header.len() - 1).sum::<usize>());
-        out.push(VERSION);
-        put_start(headers.len(), &mut out);
+        out.extend([VERSION, kind::APPEND_ROUND]);
+        (headers.len() as u16).put(&mut out);
         for header in headers {
             assert!(Self::is_encoded_append(header), "a round has only appends");
             out.extend_from_slice(&header[1..]);
@@ -53,13 +53,9 @@ fn is_round_size(batches: usize) -> bool {
     (2..=ROUND_BATCHES_MAX).contains(&batches)
 }
 
-fn put_start(batches: usize, out: &mut Vec<u8>) {
-    out.push(kind::APPEND_ROUND);
-    (batches as u16).put(out);
-}
-
+/// Writes the number of batches, then the kind and the fields of each.
 pub(super) fn put(appends: &[Append], out: &mut Vec<u8>) {
-    put_start(appends.len(), out);
+    (appends.len() as u16).put(out);
     appends.iter().for_each(|append| append.put(out));
 }
 
@@ -70,11 +66,7 @@ pub(super) fn take(reader: &mut Reader<'_>) -> Result<Vec<Append>, Bad> {
     }
     let mut appends = Vec::with_capacity(batches);
     for _ in 0..batches {
-        let kind = u8::take(reader)?;
-        if !kind::is_append(kind) {
-            return Err(Bad("a batch that is not an append"));
-        }
-        appends.push(Append::take(kind, reader)?);
+        appends.push(Append::take(reader)?);
     }
     Ok(appends)
 }

@@ -7,7 +7,7 @@ use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
 use super::schedules::{PutSchedule, ScheduleDefinition, ScheduleProgress};
 use super::schemas::Registration;
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use flotilla_types::access::{AclChanges, KafkaOperations};
 use flotilla_types::quota::QuotaChange;
 use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
@@ -21,20 +21,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A command for the controller. `now` is the leader's clock when it proposed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// Places the coordinators, once.
+    #[kind(44, BASE)]
     PlaceCoordinators {
         /// The nodes of each coordinator, the preferred leader first.
         placement: Vec<Vec<NodeId>>,
         now: TimestampMs,
     },
     /// The first command of a cluster: its id and the nodes it begins with.
+    #[kind(32, BASE)]
     Bootstrap { cluster: ClusterId, nodes: Vec<NodeSpec> },
     /// Registers a node with its store. Refused if the node's id was registered with another store.
+    #[kind(33, BASE)]
     RegisterNode { node: NodeSpec, store: StoreId },
     /// Gives a node another store. Each of its replicas is rebuilt under a new generation, unless the store has returned
     /// with an earlier one.
+    #[kind(52, GENERATIONS)]
     ReplaceStore {
         node: NodeId,
         store: StoreId,
@@ -44,24 +48,34 @@ pub enum Command {
         replaced_batch: u64,
     },
     /// Adds a node with an empty store, under a new id or that of a removed node. It gets a replica of the controller.
+    #[kind(53, NODES)]
     JoinNode { node: NodeSpec, store: StoreId },
     /// Starts or cancels the drain or removal of nodes, or approves nodes that are not members.
+    #[kind(54, NODES)]
     SetNodeState { nodes: Vec<NodeId>, state: NodeState },
     /// Completes the removal of a node that has no replicas and no vote. Its store is never accepted again.
+    #[kind(55, NODES)]
     RemoveNode { node: NodeId },
     /// Selects the controller's voters. All other nodes keep a replica that does not vote.
+    #[kind(56, NODES)]
     PlaceController { voters: Vec<NodeId> },
     /// Starts all of these moves, or none. A manual move pins its shard.
+    #[kind(57, NODES)]
     StartMoves { moves: Vec<PlannedMove>, now: TimestampMs },
     /// Allows the balancer to move a shard again.
+    #[kind(58, NODES)]
     Unpin { shard: ShardId },
     /// Replaces a damaged replica with a new generation on the same node.
+    #[kind(59, NODES)]
     RebuildReplica { shard: ShardId, replica: ReplicaId },
     /// Changes a node's addresses and rack.
+    #[kind(34, BASE)]
     UpdateNode { node: NodeSpec },
     /// Removes a node without replicas permanently: its id is never accepted again.
+    #[kind(35, BASE)]
     RetireNode { node: NodeId },
     /// Creates a topic. The planner chose the places of its partitions.
+    #[kind(36, BASE)]
     CreateTopic {
         name: TopicName,
         config: TopicSettings,
@@ -73,6 +87,7 @@ pub enum Command {
         request: u128,
     },
     /// Like `CreateTopic`, and stores `source` in the [setting](super::topic_restore_setting) of the new topic.
+    #[kind(131, V0_2)]
     RestoreTopic {
         name: TopicName,
         config: TopicSettings,
@@ -83,8 +98,10 @@ pub enum Command {
         source: String,
     },
     /// Replaces a topic's settings and labels.
+    #[kind(37, BASE)]
     UpdateTopic { topic: TopicId, config: TopicSettings, labels: BTreeMap<String, String> },
     /// Adds partitions at the end.
+    #[kind(38, BASE)]
     AddPartitions {
         topic: TopicId,
         /// The number of partitions before. If the topic has these and the new ones already, nothing is
@@ -94,10 +111,13 @@ pub enum Command {
         placement: Vec<Vec<NodeId>>,
     },
     /// Like `AddPartitions`, and records that message IDs may be in the partitions of the count `from` until `until`.
+    #[kind(146, V0_4)]
     GrowTopic { topic: TopicId, from: u32, placement: Vec<Vec<NodeId>>, now: TimestampMs, until: TimestampMs },
     /// Removes a topic with its partitions.
+    #[kind(39, BASE)]
     DeleteTopic { topic: TopicId },
     /// Reorders a partition's replicas. It cannot change their nodes once replicas have generations.
+    #[kind(40, BASE)]
     PlaceReplicas {
         shard: ShardId,
         /// The nodes when the change was planned; refused if they have changed since. Absent = not checked.
@@ -106,6 +126,7 @@ pub enum Command {
         replicas: Vec<NodeId>,
     },
     /// Moves a partition or a coordinator to other nodes, which may be more or fewer.
+    #[kind(50, GENERATIONS)]
     MoveReplicas {
         shard: ShardId,
         /// The nodes when the move was planned. The command is refused if they have changed since.
@@ -114,26 +135,31 @@ pub enum Command {
         to: Vec<NodeId>,
     },
     /// Records the progress of moves. Outdated reports are ignored.
+    #[kind(51, GENERATIONS)]
     ReportMembership { reports: Vec<MembershipReport> },
     /// Allocates a block of producer ids. A repeat allocates another one: the ids of a lost answer stay
     /// unused.
+    #[kind(41, BASE)]
     AllocateProducerIds {
         /// From 1 to [`super::PRODUCER_ID_BLOCK_MAX`].
         count: u32,
     },
     /// Raises a feature's level.
+    #[kind(42, BASE)]
     SetFeature {
         name: String,
         /// Levels never fall.
         level: u32,
     },
     /// Sets or removes a cluster-wide setting. Only the broker interprets it.
+    #[kind(43, BASE)]
     SetSetting {
         name: String,
         /// Absent = the default.
         value: Option<String>,
     },
     /// Makes a token known. Its secret never comes here.
+    #[kind(45, BASE)]
     CreateToken {
         id: TokenId,
         /// Who calls with it.
@@ -146,8 +172,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Ends a token at once.
+    #[kind(46, BASE)]
     RevokeToken { id: TokenId, now: TimestampMs },
     /// Allows a principal more operations on a resource.
+    #[kind(47, BASE)]
     Grant {
         /// [`super::EVERYBODY`] = all that authenticate.
         principal: String,
@@ -155,26 +183,35 @@ pub enum Command {
         operations: Operations,
     },
     /// Takes operations on a resource away from a principal. Other rules may still allow them.
+    #[kind(48, BASE)]
     Revoke { principal: String, resource: ResourcePattern, operations: Operations },
     /// Limits what a principal uses. A quota without any limit is none.
+    #[kind(49, BASE)]
     SetQuota {
         /// [`super::EVERYBODY`] = each that has no quota of its own.
         principal: String,
         quota: Quota,
     },
     /// Adds a version to a subject, unless the subject already has that definition.
+    #[kind(60, SCHEMAS)]
     RegisterSchema(Box<Registration>),
     /// Changes the settings of a subject, which need not exist, or the global settings.
+    #[kind(61, SCHEMAS)]
     ConfigureSubject { subject: Option<SubjectName>, settings: Vec<SubjectSetting> },
     /// Soft-deletes versions, or permanently removes soft-deleted ones.
+    #[kind(62, SCHEMAS)]
     DeleteVersions { subject: SubjectName, versions: BTreeSet<SchemaVersion>, permanent: bool },
     /// Sets the advertised `host:port` of a node's Kafka listener, or removes it.
+    #[kind(63, KAFKA)]
     SetKafkaAddress { node: NodeId, address: Option<String> },
     /// Changes the listed limits of a quota, and keeps the others. 0 removes a limit.
+    #[kind(128, V0_2)]
     AlterQuota { principal: String, produce_bytes: Option<u64>, fetch_bytes: Option<u64> },
     /// Sets or removes a SCRAM credential.
+    #[kind(129, V0_2)]
     SetPassword { principal: String, mechanism: Mechanism, credential: Option<Credential> },
     /// Grants and revokes operations that only Kafka has.
+    #[kind(130, V0_2)]
     ChangeKafkaRule {
         principal: String,
         resource: ResourcePattern,
@@ -182,6 +219,7 @@ pub enum Command {
         revoked: KafkaOperations,
     },
     /// Creates a schedule that is first due at `next`, or paused. A repeat with the same `request` succeeds.
+    #[kind(132, V0_2)]
     CreateSchedule {
         name: String,
         definition: Arc<ScheduleDefinition>,
@@ -189,6 +227,7 @@ pub enum Command {
         request: u128,
     },
     /// Records a run, a pause or a resumption. Refused unless `created` and `next` are still the schedule's.
+    #[kind(133, V0_2)]
     SetScheduleProgress {
         name: String,
         created: LogIndex,
@@ -196,18 +235,25 @@ pub enum Command {
         progress: ScheduleProgress,
     },
     /// Deletes the schedule that this entry created.
+    #[kind(134, V0_2)]
     DeleteSchedule { created: LogIndex },
     /// Sets or removes some Kafka configs of a share group. Only the broker interprets them.
+    #[kind(135, V0_2)]
     SetGroupConfigs { group: GroupId, values: BTreeMap<String, Option<String>> },
     /// Replaces a queue group's record, unless its revision has changed. A record without topics is deleted.
+    #[kind(136, V0_3)]
     SetQueueGroup { group: GroupId, record: Arc<GroupRecord> },
     /// Creates or replaces a schedule with options.
+    #[kind(137, V0_3)]
     PutSchedule(Box<PutSchedule>),
     /// Applies all of these changes, or none.
+    #[kind(138, V0_3)]
     ChangeAcls(AclChanges),
     /// Changes a quota that may inherit limits, or apply to a client id.
+    #[kind(139, V0_3)]
     ChangeQuota(QuotaChange),
     /// Sets a SCRAM credential. Unlike `SetPassword`, it keeps the generation of an existing one.
+    #[kind(145, V0_3)]
     PutPassword { principal: String, mechanism: Mechanism, credential: Credential },
 }
 
@@ -224,219 +270,3 @@ pub struct NodeSpec {
 }
 
 fields!(NodeSpec { id, peer, client, rack });
-
-/// The second byte of these commands.
-mod kind {
-    pub const BOOTSTRAP: u8 = 32;
-    pub const REGISTER_NODE: u8 = 33;
-    pub const UPDATE_NODE: u8 = 34;
-    pub const RETIRE_NODE: u8 = 35;
-    pub const CREATE_TOPIC: u8 = 36;
-    pub const UPDATE_TOPIC: u8 = 37;
-    pub const ADD_PARTITIONS: u8 = 38;
-    pub const DELETE_TOPIC: u8 = 39;
-    pub const PLACE_REPLICAS: u8 = 40;
-    pub const ALLOCATE_PRODUCER_IDS: u8 = 41;
-    pub const SET_FEATURE: u8 = 42;
-    pub const SET_SETTING: u8 = 43;
-    pub const PLACE_COORDINATORS: u8 = 44;
-    pub const CREATE_TOKEN: u8 = 45;
-    pub const REVOKE_TOKEN: u8 = 46;
-    pub const GRANT: u8 = 47;
-    pub const REVOKE: u8 = 48;
-    pub const SET_QUOTA: u8 = 49;
-    pub const MOVE_REPLICAS: u8 = 50;
-    pub const REPORT_MEMBERSHIP: u8 = 51;
-    pub const REPLACE_STORE: u8 = 52;
-    pub const JOIN_NODE: u8 = 53;
-    pub const SET_NODE_STATE: u8 = 54;
-    pub const REMOVE_NODE: u8 = 55;
-    pub const PLACE_CONTROLLER: u8 = 56;
-    pub const START_MOVES: u8 = 57;
-    pub const UNPIN: u8 = 58;
-    pub const REBUILD_REPLICA: u8 = 59;
-    pub const REGISTER_SCHEMA: u8 = 60;
-    pub const CONFIGURE_SUBJECT: u8 = 61;
-    pub const DELETE_VERSIONS: u8 = 62;
-    pub const SET_KAFKA_ADDRESS: u8 = 63;
-    pub const ALTER_QUOTA: u8 = 128;
-    pub const SET_PASSWORD: u8 = 129;
-    pub const CHANGE_KAFKA_RULE: u8 = 130;
-    pub const RESTORE_TOPIC: u8 = 131;
-    pub const CREATE_SCHEDULE: u8 = 132;
-    pub const SET_SCHEDULE_PROGRESS: u8 = 133;
-    pub const DELETE_SCHEDULE: u8 = 134;
-    pub const SET_GROUP_CONFIGS: u8 = 135;
-    pub const SET_QUEUE_GROUP: u8 = 136;
-    pub const PUT_SCHEDULE: u8 = 137;
-    pub const CHANGE_ACLS: u8 = 138;
-    pub const CHANGE_QUOTA: u8 = 139;
-    pub const PUT_PASSWORD: u8 = 145;
-    pub const GROW_TOPIC: u8 = 146;
-}
-
-/// Writes the kind and the fields in the order given.
-macro_rules! put {
-    ($out:ident, $kind:expr, $($field:expr),*) => {{
-        $out.push($kind);
-        $($field.put($out);)*
-    }};
-}
-
-/// Reads the fields in the order given.
-macro_rules! take {
-    ($reader:ident, $name:ident { $($field:ident),* }) => {
-        Command::$name { $($field: Field::take($reader)?),* }
-    };
-}
-
-impl Command {
-    /// Kind and fields, after the version.
-    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Bootstrap { cluster, nodes } => put!(out, kind::BOOTSTRAP, cluster, nodes),
-            Self::RegisterNode { node, store } => put!(out, kind::REGISTER_NODE, node, store),
-            Self::ReplaceStore { node, store, last_batch, replaced_batch } => {
-                put!(out, kind::REPLACE_STORE, node, store, last_batch, replaced_batch);
-            }
-            Self::JoinNode { node, store } => put!(out, kind::JOIN_NODE, node, store),
-            Self::SetNodeState { nodes, state } => put!(out, kind::SET_NODE_STATE, nodes, state),
-            Self::RemoveNode { node } => put!(out, kind::REMOVE_NODE, node),
-            Self::PlaceController { voters } => put!(out, kind::PLACE_CONTROLLER, voters),
-            Self::StartMoves { moves, now } => put!(out, kind::START_MOVES, moves, now),
-            Self::Unpin { shard } => put!(out, kind::UNPIN, shard),
-            Self::RebuildReplica { shard, replica } => put!(out, kind::REBUILD_REPLICA, shard, replica),
-            Self::UpdateNode { node } => put!(out, kind::UPDATE_NODE, node),
-            Self::SetKafkaAddress { node, address } => put!(out, kind::SET_KAFKA_ADDRESS, node, address),
-            Self::RetireNode { node } => put!(out, kind::RETIRE_NODE, node),
-            Self::CreateTopic { name, config, labels, placement, now, request } => {
-                put!(out, kind::CREATE_TOPIC, name, config, labels, placement, now, request);
-            }
-            Self::RestoreTopic { name, config, labels, placement, now, request, source } => {
-                put!(out, kind::RESTORE_TOPIC, name, config, labels, placement, now, request, source);
-            }
-            Self::UpdateTopic { topic, config, labels } => {
-                put!(out, kind::UPDATE_TOPIC, topic, config, labels);
-            }
-            Self::GrowTopic { topic, from, placement, now, until } => {
-                put!(out, kind::GROW_TOPIC, topic, from, placement, now, until);
-            }
-            Self::AddPartitions { topic, from, placement } => {
-                put!(out, kind::ADD_PARTITIONS, topic, from, placement);
-            }
-            Self::DeleteTopic { topic } => put!(out, kind::DELETE_TOPIC, topic),
-            Self::PlaceReplicas { shard, from, replicas } => {
-                put!(out, kind::PLACE_REPLICAS, shard, from, replicas);
-            }
-            Self::MoveReplicas { shard, from, to } => put!(out, kind::MOVE_REPLICAS, shard, from, to),
-            Self::ReportMembership { reports } => put!(out, kind::REPORT_MEMBERSHIP, reports),
-            Self::AllocateProducerIds { count } => put!(out, kind::ALLOCATE_PRODUCER_IDS, count),
-            Self::SetFeature { name, level } => put!(out, kind::SET_FEATURE, name, level),
-            Self::SetSetting { name, value } => put!(out, kind::SET_SETTING, name, value),
-            Self::PlaceCoordinators { placement, now } => put!(out, kind::PLACE_COORDINATORS, placement, now),
-            Self::CreateToken { id, principal, hash, expires_at, replaces, now } => {
-                put!(out, kind::CREATE_TOKEN, id, principal, hash, expires_at, replaces, now);
-            }
-            Self::RevokeToken { id, now } => put!(out, kind::REVOKE_TOKEN, id, now),
-            Self::Grant { principal, resource, operations } => {
-                put!(out, kind::GRANT, principal, resource, operations);
-            }
-            Self::Revoke { principal, resource, operations } => {
-                put!(out, kind::REVOKE, principal, resource, operations);
-            }
-            Self::SetQuota { principal, quota } => put!(out, kind::SET_QUOTA, principal, quota),
-            Self::AlterQuota { principal, produce_bytes, fetch_bytes } => {
-                put!(out, kind::ALTER_QUOTA, principal, produce_bytes, fetch_bytes);
-            }
-            Self::SetPassword { principal, mechanism, credential } => {
-                put!(out, kind::SET_PASSWORD, principal, mechanism, credential);
-            }
-            Self::ChangeKafkaRule { principal, resource, granted, revoked } => {
-                put!(out, kind::CHANGE_KAFKA_RULE, principal, resource, granted, revoked);
-            }
-            Self::CreateSchedule { name, definition, next, request } => {
-                put!(out, kind::CREATE_SCHEDULE, name, definition, next, request);
-            }
-            Self::SetScheduleProgress { name, created, next, progress } => {
-                put!(out, kind::SET_SCHEDULE_PROGRESS, name, created, next, progress);
-            }
-            Self::DeleteSchedule { created } => put!(out, kind::DELETE_SCHEDULE, created),
-            Self::SetGroupConfigs { group, values } => {
-                put!(out, kind::SET_GROUP_CONFIGS, group, values);
-            }
-            Self::SetQueueGroup { group, record } => put!(out, kind::SET_QUEUE_GROUP, group, record),
-            Self::PutPassword { principal, mechanism, credential } => {
-                put!(out, kind::PUT_PASSWORD, principal, mechanism, credential);
-            }
-            Self::ChangeQuota(change) => put!(out, kind::CHANGE_QUOTA, change),
-            Self::ChangeAcls(changes) => put!(out, kind::CHANGE_ACLS, changes),
-            Self::PutSchedule(schedule) => put!(out, kind::PUT_SCHEDULE, schedule),
-            Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
-            Self::ConfigureSubject { subject, settings } => {
-                put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
-            }
-            Self::DeleteVersions { subject, versions, permanent } => {
-                put!(out, kind::DELETE_VERSIONS, subject, versions, permanent);
-            }
-        }
-    }
-
-    /// The fields of a command of this kind; `None` if no such kind is known here.
-    pub(crate) fn take(kind: u8, r: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
-        Ok(Some(match kind {
-            kind::BOOTSTRAP => take!(r, Bootstrap { cluster, nodes }),
-            kind::REGISTER_NODE => take!(r, RegisterNode { node, store }),
-            kind::REPLACE_STORE => take!(r, ReplaceStore { node, store, last_batch, replaced_batch }),
-            kind::JOIN_NODE => take!(r, JoinNode { node, store }),
-            kind::SET_NODE_STATE => take!(r, SetNodeState { nodes, state }),
-            kind::REMOVE_NODE => take!(r, RemoveNode { node }),
-            kind::PLACE_CONTROLLER => take!(r, PlaceController { voters }),
-            kind::START_MOVES => take!(r, StartMoves { moves, now }),
-            kind::UNPIN => take!(r, Unpin { shard }),
-            kind::REBUILD_REPLICA => take!(r, RebuildReplica { shard, replica }),
-            kind::UPDATE_NODE => take!(r, UpdateNode { node }),
-            kind::RETIRE_NODE => take!(r, RetireNode { node }),
-            kind::CREATE_TOPIC => {
-                take!(r, CreateTopic { name, config, labels, placement, now, request })
-            }
-            kind::RESTORE_TOPIC => {
-                take!(r, RestoreTopic { name, config, labels, placement, now, request, source })
-            }
-            kind::PLACE_COORDINATORS => take!(r, PlaceCoordinators { placement, now }),
-            kind::UPDATE_TOPIC => take!(r, UpdateTopic { topic, config, labels }),
-            kind::GROW_TOPIC => take!(r, GrowTopic { topic, from, placement, now, until }),
-            kind::ADD_PARTITIONS => take!(r, AddPartitions { topic, from, placement }),
-            kind::DELETE_TOPIC => take!(r, DeleteTopic { topic }),
-            kind::PLACE_REPLICAS => take!(r, PlaceReplicas { shard, from, replicas }),
-            kind::MOVE_REPLICAS => take!(r, MoveReplicas { shard, from, to }),
-            kind::REPORT_MEMBERSHIP => take!(r, ReportMembership { reports }),
-            kind::ALLOCATE_PRODUCER_IDS => take!(r, AllocateProducerIds { count }),
-            kind::SET_FEATURE => take!(r, SetFeature { name, level }),
-            kind::SET_SETTING => take!(r, SetSetting { name, value }),
-            kind::CREATE_TOKEN => {
-                take!(r, CreateToken { id, principal, hash, expires_at, replaces, now })
-            }
-            kind::REVOKE_TOKEN => take!(r, RevokeToken { id, now }),
-            kind::GRANT => take!(r, Grant { principal, resource, operations }),
-            kind::REVOKE => take!(r, Revoke { principal, resource, operations }),
-            kind::SET_QUOTA => take!(r, SetQuota { principal, quota }),
-            kind::REGISTER_SCHEMA => Self::RegisterSchema(Box::new(Field::take(r)?)),
-            kind::CONFIGURE_SUBJECT => take!(r, ConfigureSubject { subject, settings }),
-            kind::DELETE_VERSIONS => take!(r, DeleteVersions { subject, versions, permanent }),
-            kind::SET_KAFKA_ADDRESS => take!(r, SetKafkaAddress { node, address }),
-            kind::ALTER_QUOTA => take!(r, AlterQuota { principal, produce_bytes, fetch_bytes }),
-            kind::SET_PASSWORD => take!(r, SetPassword { principal, mechanism, credential }),
-            kind::CHANGE_KAFKA_RULE => take!(r, ChangeKafkaRule { principal, resource, granted, revoked }),
-            kind::CREATE_SCHEDULE => take!(r, CreateSchedule { name, definition, next, request }),
-            kind::SET_SCHEDULE_PROGRESS => take!(r, SetScheduleProgress { name, created, next, progress }),
-            kind::DELETE_SCHEDULE => take!(r, DeleteSchedule { created }),
-            kind::SET_GROUP_CONFIGS => take!(r, SetGroupConfigs { group, values }),
-            kind::SET_QUEUE_GROUP => take!(r, SetQueueGroup { group, record }),
-            kind::PUT_PASSWORD => take!(r, PutPassword { principal, mechanism, credential }),
-            kind::CHANGE_QUOTA => Self::ChangeQuota(Field::take(r)?),
-            kind::CHANGE_ACLS => Self::ChangeAcls(Field::take(r)?),
-            kind::PUT_SCHEDULE => Self::PutSchedule(Box::new(Field::take(r)?)),
-            _ => return Ok(None),
-        }))
-    }
-}

@@ -1,7 +1,7 @@
 //! Why each shard is moving and where it came from, and which shards are pinned. Moves work without these records; they
 //! serve operators and the planner.
 
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
@@ -9,23 +9,31 @@ use flotilla_types::{ChangeSet, NodeId, ShardId, TimestampMs};
 use std::collections::BTreeMap;
 
 /// Why a shard moves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Variants)]
 pub enum MoveReason {
     /// An operator chose the nodes.
+    #[kind(0)]
     Manual,
     /// A node is draining or being removed.
+    #[kind(1)]
     Drain,
     /// The number of replicas changes.
+    #[kind(2)]
     ReplicationFactor,
     /// An earlier move is reverted.
+    #[kind(3)]
     Cancel,
     /// A node has been unreachable for too long.
+    #[kind(4)]
     NodeDown,
     /// The replicas can be spread over more racks.
+    #[kind(5)]
     Racks,
     /// A node's disk is too full.
+    #[kind(6)]
     DiskUsage,
     /// The nodes have uneven numbers of replicas or bytes.
+    #[kind(7)]
     Balance,
 }
 
@@ -54,25 +62,6 @@ impl MoveReason {
             Self::DiskUsage => "disk_usage",
             Self::Balance => "balance",
         }
-    }
-}
-
-impl Field for MoveReason {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(match self {
-            Self::Manual => 0,
-            Self::Drain => 1,
-            Self::ReplicationFactor => 2,
-            Self::Cancel => 3,
-            Self::NodeDown => 4,
-            Self::Racks => 5,
-            Self::DiskUsage => 6,
-            Self::Balance => 7,
-        });
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        Self::ALL.get(usize::from(u8::take(reader)?)).copied().ok_or(Bad("an unknown reason for a move"))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The state that an operator has requested for each node. A member without a row is active.
 
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
@@ -8,42 +8,24 @@ use flotilla_types::{ChangeSet, LogIndex, NodeId};
 use std::collections::BTreeMap;
 
 /// A node's relation to the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Variants)]
 pub enum NodeState {
     /// It may receive replicas.
     #[default]
+    #[kind(0)]
     Active,
     /// Its replicas move to other nodes, and it remains a member.
+    #[kind(1)]
     Draining,
     /// It is removed once its replicas have moved.
+    #[kind(2)]
     Removing,
     /// It is no longer a member.
+    #[kind(3)]
     Removed,
     /// It is not a member, and an operator has allowed it to join.
+    #[kind(4)]
     Approved,
-}
-
-impl Field for NodeState {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(match self {
-            Self::Active => 0,
-            Self::Draining => 1,
-            Self::Removing => 2,
-            Self::Removed => 3,
-            Self::Approved => 4,
-        });
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            0 => Ok(Self::Active),
-            1 => Ok(Self::Draining),
-            2 => Ok(Self::Removing),
-            3 => Ok(Self::Removed),
-            4 => Ok(Self::Approved),
-            _ => Err(Bad("an unknown node state")),
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -3,7 +3,7 @@
 //! A replica that leaves stays in the set until the shard's leader reports a committed membership without it. Only then
 //! may its node delete it. Until then it keeps its generation, so a move back reuses its data.
 
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use flotilla_types::{Generation, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, planted};
 use std::collections::BTreeSet;
 
@@ -30,48 +30,26 @@ pub struct Member {
 }
 fields!(Member { id, state, is_voter });
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Variants)]
 pub enum MemberState {
     /// It is or will become a voter.
+    #[kind(0)]
     Placed,
     /// It will be removed, and runs until then.
+    #[kind(1)]
     Leaving,
     /// It replaces a lost replica, and is `Placed` once it votes.
+    #[kind(2)]
     Rebuilding,
     /// It is in this store, which its node no longer has. It will be removed if the shard has a majority without it.
+    #[kind(3)]
     Lost(StoreId),
     /// It is or will become a permanent learner. Only the controller has such replicas.
+    #[kind(4)]
     Observer,
     /// It has corrupt data and runs until it is removed. Its successor is on the same node.
+    #[kind(5)]
     Damaged,
-}
-
-impl Field for MemberState {
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Placed => out.push(0),
-            Self::Leaving => out.push(1),
-            Self::Rebuilding => out.push(2),
-            Self::Lost(store) => {
-                out.push(3);
-                store.put(out);
-            }
-            Self::Observer => out.push(4),
-            Self::Damaged => out.push(5),
-        }
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            0 => Ok(Self::Placed),
-            1 => Ok(Self::Leaving),
-            2 => Ok(Self::Rebuilding),
-            3 => Field::take(reader).map(Self::Lost),
-            4 => Ok(Self::Observer),
-            5 => Ok(Self::Damaged),
-            _ => Err(Bad("an unknown replica state")),
-        }
-    }
 }
 
 /// A shard's committed membership, as its leader confirmed it after reading `version` of the replica set.

@@ -4,7 +4,7 @@
 //! Topic metadata comes with the commands ([`TopicMetadata`]): applying one reads nothing but its own shard.
 
 use super::{classic, kafka, mixed};
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use flotilla_types::{
     GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, Offset, PartitionId, ProducerEpoch, ProducerId,
     Term, TimestampMs, TopicId, TopicName, TransactionalId,
@@ -12,19 +12,25 @@ use flotilla_types::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A command for a group. `now` is the leader's clock when it proposed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// A client joins, as a new member or again. It reads no partition at this time.
+    #[kind(64, BASE)]
     Join(Box<Join>),
     /// Like [`Command::Join`], for a KIP-848 member.
+    #[kind(82, KAFKA_ASSIGNMENT)]
     KafkaJoin(Box<Join>, kafka::Profile),
     /// Like [`Command::Resubscribe`], for a KIP-848 member.
+    #[kind(83, KAFKA_ASSIGNMENT)]
     KafkaResubscribe(Box<kafka::Resubscribe>, kafka::Profile),
     /// Like [`Command::KafkaJoin`], in a group with classic members.
+    #[kind(84, V0_3)]
     Upgrade(Box<mixed::Upgrade>),
     /// A classic member joins a group with KIP-848 members.
+    #[kind(85, V0_3)]
     ClassicJoin(Box<mixed::ClassicJoin>),
     /// A member changes its subscription.
+    #[kind(65, BASE)]
     Resubscribe {
         group: GroupId,
         member: MemberId,
@@ -36,6 +42,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member has revoked the partitions that it had to.
+    #[kind(66, BASE)]
     Acknowledge {
         group: GroupId,
         member: MemberId,
@@ -49,6 +56,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member leaves. Its partitions are reassigned at once.
+    #[kind(67, BASE)]
     Leave {
         group: GroupId,
         member: MemberId,
@@ -59,6 +67,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// A member's timeout has passed. Its partitions are reassigned.
+    #[kind(68, BASE)]
     Expire {
         group: GroupId,
         member: MemberId,
@@ -69,6 +78,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Commits offsets, by a member or, if the group is empty, by an administrator.
+    #[kind(69, BASE)]
     Commit {
         /// Created if it does not exist, unless a member commits.
         group: GroupId,
@@ -82,6 +92,7 @@ pub enum Command {
     },
     /// Commits offsets within a transaction that the group has joined: they count when the transaction
     /// commits.
+    #[kind(75, BASE)]
     CommitPending {
         /// Created if it does not exist, unless a member commits.
         group: GroupId,
@@ -98,6 +109,7 @@ pub enum Command {
     },
     /// Commits or aborts a transaction that the group has joined. Its coordinator may send this several
     /// times.
+    #[kind(76, BASE)]
     EndTransaction {
         group: GroupId,
         producer: ProducerId,
@@ -107,8 +119,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Moves offsets, even in a group with members, which then read their positions again.
+    #[kind(70, BASE)]
     Seek { group: GroupId, offsets: Vec<OffsetCommit>, now: TimestampMs },
     /// Replaces the group's own settings.
+    #[kind(71, BASE)]
     Configure {
         group: GroupId,
         /// The end of the pause. Only the broker reads it.
@@ -116,6 +130,7 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Sets or removes the group's filter. Every member receives its assignment again.
+    #[kind(79, FILTERS)]
     SetFilter {
         group: GroupId,
         /// The canonical text, which the state machine does not parse.
@@ -125,8 +140,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Sets the filter that a first member requests. Has no effect on a group with members, offsets or a filter.
+    #[kind(80, FILTERS)]
     InitFilter { group: GroupId, filter: String, now: TimestampMs },
     /// Removes a group with its offsets.
+    #[kind(72, BASE)]
     Delete {
         group: GroupId,
         /// Delete it even if it has members, which are then fenced.
@@ -134,12 +151,14 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Topics were created, deleted or have grown, or patterns match other topics than before.
+    #[kind(73, BASE)]
     TopicsChanged {
         /// The leader's present metadata.
         metadata: TopicMetadata,
         now: TimestampMs,
     },
     /// Forgets groups that have been empty for too long, a bounded number at once.
+    #[kind(74, BASE)]
     ExpireOffsets {
         /// Groups without members for longer than this are forgotten, in milliseconds.
         retention_ms: u64,
@@ -147,12 +166,14 @@ pub enum Command {
     },
     /// Notes topics with offsets to which no member of the group subscribes any more, and forgets the offsets
     /// if that has been so for too long; a bounded number at once.
+    #[kind(77, BASE)]
     ExpireTopics {
         /// Offsets are forgotten after this, in milliseconds.
         retention_ms: u64,
         now: TimestampMs,
     },
     /// Removes a group's offsets of a topic that no member subscribes to.
+    #[kind(78, BASE)]
     DeleteOffsets {
         group: GroupId,
         topic: TopicId,
@@ -161,8 +182,10 @@ pub enum Command {
         now: TimestampMs,
     },
     /// Like `CommitPending`, for a Kafka producer.
+    #[kind(106, KAFKA_TRANSACTIONS)]
     CommitKafkaPending { group: GroupId, commit: Box<classic::PendingCommit>, now: TimestampMs },
     /// A request of Kafka's classic group protocol.
+    #[kind(81, KAFKA_GROUPS)]
     Classic { group: GroupId, request: Box<classic::Request>, now: TimestampMs },
 }
 
@@ -205,7 +228,7 @@ pub struct Subscription {
 }
 
 /// How partitions are assigned to a group's members.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Variants)]
 #[repr(u8)]
 pub enum Assignor {
     /// Evenly, with as few moves as possible.
@@ -216,7 +239,7 @@ pub enum Assignor {
 }
 
 /// The timeout that has passed, by what the leader waited for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Variants)]
 #[repr(u8)]
 pub enum Overdue {
     /// A heartbeat.
@@ -288,77 +311,6 @@ impl Assignor {
     }
 }
 
-impl Field for Assignor {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            1 => Ok(Self::Uniform),
-            2 => Ok(Self::Range),
-            _ => Err(Bad("an assignor unknown to this build")),
-        }
-    }
-}
-
-impl Field for Overdue {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            1 => Ok(Self::Session),
-            2 => Ok(Self::Revocation),
-            3 => Ok(Self::Poll),
-            _ => Err(Bad("a cause unknown to this build")),
-        }
-    }
-}
-
-/// The second byte of these commands.
-mod kind {
-    pub const JOIN: u8 = 64;
-    pub const RESUBSCRIBE: u8 = 65;
-    pub const ACKNOWLEDGE: u8 = 66;
-    pub const LEAVE: u8 = 67;
-    pub const EXPIRE: u8 = 68;
-    pub const COMMIT: u8 = 69;
-    pub const SEEK: u8 = 70;
-    pub const CONFIGURE: u8 = 71;
-    pub const DELETE: u8 = 72;
-    pub const TOPICS_CHANGED: u8 = 73;
-    pub const EXPIRE_OFFSETS: u8 = 74;
-    pub const COMMIT_PENDING: u8 = 75;
-    pub const END_TRANSACTION: u8 = 76;
-    pub const EXPIRE_TOPICS: u8 = 77;
-    pub const DELETE_OFFSETS: u8 = 78;
-    pub const COMMIT_KAFKA_PENDING: u8 = 106;
-    pub const SET_FILTER: u8 = 79;
-    pub const INIT_FILTER: u8 = 80;
-    pub const CLASSIC: u8 = 81;
-    pub const KAFKA_JOIN: u8 = 82;
-    pub const KAFKA_RESUBSCRIBE: u8 = 83;
-    pub const UPGRADE: u8 = 84;
-    pub const CLASSIC_JOIN: u8 = 85;
-}
-
-/// Writes the kind and the fields in the order given.
-macro_rules! put {
-    ($out:ident, $kind:expr, $($field:expr),*) => {{
-        $out.push($kind);
-        $($field.put($out);)*
-    }};
-}
-
-/// Reads the fields in the order given.
-macro_rules! take {
-    ($reader:ident, $name:ident { $($field:ident),* }) => {
-        Command::$name { $($field: Field::take($reader)?),* }
-    };
-}
-
 impl Command {
     /// The leader's clock when it proposed.
     pub fn now(&self) -> TimestampMs {
@@ -386,115 +338,5 @@ impl Command {
             | Self::ExpireTopics { now, .. }
             | Self::DeleteOffsets { now, .. } => *now,
         }
-    }
-
-    /// Kind and fields, after the version.
-    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Join(join) => put!(out, kind::JOIN, join),
-            Self::KafkaJoin(join, profile) => put!(out, kind::KAFKA_JOIN, join, profile),
-            Self::KafkaResubscribe(request, profile) => put!(out, kind::KAFKA_RESUBSCRIBE, request, profile),
-            Self::Upgrade(upgrade) => put!(out, kind::UPGRADE, upgrade),
-            Self::ClassicJoin(request) => put!(out, kind::CLASSIC_JOIN, request),
-            Self::Resubscribe { group, member, epoch, subscription, metadata, now } => {
-                put!(out, kind::RESUBSCRIBE, group, member, epoch, subscription, metadata, now);
-            }
-            Self::Acknowledge { group, member, epoch, revision, owned, now } => {
-                put!(out, kind::ACKNOWLEDGE, group, member, epoch, revision, owned, now);
-            }
-            Self::Leave { group, member, epoch, temporary, now } => {
-                put!(out, kind::LEAVE, group, member, epoch, temporary, now);
-            }
-            Self::Expire { group, member, epoch, cause, now } => {
-                put!(out, kind::EXPIRE, group, member, epoch, cause, now);
-            }
-            Self::Commit { group, member, number, offsets, now } => {
-                put!(out, kind::COMMIT, group, member, number, offsets, now);
-            }
-            Self::CommitKafkaPending { group, commit, now } => {
-                put!(out, kind::COMMIT_KAFKA_PENDING, group, commit, now);
-            }
-            Self::CommitPending {
-                group,
-                transaction,
-                producer,
-                producer_epoch,
-                member,
-                number,
-                offsets,
-                now,
-            } => put!(
-                out,
-                kind::COMMIT_PENDING,
-                group,
-                transaction,
-                producer,
-                producer_epoch,
-                member,
-                number,
-                offsets,
-                now
-            ),
-            Self::EndTransaction { group, producer, epoch, commit, now } => {
-                put!(out, kind::END_TRANSACTION, group, producer, epoch, commit, now);
-            }
-            Self::Seek { group, offsets, now } => put!(out, kind::SEEK, group, offsets, now),
-            Self::Configure { group, paused_until, now } => {
-                put!(out, kind::CONFIGURE, group, paused_until, now);
-            }
-            Self::SetFilter { group, filter, create, now } => {
-                put!(out, kind::SET_FILTER, group, filter, create, now);
-            }
-            Self::InitFilter { group, filter, now } => put!(out, kind::INIT_FILTER, group, filter, now),
-            Self::Classic { group, request, now } => put!(out, kind::CLASSIC, group, request, now),
-            Self::Delete { group, force, now } => put!(out, kind::DELETE, group, force, now),
-            Self::TopicsChanged { metadata, now } => put!(out, kind::TOPICS_CHANGED, metadata, now),
-            Self::ExpireOffsets { retention_ms, now } => put!(out, kind::EXPIRE_OFFSETS, retention_ms, now),
-            Self::ExpireTopics { retention_ms, now } => put!(out, kind::EXPIRE_TOPICS, retention_ms, now),
-            Self::DeleteOffsets { group, topic, partitions, now } => {
-                put!(out, kind::DELETE_OFFSETS, group, topic, partitions, now);
-            }
-        }
-    }
-
-    /// The fields of a command of this kind; `None` if no such kind is known here.
-    pub(crate) fn take(kind: u8, r: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
-        Ok(Some(match kind {
-            kind::JOIN => Self::Join(Box::new(Field::take(r)?)),
-            kind::KAFKA_JOIN => Self::KafkaJoin(Box::new(Field::take(r)?), Field::take(r)?),
-            kind::KAFKA_RESUBSCRIBE => Self::KafkaResubscribe(Box::new(Field::take(r)?), Field::take(r)?),
-            kind::UPGRADE => Self::Upgrade(Box::new(Field::take(r)?)),
-            kind::CLASSIC_JOIN => Self::ClassicJoin(Box::new(Field::take(r)?)),
-            kind::RESUBSCRIBE => take!(r, Resubscribe { group, member, epoch, subscription, metadata, now }),
-            kind::ACKNOWLEDGE => take!(r, Acknowledge { group, member, epoch, revision, owned, now }),
-            kind::LEAVE => take!(r, Leave { group, member, epoch, temporary, now }),
-            kind::EXPIRE => take!(r, Expire { group, member, epoch, cause, now }),
-            kind::COMMIT => take!(r, Commit { group, member, number, offsets, now }),
-            kind::COMMIT_PENDING => take!(
-                r,
-                CommitPending { group, transaction, producer, producer_epoch, member, number, offsets, now }
-            ),
-            kind::END_TRANSACTION => take!(r, EndTransaction { group, producer, epoch, commit, now }),
-            kind::SEEK => take!(r, Seek { group, offsets, now }),
-            kind::CONFIGURE => take!(r, Configure { group, paused_until, now }),
-            kind::SET_FILTER => take!(r, SetFilter { group, filter, create, now }),
-            kind::INIT_FILTER => take!(r, InitFilter { group, filter, now }),
-            kind::DELETE => take!(r, Delete { group, force, now }),
-            kind::TOPICS_CHANGED => take!(r, TopicsChanged { metadata, now }),
-            kind::EXPIRE_OFFSETS => take!(r, ExpireOffsets { retention_ms, now }),
-            kind::COMMIT_KAFKA_PENDING => Self::CommitKafkaPending {
-                group: Field::take(r)?,
-                commit: Box::new(Field::take(r)?),
-                now: Field::take(r)?,
-            },
-            kind::EXPIRE_TOPICS => take!(r, ExpireTopics { retention_ms, now }),
-            kind::DELETE_OFFSETS => take!(r, DeleteOffsets { group, topic, partitions, now }),
-            kind::CLASSIC => Self::Classic {
-                group: Field::take(r)?,
-                request: Box::new(Field::take(r)?),
-                now: Field::take(r)?,
-            },
-            _ => return Ok(None),
-        }))
     }
 }

@@ -1,7 +1,7 @@
 //! What is replicated of a record that is not settled and came back, or is on its way to the dead letters.
 
 use super::Details;
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Bad, Field, Reader, Variants, fields};
 use flotilla_types::{LogIndex, TimestampMs};
 use std::sync::Arc;
 
@@ -94,7 +94,7 @@ pub struct Death {
 fields!(Death { cause, reason, at });
 
 /// What makes a record a dead letter. The numbers are the contract's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Variants)]
 #[repr(u8)]
 pub enum Cause {
     /// It failed as often as the policy allows.
@@ -119,16 +119,5 @@ impl Cause {
             Self::Expired => "EXPIRED",
             Self::InvalidRecord => "INVALID_RECORD",
         }
-    }
-}
-
-impl Field for Cause {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        let number = u8::take(reader)?;
-        Self::ALL.into_iter().find(|cause| *cause as u8 == number).ok_or(Bad("a cause unknown to this build"))
     }
 }

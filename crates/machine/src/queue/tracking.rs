@@ -1,7 +1,7 @@
 //! The state that a group has in a partition from its first [`super::Command::Define`] on: leases, and the details of jobs.
 
 use super::Record;
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Variants, fields};
 use flotilla_types::{LogIndex, Offset, Term, TimestampMs};
 use std::sync::Arc;
 
@@ -65,33 +65,14 @@ pub struct Details {
 fields!(Details { crashes, last_error, worker, due, is_cancelled });
 
 /// How a record was settled, unless it was acknowledged, aborted or excluded by the filter.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Variants)]
 pub enum Fate {
+    #[kind(1)]
     Cancelled,
     /// It precedes the group's start, or a seek has passed it.
+    #[kind(2)]
     Skipped,
     /// With its last state.
+    #[kind(3)]
     Dead(Arc<Record>),
-}
-
-impl Field for Fate {
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::Cancelled => out.push(1),
-            Self::Skipped => out.push(2),
-            Self::Dead(record) => {
-                out.push(3);
-                record.put(out);
-            }
-        }
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            1 => Ok(Self::Cancelled),
-            2 => Ok(Self::Skipped),
-            3 => Field::take(reader).map(Self::Dead),
-            _ => Err(Bad("a job outcome unknown to this build")),
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::kafka::KafkaHolder;
 use super::settlements::SettlementRequest;
-use crate::encoding::{Bad, Field, Reader, fields};
+use crate::encoding::{Bad, Field, Reader, Variants, fields};
 pub use flotilla_types::transaction::TransactionState as State;
 use flotilla_types::{GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ fields!(Head {
 });
 
 /// What ended an epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Variants)]
 #[repr(u8)]
 pub enum Cause {
     /// Its producer ended it.
@@ -107,18 +107,6 @@ impl Field for State {
         let number = u8::take(reader)?;
         let state = Self::ALL.into_iter().find(|state| *state as u8 == number);
         state.ok_or(Bad("a transaction state unknown to this build"))
-    }
-}
-
-impl Field for Cause {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        let number = u8::take(reader)?;
-        let cause = Self::ALL.into_iter().find(|cause| *cause as u8 == number);
-        cause.ok_or(Bad("a transaction outcome unknown to this build"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The state rows of classic groups.
 
-use super::state::{Classic, Head, Member, Profile, Progress, State};
-use crate::encoding::{Bad, Field, Reader, fields};
+use super::state::{Classic, Head, Member, Profile, Progress};
+use crate::encoding::{Field, fields};
 use crate::groups::{Group, Groups, group_id, member_ids, member_key};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
@@ -13,22 +13,6 @@ use std::sync::Arc;
 fields!(Head { state, generation, protocol_type, protocol, leader });
 fields!(Profile { instance, client_id, peer, session_timeout_ms, rebalance_timeout_ms, protocols });
 fields!(Progress { waiting, has_synced });
-
-impl Field for State {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            0 => Ok(Self::Empty),
-            1 => Ok(Self::PreparingRebalance),
-            2 => Ok(Self::CompletingRebalance),
-            3 => Ok(Self::Stable),
-            _ => Err(Bad("a classic group state unknown to this build")),
-        }
-    }
-}
 
 impl Groups {
     /// Appends the rows of all classic groups in key order.

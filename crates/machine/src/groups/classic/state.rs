@@ -3,6 +3,7 @@
 use super::consumer::CONSUMER;
 use super::request::{Identity, Ticket, Timeout};
 use super::response::Error;
+use crate::encoding::Variants;
 use bytes::Bytes;
 use flotilla_types::{InstanceId, MemberId};
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ pub(super) struct Head {
     pub leader: Option<MemberId>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Variants)]
 #[repr(u8)]
 pub enum State {
     #[default]
