@@ -262,8 +262,6 @@ impl Broker {
             pool,
             lags: LagClock::default(),
             in_sync: Default::default(),
-            read_leases: Default::default(),
-            read_offers: Default::default(),
             stops: Default::default(),
             silent_since: Silences::default(),
             draining: watch::Sender::new(false),
@@ -315,7 +313,7 @@ impl Broker {
         let queues = Arc::new(QueueManager {
             writer: writer.clone(),
             core: core.clone(),
-            reader: reader.clone(),
+            log: Arc::new(queue::LogReader::new(reader.clone())),
             admin: admin.clone(),
             groups: groups.clone(),
             transactions: transactions.clone(),

@@ -27,7 +27,6 @@ mod permit;
 pub(crate) mod pool;
 pub(crate) mod queue_groups;
 mod quota;
-mod read_offers;
 mod registration;
 pub(crate) mod reserve;
 mod routing;
@@ -121,8 +120,6 @@ pub(crate) struct Core {
     pub(crate) notices: Arc<Notices>,
     pub(crate) lags: LagClock,
     pub(crate) in_sync: control::in_sync::InSyncCache,
-    pub(crate) read_leases: control::read_leases::ReadLeases,
-    pub(crate) read_offers: read_offers::ReadOffers,
     pub(crate) stops: control::stops::Stops,
     pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,

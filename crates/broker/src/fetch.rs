@@ -18,7 +18,9 @@ mod filter;
 mod follower;
 pub(crate) mod kafka;
 pub mod kafka_offsets;
+pub(crate) mod leases;
 mod lookup;
+mod offers;
 pub mod offsets;
 mod pages;
 mod raft_log;
@@ -47,7 +49,8 @@ pub(crate) use raft_log::index_row_from;
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::core::Core;
-use crate::core::control::read_leases::Lease;
+use crate::core::control::ControlComponent;
+use crate::forward::Handler;
 use crate::memory::IfFull;
 use crate::telemetry::exemplar::Exemplar;
 use crate::telemetry::metrics;
@@ -55,6 +58,8 @@ use filter::Scan;
 use flotilla_raft::{Leadership, Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{BatchFormat, Monotonic, Offset, Term, limits};
+use leases::{Lease, ReadLeases};
+use offers::ReadOffers;
 use pages::Limits;
 use parking_lot::Mutex;
 use source::BatchSource;
@@ -66,6 +71,9 @@ use tail::Tail;
 use time_slice::TimeSlice;
 use tokio::sync::watch;
 use watches::Watches;
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<Reader>] = &[Handler::of::<leases::GrantReads>()];
 
 /// The first offset that a reader may not see.
 pub(crate) fn bound(isolation: Isolation, progress: &Progress) -> Offset {
@@ -137,6 +145,14 @@ pub(crate) struct Reader {
     remote: Arc<remote::Downloads>,
     cache: Mutex<cache::Cache>,
     turns: Mutex<turns::Turns>,
+    read_leases: ReadLeases,
+    read_offers: Arc<ReadOffers>,
+}
+
+impl ControlComponent for Reader {
+    fn core(&self) -> &Core {
+        &self.core
+    }
 }
 
 impl Deref for Reader {
@@ -154,6 +170,8 @@ impl Reader {
             ahead: Arc::new(Ahead::new(core.memory.clone())),
             cache: Mutex::new(cache::Cache::new(core.memory.clone())),
             turns: Mutex::default(),
+            read_leases: ReadLeases::default(),
+            read_offers: ReadOffers::new(Arc::clone(&core)),
             core,
             tail,
             deliveries,

@@ -127,10 +127,10 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         let lost = routes.healing.get(&placed.shard).map(|healing| &healing.lost[..]).unwrap_or_default();
         followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
-        match find_due(&queues.reader, &shard, &topic.resolved, &mut memory).await {
+        match find_due(&queues.log.reader, &shard, &topic.resolved, &mut memory).await {
             Ok(_) if topic.is_restoring => drop(queues.expired.lock().remove(&placed.shard)),
             Ok(Some(records)) => due.push((topic, shard.clone(), records)),
-            Ok(None) => maintain(&queues.reader, &shard, &topic.resolved),
+            Ok(None) => maintain(&queues.log.reader, &shard, &topic.resolved),
             Err(error) => {
                 tracing::warn!(shard = %placed.shard, %error, "retention postponed to the next round");
             }
@@ -146,7 +146,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
     for (topic, shard, records) in due {
         let memory = memories.entry(shard.id()).or_default();
         delete(queues, &shard, topic, records, memory, &mut confirmation).await;
-        maintain(&queues.reader, &shard, &topic.resolved);
+        maintain(&queues.log.reader, &shard, &topic.resolved);
     }
     confirmation.report();
     queues.expired.lock().retain(|shard, _| memories.contains_key(shard));

@@ -10,7 +10,6 @@ use crate::core::Core;
 use crate::core::control::ControllerLeader;
 use crate::core::control::reports::{GetReport, NodeReport};
 use crate::forward::{Component, Retry, Wire, declare_request};
-use crate::recovery::ShardRecovery;
 use flotilla_machine::controller::Controller;
 use flotilla_types::format::rfc3339;
 use flotilla_types::{LogIndex, NodeId, Offset, ShardId, shell};
@@ -96,12 +95,19 @@ impl Archiver {
     }
 }
 
+/// What a forced recovery keeps of a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Kept {
+    pub end_offset: Offset,
+    /// The number of lost offsets before the end.
+    pub gaps: u64,
+}
+
+/// The shards that a recovery forces. Only partitions have a value.
+pub(crate) type Forced = BTreeMap<ShardId, Option<Kept>>;
+
 /// What the archive has of the shards that a recovery forces, and how to get it back. `known` has all surviving shards.
-pub(crate) async fn recovery_notes(
-    core: &Core,
-    forced: &[ShardRecovery],
-    known: &BTreeSet<ShardId>,
-) -> Vec<String> {
+pub(crate) async fn recovery_notes(core: &Core, forced: &Forced, known: &BTreeSet<ShardId>) -> Vec<String> {
     let Some(objects) = core.objects.as_ref().filter(|_| !forced.is_empty()) else { return Vec::new() };
     let held = async {
         let recorded = core.read_controller(state::progress).unwrap_or_default().number();
@@ -109,8 +115,7 @@ pub(crate) async fn recovery_notes(
         let is_outdated = recorded > 0 && numbers.first() != Some(&recorded);
         numbers.reverse();
         let newest = Point::load_first(objects, numbers).await?;
-        let number =
-            newest.and_then(|newest| last_point_of(&newest, forced.iter().map(|forced| forced.shard)));
+        let number = newest.and_then(|newest| last_point_of(&newest, forced.keys().copied()));
         Ok(Point::load_first(objects, Vec::from_iter(number)).await?.map(|point| (point, is_outdated)))
     };
     let late = |_| Err(Error::Failed(format!("no response within {PLAN_TIMEOUT:?}")));
@@ -127,17 +132,13 @@ pub(crate) async fn recovery_notes(
     }
 }
 
-fn describe(point: &Point, forced: &[ShardRecovery], known: &BTreeSet<ShardId>) -> Vec<String> {
+fn describe(point: &Point, forced: &Forced, known: &BTreeSet<ShardId>) -> Vec<String> {
     let (number, time) = (point.number, rfc3339(point.time));
-    let losses: BTreeMap<_, _> =
-        forced.iter().filter_map(|of| Some((of.shard, of.partition.as_ref()?))).collect();
-    let has_lost_metadata = forced.iter().any(|of| of.shard == ShardId::CONTROLLER);
+    let has_lost_metadata = forced.contains_key(&ShardId::CONTROLLER);
     // `None` if the point does not record the offsets.
     let lost_offsets = |shard: &ShardId| {
-        let (kept_to, gaps) = match losses.get(shard) {
-            Some(loss) => {
-                (loss.end_offset, loss.lost_ranges.iter().map(|gap| gap.end.get() - gap.start.get()).sum())
-            }
+        let (kept_to, gaps) = match forced.get(shard).copied().flatten() {
+            Some(kept) => (kept.end_offset, kept.gaps),
             None if has_lost_metadata && !known.contains(shard) => (Offset(0), 0),
             None => return Some(0),
         };

@@ -63,6 +63,7 @@ impl Broker {
         let decoded = message
             .route(admin::HANDLERS, &*self.admin)
             .or_else(|| message.route(control::HANDLERS, &*self.core))
+            .or_else(|| message.route(crate::fetch::HANDLERS, &*self.reader))
             .or_else(|| message.route(membership::HANDLERS, &*self.membership))
             .or_else(|| message.route(schemas::HANDLERS, &*self.schemas))
             .or_else(|| message.route(groups::HANDLERS, &*self.groups))

@@ -21,6 +21,7 @@ const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.t
 fn assert_covers_all_requests(covered: &[Wire]) {
     let mut registered: Vec<Wire> = admin::HANDLERS.iter().map(|handler| handler.wire).collect();
     registered.extend(control::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(crate::fetch::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(membership::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(schemas::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(groups::HANDLERS.iter().map(|handler| handler.wire));

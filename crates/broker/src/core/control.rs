@@ -3,7 +3,6 @@
 mod error;
 pub(crate) mod in_sync;
 mod proposals;
-pub(crate) mod read_leases;
 pub(crate) mod replicas;
 pub(crate) mod reports;
 pub(crate) mod routing;
@@ -34,7 +33,6 @@ pub(crate) const HANDLERS: &[Handler<Core>] = &[
     Handler::of::<reports::GetReport>(),
     Handler::of::<summaries::GetSummary>(),
     Handler::of::<in_sync::GetInSync>(),
-    Handler::of::<read_leases::GrantReads>(),
     Handler::of::<stops::AnnounceStop>(),
 ];
 

@@ -3,8 +3,8 @@
 //! A follower only returns records. For anything else, such as an offset that is out of range or may have diverged, it sends
 //! the reader to the leader, which checks the position before it redirects again.
 
+use super::leases::Lease;
 use super::{Error, FetchPartition, FetchedPartition, Reader, Reading, Request};
-use crate::core::control::read_leases::Lease;
 use crate::routes::{RouteError, Routes};
 use crate::telemetry::metrics::RoleLabel;
 use flotilla_raft::{Leadership, Shard};
@@ -42,7 +42,7 @@ impl Reader {
         let is_candidate =
             |node: &NodeId| local.contains(node) && leadership.voters.contains(node) && self.is_online(*node);
         let followers = placed.replicas.iter().copied().filter(is_candidate).collect();
-        let node = self.core.select_read_replica(placed.shard, term, followers).await?;
+        let node = self.read_offers.select_replica(placed.shard, term, followers).await?;
         self.metrics.fetch_redirects.get_or_create(&RoleLabel { role: "follower" }).inc();
         routes.hint(Some((node, term)))
     }

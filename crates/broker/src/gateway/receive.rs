@@ -7,7 +7,7 @@ use super::{Gateway, Partition, failed, unavailable};
 use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
-use crate::queue::policy::PolicyDto;
+use crate::queue::manager::policy::PolicyDto;
 use crate::queue::{self, Delivery, Event, Open, Receiver, Room, StreamOptions};
 use bytes::Bytes;
 use flotilla_filter::Filter;

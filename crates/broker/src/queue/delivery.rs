@@ -1,21 +1,34 @@
 //! Prepares a delivery: scans ahead in the log, reserves the ready records in the lease table, and loads them. `offer`
 //! then commits the leases.
 
+mod canary;
+pub(super) mod filter;
+pub(crate) mod isolation;
+mod offer;
+pub(crate) mod priorities;
+pub(crate) mod pull;
+pub(super) mod receive;
+pub(super) mod scan;
+pub(crate) mod settle;
+pub(crate) mod stage;
+pub(crate) mod throttle;
+mod transactional;
+
 use super::QueueManager;
-use super::batch::{DecodedBatch, LogRecord};
-use super::error::Error;
-use super::offer::{Offer, Sampled};
+use super::partition::release::released;
 use super::partition::{QueuePartition, Version};
-use super::release::released;
-use super::request::{Delivery, Side, StreamOptions};
-use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
+use super::types::batch::{DecodedBatch, LogRecord};
+use super::types::error::Error;
+use super::types::request::{Delivery, Side, StreamOptions};
 use crate::fetch;
 use crate::memory::{IfFull, TOTAL_WAIT_MAX};
 use flotilla_machine::queue::{Cause, DEAD_MAX, Queue};
 use flotilla_types::trace::correlation_of;
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
+use offer::{Offer, Sampled};
+use scan::dead;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,25 +68,7 @@ impl QueueManager {
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Offer, Error> {
-        self.with_delivery_lock(queue, self.offer_locked(queue, request).boxed()).await
-    }
-
-    /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
-    async fn with_delivery_lock<T>(
-        &self,
-        queue: &QueuePartition,
-        work: BoxFuture<'_, Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let locked = async {
-            let _delivering = self
-                .memory
-                .limit_wait(LOCK_WAIT, queue.delivery_lock.lock())
-                .await
-                .map_err(fetch::Error::from)?;
-            self.check_led(queue)?;
-            work.await
-        };
-        self.memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
+        queue.with_delivery_lock(self.offer_locked(queue, request).boxed()).await
     }
 
     async fn offer_locked(
@@ -86,15 +81,15 @@ impl QueueManager {
             return Err(Error::Replaced);
         }
         let side = request.options.side;
-        if !queue.admit_poll(side) || self.is_restoring(queue) {
+        if !queue.admit_poll(side) || queue.is_restoring() {
             return Ok(Offer::new(queue, &[], (0, 0)));
         }
         queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
         let version = self.prepare(queue, (side, wanted)).await?;
-        let records = self.permitted(queue, &self.acquire(queue, request).0).await;
+        let records = self.permitted(queue, &queue.acquire(request).0).await;
         let now = queue.now();
-        let (acquire, expires) = self.acquire(queue, &AcquireRequest { records, ..*request });
+        let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..*request });
         let picked = queue.table.lock().pick(&acquire, now);
         if !picked.records.is_empty() {
             queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
@@ -104,11 +99,11 @@ impl QueueManager {
         if let Some(last) = picked.records.iter().map(|record| record.offset).max() {
             queue.reach(last).await?;
         }
-        let (deliveries, sampled) = self.deliveries(queue, (&picked.records, expires), request).await?;
+        let (deliveries, sampled) = queue.deliveries((&picked.records, expires), request).await?;
         if deliveries.is_empty() {
-            self.check_led(queue)?;
+            queue.check_led()?;
         } else {
-            self.confirm_led(queue).await?;
+            queue.confirm_led().await?;
         }
         queue.permits(side).spend(deliveries.len());
         offer.fill(deliveries, sampled);
@@ -119,7 +114,7 @@ impl QueueManager {
     /// Whether a worker would get a record now.
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
         let check = async {
-            if !queue.admit_poll(side) || self.is_restoring(queue) {
+            if !queue.admit_poll(side) || queue.is_restoring() {
                 return Ok(false);
             }
             let version = self.prepare(queue, (side, 1)).await?;
@@ -127,7 +122,7 @@ impl QueueManager {
             let now = queue.now();
             Ok(queue.table.lock().has_ready(side, now))
         };
-        self.with_delivery_lock(queue, check.boxed()).await
+        queue.with_delivery_lock(check.boxed()).await
     }
 
     /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
@@ -146,87 +141,6 @@ impl QueueManager {
             queue.reclaim_doubtful(wanted.1).await?;
         }
         Ok(version)
-    }
-
-    fn acquire(&self, queue: &QueuePartition, request: &AcquireRequest) -> (Acquire, TimestampMs) {
-        let by_policy = Duration::from_millis(queue.table.lock().policy().lease_ms);
-        let lease = request.lease.unwrap_or(by_policy);
-        let lease_until = self.clock.monotonic().plus(lease);
-        let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
-        let expires = self.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
-        (Acquire { holder, records, is_idle, min_priority, lease_until, options }, expires)
-    }
-
-    /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.
-    async fn deliveries(
-        &self,
-        queue: &Arc<QueuePartition>,
-        (records, lease_expires): (&[Assignment], TimestampMs),
-        request: &AcquireRequest,
-    ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
-        let mut deliveries = Vec::with_capacity(records.len());
-        let mut sampled = Vec::new();
-        let (mut bytes, started) = (0, self.clock.monotonic());
-        let max_bytes = request.bytes.min(self.memory.response_limit());
-        let mut last: Option<Arc<DecodedBatch>> = None;
-        for Assignment { offset, since, failures, returns, confirm_start, trace, priority, tenant } in
-            records.iter().copied()
-        {
-            let is_first = request.allow_oversized && deliveries.is_empty();
-            let if_full = IfFull::Wait.after(!is_first);
-            last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
-            if last.is_none() {
-                if !is_first && self.clock.monotonic().since(started) >= LOAD_TIME {
-                    break;
-                }
-                last = match self.batch_of(&queue.shard, offset, if_full).await {
-                    Err(error) if error.lacks_memory() && !is_first => break,
-                    result => result?,
-                };
-            }
-            let Some((batch, size)) =
-                last.as_deref().and_then(|batch| Some((batch, batch.record(offset)?.len())))
-            else {
-                // Retention or compaction has removed the record. The scan settles a gap.
-                let (now, mut table) = (queue.now(), queue.table.lock());
-                table.settled(offset, now);
-                table.rescan(offset);
-                queue.notify();
-                continue;
-            };
-            bytes += size;
-            if bytes > max_bytes && !is_first {
-                break;
-            }
-            let LogRecord { timestamp, record, schema_id } =
-                match self.take_record(batch, offset, if_full).await {
-                    Ok(Some(record)) => record,
-                    Err(error) if is_first => return Err(error),
-                    _ => break,
-                };
-            let attempt = failures.saturating_add(1);
-            if let Some(parent) = trace {
-                let (base_offset, append_time) = (batch.stored_offset, batch.append_time);
-                let correlation_id = correlation_of(&record);
-                sampled.push(Sampled { parent, correlation_id, offset, attempt, base_offset, append_time });
-            }
-            deliveries.push(Delivery {
-                topic: queue.place.topic.clone(),
-                partition: queue.place.partition,
-                offset,
-                id: queue.delivery_id((offset, since)).encode(),
-                delivery_count: attempt,
-                acquire_count: returns.saturating_add(1),
-                lease_expires,
-                timestamp,
-                record,
-                schema_id,
-                confirm_start,
-                priority,
-                tenant,
-            });
-        }
-        Ok((deliveries, sampled))
     }
 }
 
@@ -306,5 +220,101 @@ impl QueuePartition {
             return Ok(());
         }
         self.propose(doubtful.into_iter().map(released).collect()).await.map(|_| ())
+    }
+
+    /// Limits the waits for memory, which would otherwise add up for new streams and for operations on the group.
+    async fn with_delivery_lock<T>(&self, work: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
+        let locked = async {
+            let _delivering = self
+                .env
+                .core
+                .memory
+                .limit_wait(LOCK_WAIT, self.delivery_lock.lock())
+                .await
+                .map_err(fetch::Error::from)?;
+            self.check_led()?;
+            work.await
+        };
+        self.env.core.memory.limit_wait(TOTAL_WAIT_MAX, locked).await.map_err(fetch::Error::from)?
+    }
+
+    fn acquire(&self, request: &AcquireRequest) -> (Acquire, TimestampMs) {
+        let by_policy = Duration::from_millis(self.table.lock().policy().lease_ms);
+        let lease = request.lease.unwrap_or(by_policy);
+        let lease_until = self.env.clock.monotonic().plus(lease);
+        let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
+        let expires = self.env.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
+        (Acquire { holder, records, is_idle, min_priority, lease_until, options }, expires)
+    }
+
+    /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.
+    async fn deliveries(
+        &self,
+        (records, lease_expires): (&[Assignment], TimestampMs),
+        request: &AcquireRequest,
+    ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
+        let mut deliveries = Vec::with_capacity(records.len());
+        let mut sampled = Vec::new();
+        let (mut bytes, started) = (0, self.env.clock.monotonic());
+        let max_bytes = request.bytes.min(self.env.core.memory.response_limit());
+        let mut last: Option<Arc<DecodedBatch>> = None;
+        for Assignment { offset, since, failures, returns, confirm_start, trace, priority, tenant } in
+            records.iter().copied()
+        {
+            let is_first = request.allow_oversized && deliveries.is_empty();
+            let if_full = IfFull::Wait.after(!is_first);
+            last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
+            if last.is_none() {
+                if !is_first && self.env.clock.monotonic().since(started) >= LOAD_TIME {
+                    break;
+                }
+                last = match self.env.log.batch_of(&self.shard, offset, if_full).await {
+                    Err(error) if error.lacks_memory() && !is_first => break,
+                    result => result?,
+                };
+            }
+            let Some((batch, size)) =
+                last.as_deref().and_then(|batch| Some((batch, batch.record(offset)?.len())))
+            else {
+                // Retention or compaction has removed the record. The scan settles a gap.
+                let (now, mut table) = (self.now(), self.table.lock());
+                table.settled(offset, now);
+                table.rescan(offset);
+                self.notify();
+                continue;
+            };
+            bytes += size;
+            if bytes > max_bytes && !is_first {
+                break;
+            }
+            let LogRecord { timestamp, record, schema_id } =
+                match self.env.log.take_record(batch, offset, if_full).await {
+                    Ok(Some(record)) => record,
+                    Err(error) if is_first => return Err(error),
+                    _ => break,
+                };
+            let attempt = failures.saturating_add(1);
+            if let Some(parent) = trace {
+                let (base_offset, append_time) = (batch.stored_offset, batch.append_time);
+                let correlation_id = correlation_of(&record);
+                sampled.push(Sampled { parent, correlation_id, offset, attempt, base_offset, append_time });
+            }
+            deliveries.push(Delivery {
+                topic: self.place.topic.clone(),
+                partition: self.place.partition,
+                offset,
+                id: self.delivery_id((offset, since)).encode(),
+                delivery_count: attempt,
+                acquire_count: returns.saturating_add(1),
+                lease_expires,
+                timestamp,
+                record,
+                schema_id,
+                confirm_start,
+                priority,
+                tenant,
+            });
+        }
+        Ok((deliveries, sampled))
     }
 }

@@ -7,12 +7,16 @@
 //! | aborted, filtered, expired and producer-delayed records | the survey |
 //! | aborted records behind an open transaction | the partition's index |
 
+mod aborted;
+mod age;
+mod backlog;
+
 use super::QueueManager;
-use super::aborted::Aborted;
 use super::partition::read_queue;
-use super::survey::Survey;
 use super::table::Counts;
-use super::timeline::Run;
+use super::types::survey::Survey;
+use super::types::timeline::Run;
+use aborted::Aborted;
 use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset, TimestampMs};
@@ -100,7 +104,7 @@ impl QueueManager {
         let progress = shard.progress();
         let (stable, end) = (progress.last_stable, progress.high_watermark);
         let start = read_queue(shard, group, Queue::start)?;
-        let aborted = self.find_aborted(shard, (stable.max(start), end), INDEX_READS_MAX).await;
+        let aborted = self.log.find_aborted(shard, (stable.max(start), end), INDEX_READS_MAX).await;
         let (depth, oldest) = self.count_unsettled(shard, group, (stable, end), aborted)?;
         Some(Depth { oldest_age: self.oldest_age(shard, group, (oldest, end)).await, ..depth })
     }
@@ -109,14 +113,14 @@ impl QueueManager {
     pub(super) async fn depth_of_log(&self, shard: &Shard) -> Depth {
         let progress = shard.progress();
         let (start, stable, end) = (progress.log_start, progress.last_stable, progress.high_watermark);
-        let aborted = self.find_aborted(shard, (start, end), INDEX_READS_MAX).await.runs;
+        let aborted = self.log.find_aborted(shard, (start, end), INDEX_READS_MAX).await.runs;
         let records = |first: Offset, limit: Offset| {
             let overlap = |(from, to): Run| to.min(limit).get().saturating_sub(from.max(first).get());
             overlap((first, limit)).saturating_sub(aborted.iter().copied().map(overlap).sum())
         };
         let (available, in_transaction) = (records(start, stable), records(stable, end));
         let oldest = aborted.first().filter(|run| run.0 <= start).map_or(start, |run| run.1);
-        let oldest_age = self.age_of(shard, oldest, end).await;
+        let oldest_age = self.log.age_of(shard, oldest, end).await;
         Depth { available, in_transaction, unscanned: available, oldest_age, ..Depth::default() }
     }
 
@@ -156,17 +160,6 @@ impl QueueManager {
         } else {
             TableView { leased, ..TableView::default() }
         }
-    }
-
-    /// The time since a record was appended; `None` if there is no such record.
-    pub(super) async fn age_of(&self, shard: &Shard, offset: Offset, end: Offset) -> Option<Duration> {
-        let offset = offset.max(shard.progress().log_start);
-        if offset >= end {
-            return None;
-        }
-        let appended = self.reader.append_time_of(shard.id(), offset, end).await?;
-        let age = self.clock.wall().saturating_sub(appended);
-        Some(Duration::from_millis(age.max(0).unsigned_abs()))
     }
 }
 

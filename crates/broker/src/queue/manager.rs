@@ -1,16 +1,27 @@
 //! The queue component of a node: the groups that it serves, and the checks that it still leads their partitions.
 
-use super::counters::Counters;
-use super::error::Error;
-use super::excluded::FilterCache;
-use super::limiter::Bucket;
+pub(crate) mod append_once;
+mod compacted;
+pub(crate) mod legacy;
+mod lifecycle;
+pub(crate) mod message_ids;
+pub(crate) mod policy;
+pub(crate) mod read;
+pub(crate) mod registry;
+mod restoring;
+pub(super) mod routing;
+pub(super) mod suspensions;
+pub(crate) mod sync;
+
+use super::log::LogReader;
+use super::partition::counters::Counters;
+use super::partition::limiter::Bucket;
 use super::partition::{QueuePartition, TopicPartition, refused};
-use super::request::ReleaseUnsent;
-use super::survey::Survey;
-use super::suspensions::Suspensions;
+use super::types::error::Error;
+use super::types::request::ReleaseUnsent;
+use super::types::survey::Survey;
 use crate::admin::Admin;
 use crate::core::Core;
-use crate::fetch::Reader;
 use crate::groups::GroupCoordinator;
 use crate::transactions::TransactionCoordinator;
 use flotilla_raft::Shard;
@@ -20,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use suspensions::Suspensions;
 use tokio::sync::Notify;
 
 /// The measured memory of one record in a lease table.
@@ -33,8 +45,7 @@ pub(super) type Key = (ShardId, GroupId);
 /// Serves queue groups in the partitions that this node leads, and forwards requests for other partitions.
 pub(crate) struct QueueManager {
     pub core: Arc<Core>,
-    /// Reads the records.
-    pub reader: Arc<Reader>,
+    pub log: Arc<LogReader>,
     pub writer: Arc<crate::produce::Writer>,
     /// Creates dead-letter topics.
     pub admin: Arc<Admin>,
@@ -69,7 +80,6 @@ pub(crate) struct Local {
     pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
     /// The surveys of the groups that have a backlog. A survey is locked before a lease table.
     pub(super) surveys: Mutex<BTreeMap<Key, Arc<Mutex<Survey>>>>,
-    pub(super) filters: Arc<FilterCache>,
     /// The rate limits of the groups that this node coordinates.
     pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
     /// The number of streams and suspensions so far.
@@ -150,32 +160,5 @@ impl QueueManager {
         let (place, shard) = self.led_place(id)?;
         shard.confirm_leadership().await.map_err(refused)?;
         Ok((place, shard))
-    }
-
-    /// Proves that no other leader has existed since this node took the queue over, so its memory is up to date.
-    pub(super) async fn confirm_led(&self, queue: &QueuePartition) -> Result<(), Error> {
-        let confirmed = queue.shard.confirm_leadership().await;
-        self.check_led(queue)?;
-        confirmed.map_err(refused)
-    }
-
-    /// Fails if this node no longer leads the queue's partition.
-    pub(super) fn check_led(&self, queue: &QueuePartition) -> Result<(), Error> {
-        if queue.can_serve() {
-            return Ok(());
-        }
-        let routes = self.routes();
-        let TopicPartition { topic, topic_id, partition } = &queue.place;
-        self.locate(&routes, topic, *partition, Some(*topic_id))?;
-        // This node has been re-elected, or the group was deleted. A retry will be served.
-        Err(Error::Moved)
-    }
-
-    /// The error for a queue that this node no longer serves. Waits briefly for a new leader, to include it as a hint.
-    pub(super) async fn redirect_error(&self, queue: &QueuePartition) -> Error {
-        let routes = self.routes();
-        let TopicPartition { topic, topic_id, partition } = &queue.place;
-        let located = self.locate_soon(&routes, topic, *partition, Some(*topic_id)).await;
-        located.err().map_or(Error::Moved, Error::from)
     }
 }

@@ -1,36 +1,43 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
-use super::counters::{GroupCounters, OUTCOMES};
-use super::delivery_id::DeliveryId;
-use super::error::Error;
-use super::history::History;
-use super::limiter::Permits;
-use super::outbox::Outbox;
-use super::outcomes::SideStats;
-use super::request::{ReleaseUnsent, Side};
+pub(super) mod counters;
+pub(super) mod history;
+pub(super) mod leases;
+pub(super) mod limiter;
+pub(super) mod outbox;
+pub(super) mod outcomes;
+pub(super) mod release;
+pub(super) mod watch;
+
+use super::log::LogReader;
 use super::table::{Table, Takeover};
-use crate::background::Background;
+use super::types::delivery_id::DeliveryId;
+use super::types::error::Error;
+use super::types::request::{ReleaseUnsent, Side};
+use crate::core::Core;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
-use crate::routes::Routes;
-use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
+use counters::{GroupCounters, OUTCOMES};
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
-use flotilla_types::behavior::Behavior;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
-    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId,
-    TopicName,
+    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
+use history::History;
+use limiter::Permits;
+use outbox::Outbox;
+use outcomes::SideStats;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
+use tokio::sync::watch::Sender;
 
 /// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. Below feature
 /// level 16, a new leader cannot know whether workers hold the records in between.
@@ -45,28 +52,28 @@ const SET_BACK_MIN_MS: i64 = 10_000;
 /// The result of each settlement in a proposal, or the error of the whole proposal.
 type ProposalResult = Result<Vec<Result<Settled, Refusal>>, Error>;
 
-/// The node's services and settings that a [`QueuePartition`] uses.
-#[derive(Clone, Debug)]
+/// The parts of the node that a [`QueuePartition`] uses.
 pub(super) struct Environment {
+    pub core: Arc<Core>,
     pub clock: Arc<dyn Clock>,
-    pub random: Arc<dyn Random>,
-    pub metrics: Metrics,
+    pub log: Arc<LogReader>,
     pub counters: GroupCounters,
-    pub background: Background,
-    /// The timeout of a proposal.
-    pub timeout: Duration,
-    /// The time that a new leader adds to the leases of its predecessor.
-    pub grace: Duration,
     /// Wakes the maintenance task.
     pub maintenance: Arc<Notify>,
     /// The requests that the maintenance task has yet to send.
     pub unsent: Arc<Mutex<Vec<ReleaseUnsent>>>,
-    pub routes: watch::Receiver<Arc<Routes>>,
 }
 
 impl Environment {
-    pub fn behavior(&self) -> Behavior {
-        self.routes.borrow().behavior
+    /// The time that a new leader adds to the leases of its predecessor.
+    pub fn grace(&self) -> Duration {
+        self.core.config.queues.reconnect_grace
+    }
+}
+
+impl std::fmt::Debug for Environment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Environment").finish_non_exhaustive()
     }
 }
 
@@ -84,9 +91,9 @@ pub(super) struct Waiters {
     /// A fair lock for each side, held by the worker that the next change wakes.
     pub first: [Arc<tokio::sync::Mutex<()>>; 2],
     /// Incremented when a record may be available for one worker.
-    pub ready: watch::Sender<u64>,
+    pub ready: Sender<u64>,
     /// Incremented when every worker must check its stream.
-    pub all: watch::Sender<u64>,
+    pub all: Sender<u64>,
     /// The latest version at which no record was available.
     pub empty: Mutex<Option<Version>>,
 }
@@ -159,12 +166,12 @@ impl QueuePartition {
         });
         let found = found.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
         let (at, reach, reached, created, start, policy, settings) = found;
-        let takeover = Takeover { at, reach, grace_until: env.clock.monotonic().plus(env.grace) };
+        let takeover = Takeover { at, reach, grace_until: env.clock.monotonic().plus(env.grace()) };
         Ok(Arc::new(Self {
             group,
             place,
             shard,
-            clamps_priorities: AtomicBool::new(env.behavior().clamped_priorities),
+            clamps_priorities: AtomicBool::new(env.core.behavior().clamped_priorities),
             env,
             term,
             created,
@@ -237,7 +244,7 @@ impl QueuePartition {
     /// Starts the period in which workers can reclaim their records. Only the first call has an effect.
     pub(super) fn start_grace(&self) {
         if !self.is_grace_started.swap(true, Ordering::AcqRel) {
-            self.table.lock().extend_grace(self.env.clock.monotonic().plus(self.env.grace));
+            self.table.lock().extend_grace(self.env.clock.monotonic().plus(self.env.grace()));
         }
     }
 
@@ -371,7 +378,7 @@ impl QueuePartition {
         };
         let proposal = self.shard.propose(Entry::Queue(command), Bytes::new());
         async move {
-            let outcome = match await_applied(proposal, self.env.timeout).await? {
+            let outcome = match await_applied(proposal, self.env.core.config.forward_timeout).await? {
                 Applied::Queue(outcome) => *outcome,
                 _ => return Err(Error::unexpected("a settlement")),
             };
@@ -492,7 +499,8 @@ impl QueuePartition {
         self.read_state(|state| state.settings() != table.settings() || state.policy() != table.policy())
             .unwrap_or(false)
             || (table.settings().priority_by.is_some()
-                && self.clamps_priorities.load(Ordering::Relaxed) != self.env.behavior().clamped_priorities)
+                && self.clamps_priorities.load(Ordering::Relaxed)
+                    != self.env.core.behavior().clamped_priorities)
     }
 
     /// Like `adopt`, for a caller that holds the delivery lock.
@@ -503,11 +511,42 @@ impl QueuePartition {
         if settings.canary.is_none() {
             *self.outcomes.lock() = Default::default();
         }
-        self.clamps_priorities.store(self.env.behavior().clamped_priorities, Ordering::Relaxed);
+        self.clamps_priorities.store(self.env.core.behavior().clamped_priorities, Ordering::Relaxed);
         *table = table.with_policy(policy, start).with_settings(settings);
         drop(table);
         self.notify();
         Ok(())
+    }
+
+    /// Proves that no other leader has existed since this node took the queue over, so its memory is up to date.
+    pub(super) async fn confirm_led(&self) -> Result<(), Error> {
+        let confirmed = self.shard.confirm_leadership().await;
+        self.check_led()?;
+        confirmed.map_err(refused)
+    }
+
+    /// Fails if this node no longer leads the partition.
+    pub(super) fn check_led(&self) -> Result<(), Error> {
+        if self.can_serve() {
+            return Ok(());
+        }
+        let routes = self.env.core.routes();
+        let TopicPartition { topic, topic_id, partition } = &self.place;
+        self.env.core.locate(&routes, topic, *partition, Some(*topic_id))?;
+        // This node has been re-elected, or the group was deleted. A retry will be served.
+        Err(Error::Moved)
+    }
+
+    /// The error for a queue that this node no longer serves. Waits briefly for a new leader, to include it as a hint.
+    pub(super) async fn redirect_error(&self) -> Error {
+        let routes = self.env.core.routes();
+        let TopicPartition { topic, topic_id, partition } = &self.place;
+        let located = self.env.core.locate_soon(&routes, topic, *partition, Some(*topic_id)).await;
+        located.err().map_or(Error::Moved, Error::from)
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        self.env.core.routes().topics.get(&self.place.topic).is_some_and(|route| route.is_restoring)
     }
 }
 
@@ -552,5 +591,17 @@ pub(super) fn refused(error: ProposeError) -> Error {
         ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
         error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
         error => Error::Unavailable(error.to_string()),
+    }
+}
+
+/// Proposes a command other than a settlement, and waits for its outcome.
+pub(super) async fn configure(core: &Core, shard: &Shard, command: Command) -> Result<Outcome, Error> {
+    let proposal = core.propose_as("configure queue", shard, Entry::Queue(command));
+    match await_applied(proposal, core.config.forward_timeout).await? {
+        Applied::Queue(outcome) => match *outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            outcome => Ok(outcome),
+        },
+        _ => Err(Error::unexpected("a queue group change")),
     }
 }

@@ -16,9 +16,9 @@ pub use members::{AssignedTopic, HeartbeatError, ShareHeartbeat, ShareHeartbeatR
 pub use session::{AckBatch, Acquired, SharePartition, ShareSession};
 
 use super::QueueManager;
-use super::error::Error;
-use super::names::check_group;
-use super::registry::Edit;
+use super::manager::registry::Edit;
+use super::types::error::Error;
+use super::types::names::check_group;
 use crate::context::Context;
 use crate::forward::RequestError;
 use flotilla_types::{FeatureLevel, GroupId, Permission, Resource, TimestampMs, TopicName};

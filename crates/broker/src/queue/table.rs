@@ -18,7 +18,7 @@ mod tenants;
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
 
-use super::request::{Side, StreamOptions};
+use super::types::request::{Side, StreamOptions};
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};

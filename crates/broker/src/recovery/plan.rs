@@ -8,7 +8,7 @@ use super::report::{GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, Ski
 use super::sources::{Source, Sources, best, has_majority, running_logs};
 use super::survey::{ReadTopology, ReplicaLog, Survey, Topology};
 use super::{RecoveryManager, STEP_TIMEOUT};
-use crate::archive::retention::recovery_notes;
+use crate::archive::retention::{Kept, recovery_notes};
 use crate::context::Context;
 use crate::core::control::Error;
 use crate::forward::Component;
@@ -66,7 +66,13 @@ impl RecoveryManager {
         };
         plan.describe(&contents, &evidence, self.core.clock.wall());
         let known = plan.topology.shards.keys().copied().collect();
-        plan.report.archive_notes = Box::pin(recovery_notes(&self.core, &plan.report.shards, &known)).await;
+        let kept = |loss: &PartitionLoss| Kept {
+            end_offset: loss.end_offset,
+            gaps: loss.lost_ranges.iter().map(|gap| gap.end.get() - gap.start.get()).sum(),
+        };
+        let forced =
+            plan.report.shards.iter().map(|of| (of.shard, of.partition.as_ref().map(kept))).collect();
+        plan.report.archive_notes = Box::pin(recovery_notes(&self.core, &forced, &known)).await;
         Ok(plan)
     }
 

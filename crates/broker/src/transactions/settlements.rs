@@ -1,4 +1,4 @@
-//! The coordinator's part in adding queue settlements to a transaction. `queue/transactional` sends these requests.
+//! The coordinator's part in adding queue settlements to a transaction. `queue/delivery/transactional` sends these requests.
 
 use super::routing::Coordinator;
 use super::{Error, Holder, TransactionCoordinator};

@@ -9,7 +9,7 @@ use crate::groups::ListGroups;
 use crate::monitor::NODE_TIMEOUT;
 use crate::placement;
 use crate::queue::ListedQueue;
-use crate::queue::warnings::{Facts, warnings};
+use crate::queue::admin::warnings::{Facts, warnings};
 use flotilla_filter::Filter;
 use flotilla_types::topic::warnings as text;
 use flotilla_types::{FeatureLevel, Permission, Resource, TopicName, dead_letter, duration};

@@ -103,12 +103,12 @@ fn messages_of_older_builds_lack_fields_and_are_decoded() {
     request::<groups::Heartbeat>(json!({"Group": {"Heartbeat": heartbeat()}}), &["start_at_end"]);
     let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": null, "reason": "busy"});
     let settle = json!({"group": "g", "shard": 1024, "settlements": [settlement]});
-    request::<queue::settle::Settle>(json!({"Queue": {"Settle": settle}}), &[]);
+    request::<queue::delivery::settle::Settle>(json!({"Queue": {"Settle": settle}}), &[]);
     let absent = ["disk_error", "is_open", "non_members", "clock", "logs_ahead", "past_retention"];
     response::<control::reports::GetReport>(json!({"Report": report()}), &absent);
-    response::<queue::pull::Take>(json!({"Taken": [delivery()]}), &["confirm_start"]);
-    response::<queue::stats::GetStats>(json!({"Stats": [summary()]}), &["past_retention", "dropped"]);
-    response::<queue::policy::GetPolicy>(json!({"Policy": null}), &[]);
+    response::<queue::delivery::pull::Take>(json!({"Taken": [delivery()]}), &["confirm_start"]);
+    response::<queue::admin::stats::GetStats>(json!({"Stats": [summary()]}), &["past_retention", "dropped"]);
+    response::<queue::manager::policy::GetPolicy>(json!({"Policy": null}), &[]);
     response::<groups::names::FindQueueGroup>(json!({"QueueGroup": null}), &[]);
 }
 
@@ -192,7 +192,7 @@ impl Samples {
         let find = membership::full_replicas::FindTrims { node: of(2), replicas: of([replica]), bytes: 5000 };
         self.add("FindTrims", find, [1024]);
         self.add("InSync", control::in_sync::GetInSync, json!([[1024, [2, 3]]]));
-        let grant = control::read_leases::GrantReads { shards: of([[1024, 3, 40]]) };
+        let grant = crate::fetch::leases::GrantReads { shards: of([[1024, 3, 40]]) };
         self.add("GrantReads", grant, json!({"declined": [1025], "unused": [1026]}));
         self.add("AnnounceStop", control::stops::AnnounceStop { node: of(2) }, ());
         self.add("Transfer", membership::leaders::TransferLeadership { shard: of(1024), to: of(2) }, &done);
@@ -368,10 +368,10 @@ impl Samples {
     fn queues(&mut self) {
         use queue::dead_letters::list::GetLetters;
         use queue::dead_letters::settle::{Finish, Reopen};
-        use queue::legacy::changes::{Configure, DeleteQueue};
-        use queue::policy::GetPolicy;
-        use queue::read::ReadRecords;
-        use queue::{append_once, list, pull, settle, stats};
+        use queue::manager::legacy::changes::{Configure, DeleteQueue};
+        use queue::manager::policy::GetPolicy;
+        use queue::manager::read::ReadRecords;
+        use queue::{admin::list, admin::stats, delivery::pull, delivery::settle, manager::append_once};
         let (group, shard) = (|| of("g"), of(1024));
         let take = pull::Take {
             group: group(),
@@ -394,7 +394,7 @@ impl Samples {
         );
         self.add(
             "Queue.GetLoad",
-            queue::isolation::GetLoad {
+            queue::delivery::isolation::GetLoad {
                 group: group(),
                 holder: 7,
                 except: Some(shard),
@@ -403,17 +403,25 @@ impl Samples {
             "Isolated",
         );
         self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
-        let find = queue::message_ids::FindMessageIds { shard, ids: of(["a", "b"]) };
+        let find = queue::manager::message_ids::FindMessageIds { shard, ids: of(["a", "b"]) };
         self.add("Queue.FindMessageIds", find, [Some(7), None]);
-        self.add("Queue.Sync", queue::sync::SyncGroup { group: group(), shard }, ());
+        self.add("Queue.Sync", queue::manager::sync::SyncGroup { group: group(), shard }, ());
         let only = of(json!([1001, [[3, 0]]]));
         self.add("Queue.ReleaseUnsent", queue::ReleaseUnsent { group: group(), shard, holder: 7, only }, ());
         let priorities = json!({"group": "g", "shards": [shard], "side": "Stable", "holder": 7});
-        self.add("Queue.Priorities", of::<queue::priorities::GetPriorities>(priorities), [[1024, 9]]);
+        self.add(
+            "Queue.Priorities",
+            of::<queue::delivery::priorities::GetPriorities>(priorities),
+            [[1024, 9]],
+        );
         let find = json!({"group": "g", "shard": shard, "target": "All", "states": ["Dead"], "range": [0, 9], "limit": 5});
-        self.add("Queue.Jobs", of::<queue::jobs::FindJobs>(find), json!([[queue::Job::default()], [4, 9]]));
+        self.add(
+            "Queue.Jobs",
+            of::<queue::admin::jobs::FindJobs>(find),
+            json!([[queue::Job::default()], [4, 9]]),
+        );
         let record = json!({"group": "g", "revision": 40, "definition": policy(), "topics": [[7, 1001]], "detaching": [8]});
-        self.add("SetQueueGroup", of::<queue::registry::SetQueueGroup>(record), true);
+        self.add("SetQueueGroup", of::<queue::manager::registry::SetQueueGroup>(record), true);
         self.add(
             "Queue.Wait",
             pull::Wait { group: group(), shards: vec![shard], max_wait: secs(5), side: queue::Side::Stable },
@@ -422,20 +430,24 @@ impl Samples {
         let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": secs(2), "reason": "busy", "unprocessed": true});
         let settle = settle::Settle { group: group(), shard, settlements: of([settlement]) };
         let settlements = settle.settlements.clone();
-        let stage =
-            queue::stage::StageSettlements { holder: of(holder()), group: group(), shard, settlements };
+        let stage = queue::delivery::stage::StageSettlements {
+            holder: of(holder()),
+            group: group(),
+            shard,
+            settlements,
+        };
         self.add("Queue.Stage", stage, [()]);
         self.add("Queue.Settle", settle, [None, Some(failure())]);
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
         self.add(
             "Queue.List",
-            queue::legacy::lookup::ListQueues { after: of("f"), limit: 10, shard: None },
+            queue::manager::legacy::lookup::ListQueues { after: of("f"), limit: 10, shard: None },
             &listed,
         );
         self.add(
             "Queue.List.Shard",
-            queue::legacy::lookup::ListQueues { after: None, limit: 10, shard: Some(shard) },
+            queue::manager::legacy::lookup::ListQueues { after: None, limit: 10, shard: Some(shard) },
             &listed,
         );
         self.add("Queue.Configure", Configure { group: group(), shard, policy: of(policy()) }, ());
@@ -445,7 +457,7 @@ impl Samples {
         self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
         self.add(
             "Queue.DedupWindow",
-            queue::repartition::DedupWindow { shards: vec![shard] },
+            queue::admin::repartition::DedupWindow { shards: vec![shard] },
             Duration::from_secs(7),
         );
         let read = [None, Some(json!({"timestamp": 1001, "record": "AQID"}))];
@@ -459,25 +471,26 @@ impl Samples {
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
         self.add(
             "Queue.Pause",
-            queue::legacy::changes::Pause { group: group(), shard, until: Some(1002) },
+            queue::manager::legacy::changes::Pause { group: group(), shard, until: Some(1002) },
             (),
         );
         let changes = of(json!([{"Filter": "true"}]));
         self.add(
             "Queue.UpdateSettings",
-            queue::legacy::changes::UpdateSettings { group: group(), shard, changes },
+            queue::manager::legacy::changes::UpdateSettings { group: group(), shard, changes },
             (),
         );
         let changes = of(json!([{"MaxRate": "10/m"}, {"Canary": 500}]));
         self.add(
             "Queue.UpdateSettings.Rollout",
-            queue::legacy::changes::UpdateSettings { group: group(), shard, changes },
+            queue::manager::legacy::changes::UpdateSettings { group: group(), shard, changes },
             (),
         );
         let (side, rate) = (queue::Side::Canary, of("10/m"));
-        let acquire = queue::throttle::AcquirePermits { group: group(), shard, side, rate, records: 3 };
+        let acquire =
+            queue::delivery::throttle::AcquirePermits { group: group(), shard, side, rate, records: 3 };
         self.add("Queue.AcquirePermits", acquire, json!({"Permits": 1}));
-        let seek = queue::seek::SeekPartition { group: group(), shard, to: of(4), redeliver: true };
+        let seek = queue::admin::seek::SeekPartition { group: group(), shard, to: of(4), redeliver: true };
         self.add("Queue.Seek", seek, [9, 4]);
         let mut paused = policy();
         paused["paused_until"] = json!(1002);
@@ -738,7 +751,7 @@ impl Samples {
             let cancel = json!({"group": "g", "shard": 1024, "target": {name: target}, "range": [1, 8], "validate_only": true});
             self.add(
                 &format!("Queue.Cancel.{name}"),
-                of::<queue::jobs::ChangeJobs>(cancel),
+                of::<queue::admin::jobs::ChangeJobs>(cancel),
                 json!([counts, [5, 8]]),
             );
         }

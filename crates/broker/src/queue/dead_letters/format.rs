@@ -2,7 +2,7 @@
 
 use super::inherit::Withheld;
 use crate::forward::as_text;
-use crate::queue::batch::LogRecord;
+use crate::queue::types::batch::LogRecord;
 use bytes::Bytes;
 use flotilla_machine::queue::{Cause, Record};
 use flotilla_types::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_of};

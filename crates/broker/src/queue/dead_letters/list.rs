@@ -9,10 +9,10 @@ use crate::fetch::Isolation;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::memory::{IfFull, Stage};
 use crate::queue::QueueManager;
-use crate::queue::error::Error;
-use crate::queue::names::{PARTITION, check_group, letters_group, topic_of};
+use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::read_queue;
-use crate::queue::routing::PartitionLeader;
+use crate::queue::types::error::Error;
+use crate::queue::types::names::{PARTITION, check_group, letters_group, topic_of};
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
 use flotilla_types::{GroupId, Offset, Permission, Resource, ShardId, TimestampMs, TopicName, limits};
@@ -221,7 +221,7 @@ impl QueueManager {
                 page.next = Some(next);
                 break;
             }
-            let (batches, read_to) = self.read_records(&shard, next, STEP_BYTES).await?;
+            let (batches, read_to) = self.log.read_records(&shard, next, STEP_BYTES).await?;
             scanned += STEP_BYTES;
             if read_to <= next {
                 break;

@@ -2,8 +2,8 @@
 
 use crate::forward::{Retry, Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::error::Error;
-use crate::queue::routing::PartitionLeader;
+use crate::queue::manager::routing::PartitionLeader;
+use crate::queue::types::error::Error;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::{GroupId, Offset, ShardId};
 use std::time::Duration;

@@ -6,11 +6,11 @@
 use super::format::{self, Source};
 use super::settle::Finish;
 use crate::forward::Component;
-use crate::queue::append_once::{AppendOnce, UniqueRecord};
-use crate::queue::error::Error;
+use crate::queue::manager::append_once::{AppendOnce, UniqueRecord};
 use crate::queue::manager::{Key, QueueManager};
-use crate::queue::names::letters_group;
 use crate::queue::partition::{QueuePartition, TopicPartition};
+use crate::queue::types::error::Error;
+use crate::queue::types::names::letters_group;
 use crate::telemetry::metrics::CauseLabel;
 use flotilla_machine::queue::{Record, Settlement};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
@@ -46,7 +46,7 @@ impl QueueManager {
         let mut backoff = BACKOFF_MIN;
         while !self.is_draining() {
             let Ok(queue) = self.queue_partition(*shard, group, false).await else { return };
-            if self.is_restoring(&queue) {
+            if queue.is_restoring() {
                 return;
             }
             // Wait until the proposals of a failed attempt are applied. A late one could otherwise settle a record that
@@ -98,7 +98,7 @@ impl QueueManager {
             if bytes >= BATCH_BYTES {
                 break;
             }
-            let original = self.original(&queue.shard, *offset).await?;
+            let original = self.log.original(&queue.shard, *offset).await?;
             let source = queue.source(*offset);
             let fits =
                 original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);
@@ -121,41 +121,9 @@ impl QueueManager {
         if let Some(why) = withheld {
             tracing::warn!(group = %queue.group, topic = %queue.place.topic, %why, "dead letters were stored without a copy");
         }
-        self.record_dead_letters(queue, stored, &letters);
+        queue.record_dead_letters(stored, &letters);
         queue.count("dead_letter", stored.len() as u64);
         Ok(stored.len())
-    }
-
-    /// Records the metrics, log events and spans of stored dead letters.
-    fn record_dead_letters(
-        &self,
-        queue: &QueuePartition,
-        stored: &[(Offset, Record)],
-        letters: &[UniqueRecord],
-    ) {
-        let now = self.clock.monotonic();
-        for ((offset, state), letter) in stored.iter().zip(letters) {
-            let Some(death) = &state.dead else { continue };
-            let cause = death.cause.name();
-            self.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
-            let correlation_id = correlation_of(&letter.record);
-            tracing::info!(group = %queue.group, topic = %queue.place.topic, partition = %queue.place.partition,
-                %offset, cause, failures = state.failures, correlation_id, "record dead-lettered");
-            let parts = record::Parts::read(&letter.record).ok();
-            let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
-            let Some(started) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {
-                continue;
-            };
-            let name = format!("dead-letter {}", queue.place.topic);
-            let span = self.span(name, SpanKind::Internal, started.place, (now, now));
-            let span = queue
-                .annotate(span, *offset)
-                .with_some(CONVERSATION_ID, correlation_id)
-                .with("messaging.flotilla.cause", cause)
-                .with("messaging.flotilla.reason", death.reason.clone())
-                .with("messaging.flotilla.attempt", state.failures);
-            self.tracer.record(span);
-        }
     }
 }
 
@@ -163,5 +131,33 @@ impl QueuePartition {
     fn source(&self, offset: Offset) -> Source<'_> {
         let TopicPartition { topic, topic_id, partition } = &self.place;
         Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group }
+    }
+
+    /// Records the metrics, log events and spans of stored dead letters.
+    fn record_dead_letters(&self, stored: &[(Offset, Record)], letters: &[UniqueRecord]) {
+        let now = self.env.clock.monotonic();
+        for ((offset, state), letter) in stored.iter().zip(letters) {
+            let Some(death) = &state.dead else { continue };
+            let cause = death.cause.name();
+            self.env.core.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
+            let correlation_id = correlation_of(&letter.record);
+            tracing::info!(group = %self.group, topic = %self.place.topic, partition = %self.place.partition,
+                %offset, cause, failures = state.failures, correlation_id, "record dead-lettered");
+            let parts = record::Parts::read(&letter.record).ok();
+            let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
+            let Some(started) = context.and_then(|context| self.env.core.tracer.begin(Some(context), 0.0))
+            else {
+                continue;
+            };
+            let name = format!("dead-letter {}", self.place.topic);
+            let span = self.env.core.span(name, SpanKind::Internal, started.place, (now, now));
+            let span = self
+                .annotate(span, *offset)
+                .with_some(CONVERSATION_ID, correlation_id)
+                .with("messaging.flotilla.cause", cause)
+                .with("messaging.flotilla.reason", death.reason.clone())
+                .with("messaging.flotilla.attempt", state.failures);
+            self.env.core.tracer.record(span);
+        }
     }
 }

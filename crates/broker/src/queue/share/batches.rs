@@ -2,34 +2,31 @@
 
 use crate::fetch::{self, FetchedBatch};
 use crate::memory::IfFull;
-use crate::queue::QueueManager;
-use crate::queue::error::Error;
 use crate::queue::partition::QueuePartition;
-use crate::queue::request::Delivery;
+use crate::queue::types::error::Error;
+use crate::queue::types::request::Delivery;
 use flotilla_types::{BatchFormat, Offset};
 
 /// The size of a batch without records, which each record may have to itself.
 const BATCH_OVERHEAD: usize = 128;
 
-impl QueueManager {
+impl QueuePartition {
     /// Returns batches with only these records, which must be in log order. Those that retention has deleted are absent.
-    pub(super) async fn kafka_batches(
-        &self,
-        queue: &QueuePartition,
-        deliveries: &[Delivery],
-    ) -> Result<Vec<FetchedBatch>, Error> {
+    pub(super) async fn kafka_batches(&self, deliveries: &[Delivery]) -> Result<Vec<FetchedBatch>, Error> {
         let (mut batches, mut rest) = (Vec::new(), deliveries);
         while let Some(run) = rest.chunk_by(|a, b| a.offset.next() == b.offset).next() {
-            if let Some(batch) = self.convert_part(queue, run).await? {
+            if let Some(batch) = self.convert_part(run).await? {
                 rest = &rest[batch.header.record_count as usize..];
                 batches.push(batch);
                 continue;
             }
-            let from = run[0].offset.max(queue.shard.progress().log_start);
+            let from = run[0].offset.max(self.shard.progress().log_start);
             let bytes = run.iter().map(|delivery| delivery.record.len() + BATCH_OVERHEAD).sum();
             let mut page = self
+                .env
+                .log
                 .reader
-                .read_committed(&queue.shard, from..queue.version().end, bytes, BatchFormat::Kafka)
+                .read_committed(&self.shard, from..self.version().end, bytes, BatchFormat::Kafka)
                 .await?;
             let (read, end) = (std::mem::take(&mut page.batches), page.end.max(from));
             let covered;
@@ -41,22 +38,18 @@ impl QueueManager {
                     .map(|delivery| delivery.offset)
                     .take_while(|offset| *offset < batch.end_offset());
                 let offsets: Vec<Offset> = within.collect();
-                batches.extend(self.thin(queue, batch, offsets).await?);
+                batches.extend(self.thin(batch, offsets).await?);
             }
         }
         let bytes = batches.iter().map(FetchedBatch::weight).sum();
-        self.memory.charge(bytes).attach(batches.iter_mut().map(|batch| &mut batch.body));
+        self.env.core.memory.charge(bytes).attach(batches.iter_mut().map(|batch| &mut batch.body));
         Ok(batches)
     }
 
     /// The first of these consecutive records, if they are a part of a cached batch.
-    async fn convert_part(
-        &self,
-        queue: &QueuePartition,
-        run: &[Delivery],
-    ) -> Result<Option<FetchedBatch>, Error> {
-        let (shard, at) = (queue.id(), run[0].offset);
-        let part = self.reader.find_cached(&queue.shard, at).and_then(|batch| {
+    async fn convert_part(&self, run: &[Delivery]) -> Result<Option<FetchedBatch>, Error> {
+        let (shard, at) = (self.id(), run[0].offset);
+        let part = self.env.log.reader.find_cached(&self.shard, at).and_then(|batch| {
             let part = batch
                 .cut(at, run.len(), usize::MAX)
                 .filter(|part| part.header.record_count < batch.header.record_count)?;
@@ -65,24 +58,19 @@ impl QueueManager {
             (is_lossless && part.base_offset == at).then_some((part, batch))
         });
         let Some((part, _decoded)) = part else { return Ok(None) };
-        let _scratch = self.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
-        let converted = self.reader.run_sized(part.body.len(), move || part.convert()).await?;
+        let _scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
+        let converted = self.env.log.reader.run_sized(part.body.len(), move || part.convert()).await?;
         Ok(converted.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?.pop())
     }
 
-    async fn thin(
-        &self,
-        queue: &QueuePartition,
-        batch: FetchedBatch,
-        offsets: Vec<Offset>,
-    ) -> Result<Option<FetchedBatch>, Error> {
+    async fn thin(&self, batch: FetchedBatch, offsets: Vec<Offset>) -> Result<Option<FetchedBatch>, Error> {
         if offsets.is_empty() || offsets.len() == batch.header.record_count as usize {
             return Ok((!offsets.is_empty()).then_some(batch));
         }
-        let (shard, at) = (queue.id(), batch.base_offset);
-        let scratch = self.reader.reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait).await?;
+        let (shard, at) = (self.id(), batch.base_offset);
+        let scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait).await?;
         let thin = move || batch.thin(|record| offsets.binary_search(&record.offset).is_ok());
-        let thinned = self.reader.run_sized(scratch.bytes(), thin).await?;
+        let thinned = self.env.log.reader.run_sized(scratch.bytes(), thin).await?;
         Ok(thinned.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?)
     }
 }

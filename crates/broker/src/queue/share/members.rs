@@ -2,7 +2,7 @@
 
 use crate::access::Denied;
 use crate::core::reserve::{Reserve, Table};
-use crate::queue::error::Error;
+use crate::queue::types::error::Error;
 use flotilla_types::limits::SUBSCRIPTION_MAX_TOPICS;
 use flotilla_types::{GroupId, MemberId, Monotonic, TimestampMs, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};

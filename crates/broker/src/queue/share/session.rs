@@ -10,12 +10,12 @@ use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::fetch::FetchedBatch;
 use crate::queue::QueueManager;
-use crate::queue::delivery_id::DeliveryId;
-use crate::queue::error::Error;
+use crate::queue::delivery::receive::{Event, Receiver, Room};
+use crate::queue::delivery::settle::SETTLEMENTS_MAX;
 use crate::queue::partition::QueuePartition;
-use crate::queue::pull::SETTLEMENTS_MAX;
-use crate::queue::receive::{Event, Receiver, Room};
-use crate::queue::request::{Delivery, Outcome, Settlement, StreamOptions};
+use crate::queue::types::delivery_id::DeliveryId;
+use crate::queue::types::error::Error;
+use crate::queue::types::request::{Delivery, Outcome, Settlement, StreamOptions};
 use bytes::Bytes;
 use flotilla_machine::queue::{CONNECTION_LOST, CONSUMER_CLOSED, Policy, Refusal};
 use flotilla_types::error::Describe;
@@ -311,7 +311,7 @@ impl ShareSession {
         deliveries.sort_unstable_by_key(|delivery| delivery.offset);
         state.delivered.extend(deliveries.iter().map(|delivery| (delivery.offset, delivery.id.clone())));
         let read = match self.receiver.served(shard) {
-            Some(queue) => self.manager.kafka_batches(queue, &deliveries).await,
+            Some(queue) => queue.kafka_batches(&deliveries).await,
             None => Err(Error::Moved),
         };
         let result = match read {

@@ -1,6 +1,6 @@
 //! The state of a worker's circuit breakers, by tenant.
 
-use crate::queue::request::TenantBreaker;
+use crate::queue::types::request::TenantBreaker;
 use flotilla_types::TimestampMs;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The life of a lease after it is granted, and the streams of the workers that hold leases.
 
 use super::{Entry, Holder, Lease, State, Stream, Table};
-use crate::queue::request::StreamOptions;
+use crate::queue::types::request::StreamOptions;
 use flotilla_machine::queue::Record;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 

@@ -4,8 +4,8 @@
 //! delivers only records that extend an existing one, in log order.
 
 use super::{PIECES_MAX, State, Table};
-use crate::queue::obstacle::Obstacle;
-use crate::queue::request::Side;
+use crate::queue::types::obstacle::Obstacle;
+use crate::queue::types::request::Side;
 use flotilla_machine::queue::Queue;
 use flotilla_types::{LogIndex, Monotonic, Offset};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 
 use super::order::PICKED_MAX;
 use super::{Class, Entry, Holder, Lease, NO_STREAM, State, Table};
-use crate::queue::request::{Probe, Side, StreamOptions};
+use crate::queue::types::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::BTreeSet;

@@ -6,7 +6,7 @@
 
 use super::ranking::Class;
 use super::{RecordFields, State, Table};
-use crate::queue::timeline::Run;
+use crate::queue::types::timeline::Run;
 use flotilla_types::Offset;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -10,7 +10,7 @@
 
 use super::ranking::Ranking;
 use super::{Entry, Holder, Table};
-use crate::queue::request::Side;
+use crate::queue::types::request::Side;
 use flotilla_types::{Offset, Share, TimestampMs};
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@
 
 use super::breakers::{Breaker, Breakers};
 use super::{Class, Holder, State, Table};
-use crate::queue::request::{PRIORITY_MAX, Side};
+use crate::queue::types::request::{PRIORITY_MAX, Side};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 

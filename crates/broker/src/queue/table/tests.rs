@@ -2,7 +2,7 @@
 
 use super::pick::EXPIRED_BACKOFF_MS;
 use super::*;
-use crate::queue::request::{Probe, StreamOptions};
+use crate::queue::types::request::{Probe, StreamOptions};
 use flotilla_machine::queue::Setting;
 use flotilla_types::Random;
 use flotilla_types::random::Seeded;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::admin::Trim;
 use crate::fetch::chunks::tests::seal;
-use crate::queue::append_once::UniqueRecord;
+use crate::queue::manager::append_once::UniqueRecord;
 use flotilla_types::topic::Cleanup;
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! Records that failed for good: stored once, listed, sent again, purged.
 
 use super::*;
-use crate::queue::append_once::UniqueRecord;
+use crate::queue::manager::append_once::UniqueRecord;
 use crate::schemas::{NewSchema, RegisterSchema};
 use flotilla_machine::queue::{RETURNED_MAX, Settlement as Decision};
 use flotilla_store::DiskUsage;

@@ -9,7 +9,7 @@ use super::sweeps::fill;
 use super::*;
 use crate::groups::SeekTo;
 use crate::queue::partition::read_queue;
-use crate::queue::timeline::RUNS_MAX;
+use crate::queue::types::timeline::RUNS_MAX;
 use crate::testing::Cluster;
 use flotilla_filter::Filter;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
@@ -174,7 +174,7 @@ async fn new_partitions_and_topics_inherit_the_filter_and_a_policy_update_keeps_
 
     // An update that reached only one partition.
     let command = Command::Update { group: group(), changes: vec![only("b")], now: node.clock.wall() };
-    node.broker.queues.configure_queue(&first_shard(&node.broker), command).await.unwrap();
+    crate::queue::partition::configure(&node.broker.core, &first_shard(&node.broker), command).await.unwrap();
     assert!(describe(&node.broker).await.warnings[0].message.contains("orders/1"));
 }
 

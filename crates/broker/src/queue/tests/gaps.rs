@@ -10,7 +10,7 @@ async fn a_group_delivers_the_remaining_records_and_its_start_passes_every_gap()
         let node = node().await;
         let queues = QueueManager {
             core: node.broker.core.clone(),
-            reader: Arc::new(reader(&node, thinned(remaining, 1), END)),
+            log: Arc::new(LogReader::new(Arc::new(reader(&node, thinned(remaining, 1), END)))),
             writer: node.broker.queues.writer.clone(),
             admin: node.broker.queues.admin.clone(),
             groups: node.broker.groups.clone(),

@@ -68,7 +68,7 @@ async fn what_was_on_its_way_to_a_deleted_group_is_not_for_the_next_one_of_its_n
     let deleted = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
     // The answer is lost, so that nobody tells the leader's memory.
     let delete = Command::Delete { group: group(), now: 0 };
-    node.broker.queues.configure_queue(&deleted.shard, delete).await.unwrap();
+    crate::queue::partition::configure(&node.broker.core, &deleted.shard, delete).await.unwrap();
     let again = take(&node.broker, 1).await.remove(0);
     assert_eq!((again.offset, again.delivery_count), (held.offset, 1));
     let late = Decision::End { offset: held.offset, since: LogIndex(0), how: End::Acknowledged };
@@ -215,7 +215,7 @@ async fn of_two_policies_set_at_once_the_leader_goes_on_with_the_one_that_the_pa
     let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
     let policy = Policy { max_deliveries: 7, ..Policy::default() };
     let command = Command::Configure { group: group(), policy: Some(policy.clone()), now: 0 };
-    node.broker.queues.configure_queue(&queue.shard, command).await.unwrap();
+    crate::queue::partition::configure(&node.broker.core, &queue.shard, command).await.unwrap();
     queue.adopt().await.unwrap();
     assert_eq!(*queue.table.lock().policy(), policy);
 }

@@ -16,9 +16,9 @@ async fn the_delivery_id_of_a_lost_record_does_not_settle_a_new_one() {
     assert_eq!(new.offset, lost.offset);
 
     // The worst case: an id that differs only in its era.
-    let id = delivery_id::DeliveryId::decode(&new.id).unwrap();
+    let id = types::delivery_id::DeliveryId::decode(&new.id).unwrap();
     let queue = broker.queues.queue_partition(id.shard, &group(), false).await.unwrap();
-    let stale = delivery_id::DeliveryId { incarnation: queue.created.get(), ..id }.encode();
+    let stale = types::delivery_id::DeliveryId { incarnation: queue.created.get(), ..id }.encode();
     for id in [lost.id.clone(), stale] {
         let settlement = Settlement { id, ..says(&new, Outcome::Acknowledge) };
         assert_eq!(settle(broker, settlement).await, Some(Reason::LeaseExpired));

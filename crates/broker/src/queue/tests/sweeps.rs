@@ -7,7 +7,7 @@ use super::leaders::leader_now;
 use super::*;
 use crate::admin::CreateTopic;
 use crate::queue::partition::read_queue;
-use crate::queue::timeline::RUNS_MAX;
+use crate::queue::types::timeline::RUNS_MAX;
 use crate::telemetry::metrics::SourceLabel;
 use crate::testing::{Cluster, create};
 use flotilla_machine::queue::Queue;

@@ -1,6 +1,6 @@
 //! Which waiting workers a change wakes, and how waits end when a record cannot be read.
 
-use super::watch::{First, Watch};
+use super::partition::watch::{First, Watch};
 use super::*;
 use crate::testing::fetch_request;
 use flotilla_store::{Damage, Store};

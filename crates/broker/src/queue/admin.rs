@@ -1,0 +1,10 @@
+//! Describes, changes and explains queue groups and their jobs, through any node.
+
+mod explain;
+pub(crate) mod groups;
+pub(crate) mod jobs;
+pub(crate) mod list;
+pub(crate) mod repartition;
+pub(crate) mod seek;
+pub(crate) mod stats;
+pub(crate) mod warnings;

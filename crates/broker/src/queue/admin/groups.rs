@@ -1,0 +1,199 @@
+//! The requests that describe, change and delete a queue group.
+
+use super::stats::PartitionStats;
+use super::warnings::{Warning, of_divergence, warnings};
+use crate::context::Context;
+use crate::groups::DeleteOffsets;
+use crate::queue::QueueManager;
+use crate::queue::manager::registry::{Edit, Edited};
+use crate::queue::types::error::Error;
+use crate::queue::types::names::check_group;
+use flotilla_filter::Filter;
+use flotilla_machine::queue::{Definition, Policy, Refusal, Setting, Settings};
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
+use std::collections::BTreeSet;
+
+/// A queue group as people see it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueueGroup {
+    /// Its name.
+    pub group: GroupId,
+    /// What it asks for. Its partitions have the same.
+    pub policy: Policy,
+    /// Its optional settings.
+    pub settings: Settings,
+    /// How it stands in the partitions of its topics.
+    pub partitions: Vec<PartitionStats>,
+    /// Its settings and those of its topics that contradict each other.
+    pub warnings: Vec<Warning>,
+}
+
+impl QueueGroup {
+    /// The end of the group's pause, if it is paused in any partition.
+    pub fn paused_until(&self) -> Option<TimestampMs> {
+        self.partitions.iter().filter_map(|partition| partition.summary.as_ref().ok()?.paused_until).max()
+    }
+}
+
+fn check_unused(group: &GroupId, partitions: &[PartitionStats]) -> Result<(), Error> {
+    let summaries = || partitions.iter().filter_map(|partition| partition.summary.as_ref().ok());
+    let records: u64 = summaries().map(|summary| summary.depth.acquired).sum();
+    // A worker has a stream to each partition. Even one without records would create the group again.
+    let workers = summaries().map(|summary| summary.workers).max().unwrap_or(0);
+    if records > 0 || workers > 0 {
+        Err(Error::InUse { group: group.clone(), workers, records })
+    } else {
+        Ok(())
+    }
+}
+
+/// A change of a queue group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UpdateQueue {
+    /// Which group. It is made in the topics named where it is not there.
+    pub group: GroupId,
+    /// In these topics, and in all that it was used with.
+    pub topics: Vec<TopicName>,
+    /// From now on.
+    pub policy: Policy,
+    /// The settings to change. The others keep their values.
+    pub changes: Vec<Setting>,
+}
+
+impl QueueManager {
+    pub async fn get_queue_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+    ) -> Result<Option<QueueGroup>, Error> {
+        check_group(group)?;
+        let partitions = self.queue_stats(context, group, None).await?;
+        self.describe_partitions(context, group, partitions).await
+    }
+
+    /// Adds the policy and the warnings to a group's statistics. Returns `None` if the group does not exist.
+    pub(crate) async fn describe_partitions(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        partitions: Vec<PartitionStats>,
+    ) -> Result<Option<QueueGroup>, Error> {
+        let record = self.queue_record(group);
+        let definition = if record.topics.is_empty() {
+            self.definition_among(group, &partitions).await?
+        } else {
+            Some(record.definition)
+        };
+        let Some(Definition { policy, settings, .. }) = definition else { return Ok(None) };
+        let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
+        let routes = self.routes();
+        let mut warnings = warnings(&routes, None, group, &policy, &settings, topics);
+        warnings.extend(of_divergence(group, &partitions));
+        warnings.retain(|of| self.may(context, Permission::Describe, &Resource::topic(of.topic.as_str())));
+        Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))
+    }
+
+    pub async fn update_queue_group(
+        &self,
+        context: &Context,
+        update: UpdateQueue,
+    ) -> Result<QueueGroup, Error> {
+        let UpdateQueue { group, topics, policy, changes } = update;
+        let edit = Edit {
+            initial: Some(Definition::default()),
+            topics,
+            policy: Some(policy),
+            changes,
+            ..Edit::default()
+        };
+        let found = self.change_group(context, &group, &edit).await?;
+        found.ok_or_else(|| Refusal::UnknownGroup(group).into())
+    }
+
+    /// Returns `None` if there is no such queue group.
+    pub async fn set_queue_filter(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        filter: Option<Filter>,
+    ) -> Result<Option<QueueGroup>, Error> {
+        let changes = vec![Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))];
+        self.change_group(context, group, &Edit { changes, ..Edit::default() }).await
+    }
+
+    pub async fn change_queue_settings(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        changes: Vec<Setting>,
+    ) -> Result<QueueGroup, Error> {
+        if let Some(updated) = self.change_group(context, group, &Edit { changes, ..Edit::default() }).await?
+        {
+            return Ok(updated);
+        }
+        self.check_name(group).await?;
+        Err(Refusal::UnknownGroup(group.clone()).into())
+    }
+
+    /// Stops deliveries until a time, or resumes them. Settlements, lease expiry and dead-lettering continue. Returns `None`
+    /// if there is no such queue group.
+    pub async fn pause_queue_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        until: Option<TimestampMs>,
+    ) -> Result<Option<QueueGroup>, Error> {
+        self.change_group(context, group, &Edit { sets_pause: true, paused_until: until, ..Edit::default() })
+            .await
+    }
+
+    /// Returns once all partitions have the change. If one fails, it applies the change when it has a leader again.
+    pub(in crate::queue) async fn change_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        edit: &Edit,
+    ) -> Result<Option<QueueGroup>, Error> {
+        let Some(Edited { record, .. }) = self.edit_group(context, group, edit).await? else {
+            return Ok(None);
+        };
+        self.sync_topics(group, record.topics.into_keys().collect()).await?;
+        tracing::info!(%group, changes = ?edit.changes, paused_until = edit.paused_until, client = %context.client, "group updated");
+        self.get_queue_group(context, group).await
+    }
+
+    pub async fn delete_queue_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        force: bool,
+    ) -> Result<(), Error> {
+        check_group(group)?;
+        let stats = self.queue_stats(context, group, None).await?;
+        if !force {
+            check_unused(group, &stats)?;
+        }
+        if stats.is_empty() && self.queue_record(group).detaching.is_empty() {
+            return Err(Refusal::UnknownGroup(group.clone()).into());
+        }
+        self.detach(group, stats.into_iter().map(|partition| partition.topic).collect()).await?;
+        tracing::info!(%group, client = %context.client, "queue group deleted");
+        Ok(())
+    }
+
+    /// Deletes a group's state in one topic, and returns the number of partitions that had it.
+    pub async fn detach_queue_group(&self, context: &Context, delete: &DeleteOffsets) -> Result<u32, Error> {
+        let DeleteOffsets { group, topic, .. } = delete;
+        check_group(group)?;
+        let stats = self.queue_stats(context, group, Some(topic)).await?;
+        check_unused(group, &stats)?;
+        let is_affected =
+            |stats: &&PartitionStats| !stats.summary.as_ref().is_ok_and(|summary| !summary.is_there);
+        let count = stats.iter().filter(is_affected).count();
+        if count > 0 || self.topics_of(&self.queue_record(group)).contains(topic) {
+            self.detach(group, BTreeSet::from([topic.clone()])).await?;
+            tracing::info!(%group, %topic, client = %context.client, "queue group detached from a topic");
+        }
+        Ok(count as u32)
+    }
+}

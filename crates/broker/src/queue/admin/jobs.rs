@@ -1,0 +1,225 @@
+//! Gets, lists, cancels and reschedules the jobs of a queue group, through any node.
+
+mod change;
+mod list;
+mod selection;
+mod state;
+
+pub use change::Cancelled;
+pub(crate) use change::ChangeJobs;
+pub(crate) use list::FindJobs;
+pub use selection::JobSelector;
+pub use state::{Job, JobState};
+
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::queue::{Error, QueueManager};
+use flotilla_types::{FeatureLevel, GroupId, Offset, PartitionId, TimestampMs, TopicName, duration};
+use selection::{Remaining, format_token};
+use std::time::Duration;
+
+const PAGE_DEFAULT: u32 = 100;
+const PAGE_MAX: u32 = 1_000;
+/// The number of partitions that one page of a list reads.
+const PAGE_PARTITIONS: usize = 16;
+/// The limit on the distance of a new due time from now, in both directions. It detects a time in the wrong unit.
+const DUE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// The jobs to cancel or reschedule.
+#[derive(Clone, Debug)]
+pub struct JobSelection {
+    /// Other groups are not affected.
+    pub group: GroupId,
+    /// The topic of the jobs.
+    pub topic: TopicName,
+    /// Selects the jobs.
+    pub target: JobSelector,
+    /// Only counts them.
+    pub validate_only: bool,
+    /// From the previous response; empty in the first request.
+    pub page_token: String,
+}
+
+/// The result of one call to cancel jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CancelPage {
+    /// The jobs that this call has found.
+    pub counts: Cancelled,
+    /// Whether the jobs that workers hold are not delivered again either.
+    pub covers_leased: bool,
+    /// Empty once all partitions have been read.
+    pub next_page_token: String,
+}
+
+/// The new due time of jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// A point in time.
+    At(TimestampMs),
+    /// A delay from now.
+    After(Duration),
+}
+
+/// The result of one call to reschedule jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReschedulePage {
+    /// The jobs that have the new due time.
+    pub rescheduled: u64,
+    /// The jobs that are unchanged because a worker holds them.
+    pub leased: u64,
+    /// Empty once all partitions have been read.
+    pub next_page_token: String,
+}
+
+/// A request for a page of jobs.
+#[derive(Clone, Debug, Default)]
+pub struct ListJobs {
+    /// `None` selects all jobs.
+    pub selector: Option<JobSelector>,
+    /// If empty, jobs in all states are listed.
+    pub states: Vec<JobState>,
+    /// 0 selects the default.
+    pub page_size: u32,
+    /// From the previous response; empty in the first request.
+    pub page_token: String,
+}
+
+/// A page of jobs, which may be empty although there is a next one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JobPage {
+    /// By partition, and then in log order.
+    pub jobs: Vec<Job>,
+    /// Empty once all partitions have been read.
+    pub next_page_token: String,
+}
+
+impl QueueManager {
+    pub async fn get_job(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        topic: &TopicName,
+        position: (PartitionId, Offset),
+    ) -> Result<Job, Error> {
+        let list = ListJobs { selector: Some(JobSelector::Offsets(vec![position])), ..ListJobs::default() };
+        self.list_jobs(context, group, topic, &list)
+            .await?
+            .jobs
+            .pop()
+            .ok_or_else(|| Error::unexpected("a job"))
+    }
+
+    /// A partition that fails stays in the page token. The call fails only if all queried partitions do.
+    pub async fn list_jobs(
+        &self,
+        _context: &Context,
+        group: &GroupId,
+        topic: &TopicName,
+        list: &ListJobs,
+    ) -> Result<JobPage, Error> {
+        self.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
+        let limit = match list.page_size {
+            0 => PAGE_DEFAULT,
+            size @ ..=PAGE_MAX => size,
+            size => return Err(Error::invalid("page_size", size, format!("at most {PAGE_MAX}"))),
+        };
+        let states: Vec<_> = JobState::NAMES
+            .iter()
+            .map(|(state, _)| *state)
+            .filter(|state| list.states.contains(state))
+            .collect();
+        let parts = self.split_selection(group, topic, list.selector.as_ref(), &list.page_token).await?;
+        let (mut next, mut requests) = (Remaining::new(), Vec::new());
+        next.extend(parts.iter().map(|part| (part.partition, part.range)));
+        for part in parts.iter().take(PAGE_PARTITIONS) {
+            let (group, target, states) = (group.clone(), part.target.clone(), states.clone());
+            requests.push(FindJobs { group, shard: part.shard, target, states, range: part.range, limit });
+        }
+        let mut jobs = Vec::new();
+        for (part, result) in parts.iter().zip(unless_all_failed(self.call_each(requests).await)?) {
+            let Some((found, (searched, end))) = result else { continue };
+            let room = limit as usize - jobs.len();
+            match found.get(room).map_or(searched, |job| job.offset) {
+                from if from < end => next.insert(part.partition, Some((from, end))),
+                _ => next.remove(&part.partition),
+            };
+            jobs.extend(found.into_iter().take(room));
+        }
+        Ok(JobPage { jobs, next_page_token: format_token(&next) })
+    }
+
+    pub async fn cancel_records(&self, context: &Context, jobs: &JobSelection) -> Result<CancelPage, Error> {
+        self.change_jobs(context, jobs, None).await
+    }
+
+    pub async fn reschedule_jobs(
+        &self,
+        context: &Context,
+        jobs: &JobSelection,
+        due: Due,
+    ) -> Result<ReschedulePage, Error> {
+        let now = self.clock.wall();
+        let due = match due {
+            Due::After(delay) if delay <= DUE_MAX => now + delay.as_millis() as i64,
+            Due::After(delay) => {
+                return Err(Error::invalid("delay", duration::format(delay), "at most 366d"));
+            }
+            Due::At(time) if u128::from(time.abs_diff(now)) <= DUE_MAX.as_millis() => time,
+            Due::At(time) => {
+                return Err(Error::invalid(
+                    "due",
+                    flotilla_types::format::rfc3339(time),
+                    "a time within 366 days of now; check its unit",
+                ));
+            }
+        };
+        let CancelPage { counts, next_page_token, .. } = self.change_jobs(context, jobs, Some(due)).await?;
+        Ok(ReschedulePage { rescheduled: counts.cancelled, leased: counts.leased, next_page_token })
+    }
+
+    #[crate::boxed]
+    async fn change_jobs(
+        &self,
+        context: &Context,
+        jobs: &JobSelection,
+        due: Option<TimestampMs>,
+    ) -> Result<CancelPage, Error> {
+        let JobSelection { group, topic, target, validate_only, page_token } = jobs;
+        let is_new = due.is_some() || matches!(target, JobSelector::MessageId(_));
+        self.require_level(if is_new { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 })
+            .map_err(Error::remote)?;
+        let covers_leased = self.has_level(FeatureLevel::V0_3);
+        let parts = self.split_selection(group, topic, Some(target), page_token).await?;
+        self.recheck(context)?;
+        let mut requests = Vec::with_capacity(parts.len());
+        for part in &parts {
+            let (group, target) = (group.clone(), part.target.clone());
+            requests.push(ChangeJobs {
+                group,
+                shard: part.shard,
+                target,
+                range: part.range,
+                validate_only: *validate_only,
+                due,
+            });
+        }
+        let (mut counts, mut next) = (Cancelled::default(), Remaining::new());
+        for (part, result) in parts.iter().zip(unless_all_failed(self.call_each(requests).await)?) {
+            match result {
+                Some((found, rest)) => {
+                    counts.add(found);
+                    next.extend(rest.map(|rest| (part.partition, Some(rest))));
+                }
+                None => _ = next.insert(part.partition, part.range),
+            }
+        }
+        Ok(CancelPage { counts, covers_leased, next_page_token: format_token(&next) })
+    }
+}
+
+fn unless_all_failed<T>(results: Vec<Result<T, Error>>) -> Result<Vec<Option<T>>, Error> {
+    match results.first() {
+        Some(Err(error)) if results.iter().all(Result::is_err) => Err(error.clone()),
+        _ => Ok(results.into_iter().map(Result::ok).collect()),
+    }
+}

@@ -1,0 +1,242 @@
+//! Cancels or reschedules jobs at the leader of their partition.
+
+use super::selection::{Match, READ_BYTES, READS_MAX, offsets};
+use crate::forward::{RequestError, Retry, Wire, declare_request};
+use crate::queue::manager::routing::PartitionLeader;
+use crate::queue::partition::{QueuePartition, configure};
+use crate::queue::types::survey::AHEAD_PIECES_MAX;
+use crate::queue::types::timeline::{RUNS_MAX, Run};
+use crate::queue::{Error, QueueManager};
+use flotilla_machine::queue::{Command, Outcome, Queue, Refusal, Settlement};
+use flotilla_types::error::Describe;
+use flotilla_types::{Action, Failure, GroupId, Offset, Reason, ShardId, TimestampMs};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The maximum number of jobs that one request reschedules in a partition.
+const RESCHEDULED_MAX: usize = 10_000;
+
+/// The number of unsettled records that a cancellation has matched.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cancelled {
+    /// They will not be delivered.
+    pub cancelled: u64,
+    /// A worker holds them. From feature level 16, this delivery is their last, as for the next ones.
+    pub leased: u64,
+    /// An open transaction has a settlement for them.
+    pub pending_commit: u64,
+    /// They are replayed dead letters, which cannot be cancelled below feature level 16.
+    pub replayed: u64,
+    /// They wait to be stored as dead letters.
+    pub archiving: u64,
+}
+
+impl Cancelled {
+    /// Adds the counts of another page or partition.
+    pub fn add(&mut self, other: Self) {
+        self.cancelled += other.cancelled;
+        self.leased += other.leased;
+        self.pending_commit += other.pending_commit;
+        self.replayed += other.replayed;
+        self.archiving += other.archiving;
+    }
+}
+
+declare_request! {
+    /// Also returns the part of the range that is left. Without a range, it ends at the high watermark.
+    struct ChangeJobs {
+        group: GroupId,
+        shard: ShardId,
+        target: Match,
+        range: Option<Run>,
+        validate_only: bool,
+        /// Reschedules the jobs instead of cancelling them, and counts them as `cancelled`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        due: Option<TimestampMs>,
+    }
+    wire: Wire::queue("Cancel", "Cancelled"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> (Cancelled, Option<Run>) { queues.change_jobs_here(request).await }
+}
+
+impl QueueManager {
+    async fn change_jobs_here(&self, request: ChangeJobs) -> Result<(Cancelled, Option<Run>), Error> {
+        let ChangeJobs { group, shard, target, range, validate_only, due } = request;
+        self.check_writable(shard)?;
+        let queue = self.serve_jobs(shard, &group).await?;
+        let start = queue.read_state(Queue::start)?;
+        let is_migrating = !queue.is_tracked() && self.has_level(flotilla_types::FeatureLevel::V0_3);
+        if is_migrating || queue.table.lock().awaits_claims(start, self.clock.monotonic()) {
+            return Err(Error::Unavailable("its leader does not know all leases yet".to_owned()));
+        }
+        let end = queue.shard.progress().high_watermark;
+        let (from, to) = range.map_or((start, end), |(from, to)| (from, to.min(end)));
+        let (runs, searched) = queue.find_unsettled(&target, (from, to)).await?;
+        let (counts, stopped) = match due {
+            Some(due) => queue.reschedule(&runs, due, validate_only).await?,
+            None => queue.cancel_runs(&runs, validate_only).await?,
+        };
+        Ok((counts, Some((stopped.unwrap_or(searched), to)).filter(|(next, to)| next < to)))
+    }
+}
+
+impl QueuePartition {
+    /// Also returns the offset at which the limit of a request has stopped it.
+    async fn reschedule(
+        self: &Arc<Self>,
+        runs: &[Run],
+        due: TimestampMs,
+        validate_only: bool,
+    ) -> Result<(Cancelled, Option<Offset>), Error> {
+        let (mut counts, mut free, mut stopped) = (Cancelled::default(), Vec::new(), None);
+        let held: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let ready_at = due.saturating_add(self.log_time_ahead(self.now()));
+        self.read_state(|state| {
+            let is_open = |offset: &Offset| {
+                !state.is_settled(*offset) && state.record(*offset).is_none_or(|of| of.dead.is_none())
+            };
+            for offset in offsets(runs).filter(is_open) {
+                if held.contains(&offset) {
+                    counts.leased += 1;
+                } else if free.len() < RESCHEDULED_MAX {
+                    free.push(Settlement::Reschedule { offset, ready_at });
+                } else {
+                    stopped = Some(offset);
+                    break;
+                }
+            }
+        })?;
+        if validate_only {
+            return Ok((Cancelled { cancelled: free.len() as u64, ..counts }, stopped));
+        }
+        for result in self.settle(free).await {
+            match result {
+                Ok(_) => counts.cancelled += 1,
+                Err(Error::Rules(refusal)) if matches!(*refusal, Refusal::Full { .. }) => {
+                    let message = format!(
+                        "{refusal}, so only some jobs were rescheduled; pause the group to postpone all of them"
+                    );
+                    return Err(Error::remote(Failure {
+                        message,
+                        ..refusal.describe().action(Action::Fail)
+                    }));
+                }
+                Err(Error::Rules(refusal)) => {
+                    counts.leased += u64::from(matches!(*refusal, Refusal::Stale { .. }));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((counts, stopped))
+    }
+
+    /// Also returns the offset at which a limit has stopped it.
+    async fn cancel_runs(
+        &self,
+        runs: &[Run],
+        validate_only: bool,
+    ) -> Result<(Cancelled, Option<Offset>), Error> {
+        // No record is leased between the check of the leases and the update of the table.
+        let _delivering = self.delivery_lock.lock().await;
+        self.check_led()?;
+        let mut held: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let (mut counts, mut ranges, mut stopped) = (Cancelled::default(), Vec::new(), None);
+        self.read_state(|state| {
+            held.extend(state.pending_offsets());
+            let capacity =
+                if validate_only { usize::MAX } else { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) };
+            for run in runs {
+                let parts = state.cancellable(*run, &held);
+                if !parts.is_empty() && ranges.len() >= capacity.min(RUNS_MAX) {
+                    stopped = Some(run.0);
+                    break;
+                }
+                counts.add(count(state, *run, &parts, &held));
+                if state.tracking().is_none() {
+                    ranges.extend(parts);
+                } else if state.next_open(run.0) < run.1 {
+                    // The partition knows the leases, and marks their records.
+                    ranges.push(*run);
+                }
+            }
+        })?;
+        if ranges.is_empty() && stopped.is_some() {
+            return Err(too_many_ranges(self));
+        }
+        if !validate_only && !ranges.is_empty() {
+            let settled = self.settle_cancelled(ranges).await?;
+            // A lease that was not committed yet has not protected its record.
+            counts.leased = counts.leased.saturating_sub(settled.saturating_sub(counts.cancelled));
+            counts.cancelled = settled;
+        }
+        Ok((counts, stopped))
+    }
+
+    /// Returns the matching records, and the offset at which the search has ended.
+    async fn find_unsettled(&self, target: &Match, (mut from, to): Run) -> Result<(Vec<Run>, Offset), Error> {
+        if let Match::Offsets(offsets) = target {
+            let within = offsets.iter().filter(|offset| (from..to).contains(*offset));
+            return Ok((within.map(|offset| (*offset, offset.next())).collect(), to));
+        }
+        let mut runs: Vec<Run> = Vec::new();
+        for _ in 0..READS_MAX {
+            from = self.read_state(|state| state.next_open(from))?.max(self.shard.progress().log_start);
+            if from >= to || runs.len() >= RUNS_MAX {
+                break;
+            }
+            let found = self.read_matches(target, (from, to), READ_BYTES).await?;
+            for offset in offsets(&found.runs).filter(|offset| !found.excluded.contains(*offset)) {
+                match runs.last_mut() {
+                    Some(last) if last.1 == offset => last.1 = offset.next(),
+                    _ => runs.push((offset, offset.next())),
+                }
+            }
+            from = found.end;
+        }
+        Ok((runs, from))
+    }
+
+    /// The caller holds the delivery lock. Returns the number of settled records.
+    async fn settle_cancelled(&self, ranges: Vec<Run>) -> Result<u64, Error> {
+        let (group, created, now) = (self.group.clone(), self.created, self.now());
+        let command = Command::Cancel { group, created, ranges: ranges.clone(), now };
+        let Outcome::Skipped { records } = configure(&self.env.core, &self.shard, command).await? else {
+            return Err(Error::unexpected("a cancellation"));
+        };
+        let mut table = self.table.lock();
+        for range in ranges {
+            table.remove_unleased(range, now);
+        }
+        drop(table);
+        // The next record of a key may be ready now.
+        self.notify();
+        self.env.core.metrics.queue_cancelled.inc_by(records);
+        self.count("cancelled", records);
+        Ok(records)
+    }
+}
+
+/// Counts the unsettled records of a run, given the `parts` of it that can be cancelled.
+fn count(state: &Queue, (from, to): Run, parts: &[Run], held: &BTreeSet<Offset>) -> Cancelled {
+    let cancelled = parts.iter().map(|(from, to)| state.open_between(*from, *to)).sum();
+    let held = || held.range(from..to).filter(|offset| !state.is_settled(**offset));
+    let pending_commit = held().filter(|offset| state.pending(**offset).is_some()).count() as u64;
+    let leased = held().count() as u64 - pending_commit;
+    let archiving = state.records_between(from, to).filter(|record| record.dead.is_some()).count() as u64;
+    let replayed =
+        state.open_between(from, to).saturating_sub(cancelled + pending_commit + leased + archiving);
+    Cancelled { cancelled, leased, pending_commit, replayed, archiving }
+}
+
+fn too_many_ranges(queue: &QueuePartition) -> Error {
+    let message = format!(
+        "the settled records of group {} in partition {}/{} form {AHEAD_PIECES_MAX} ranges, which is the limit for a \
+         cancellation; repeat it when the workers have caught up, or give the group a filter",
+        queue.group, queue.place.topic, queue.place.partition
+    );
+    Error::remote(
+        Failure::new(Reason::QuotaExceeded, message).with("limit", AHEAD_PIECES_MAX).action(Action::Fail),
+    )
+}

@@ -1,0 +1,176 @@
+//! Derives the state of a job from its record and from the replicated state of its group.
+
+use crate::queue::types::batch::DecodedBatch;
+use flotilla_machine::queue::{Cause, Fate, Queue, Record};
+use flotilla_types::trace::Carried;
+use flotilla_types::{Offset, PartitionId, TimestampMs, record};
+use serde::{Deserialize, Serialize};
+
+/// The reported length of a key or a message ID.
+const TEXT_MAX_BYTES: usize = 1_024;
+
+/// The state of a job. The numbers are those of the API.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobState {
+    /// It is due, and waits for a worker or for an earlier job with the same key.
+    Waiting = 1,
+    /// Its producer has delayed it, or it was snoozed or rescheduled.
+    Delayed,
+    /// A worker holds it.
+    Running,
+    /// It has failed, and waits for its next attempt.
+    Retrying,
+    /// It was rejected, or has used all its attempts.
+    Dead,
+    /// It was cancelled.
+    Cancelled,
+    /// A worker has acknowledged it.
+    Finished,
+    /// Its expiry time passed before it was processed.
+    Expired,
+    /// The group's filter excludes it, or the group started or was moved after it.
+    Skipped,
+    /// It is not delivered again, but the partition no longer knows why.
+    Settled,
+    /// Its producer's transaction is open.
+    Uncommitted,
+    /// Retention or a trim has deleted it.
+    Deleted,
+    /// There is no record at its position.
+    #[default]
+    Unknown,
+}
+
+impl JobState {
+    /// Every state with its name, in the order of their numbers.
+    pub const NAMES: [(Self, &str); 13] = [
+        (Self::Waiting, "waiting"),
+        (Self::Delayed, "delayed"),
+        (Self::Running, "running"),
+        (Self::Retrying, "retrying"),
+        (Self::Dead, "dead"),
+        (Self::Cancelled, "cancelled"),
+        (Self::Finished, "finished"),
+        (Self::Expired, "expired"),
+        (Self::Skipped, "skipped"),
+        (Self::Settled, "settled"),
+        (Self::Uncommitted, "uncommitted"),
+        (Self::Deleted, "deleted"),
+        (Self::Unknown, "unknown"),
+    ];
+
+    /// Its name, in lowercase.
+    pub const fn name(self) -> &'static str {
+        Self::NAMES[self as usize - 1].1
+    }
+}
+
+/// A record and its state in one queue group. A text that does not apply is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Its partition.
+    pub partition: PartitionId,
+    /// Its offset.
+    pub offset: Offset,
+    /// Its state.
+    pub state: JobState,
+    /// The failed attempts, plus the running one. Not kept for finished, cancelled and skipped jobs, like the next two.
+    pub attempts: u32,
+    /// The start of the reason of the last failed attempt.
+    pub last_error: String,
+    /// The worker that holds it, or else the last one that failed.
+    pub worker: String,
+    /// When a waiting, delayed or retrying job became or becomes due.
+    pub due: Option<TimestampMs>,
+    /// Set while it is running.
+    pub lease_expires: Option<TimestampMs>,
+    /// It was cancelled while running, so this attempt is its last.
+    pub cancel_requested: bool,
+    /// The start of its key.
+    pub key: Option<Vec<u8>>,
+    /// Its message ID.
+    pub message_id: String,
+    /// The trace in which it was produced.
+    pub trace_id: String,
+    /// When it was appended.
+    pub enqueued: Option<TimestampMs>,
+}
+
+/// A stored record, and what the leader knows about it besides the group's state.
+pub(super) struct Stored<'a> {
+    pub batch: &'a DecodedBatch,
+    pub offset: Offset,
+    pub is_excluded: bool,
+    pub is_uncommitted: bool,
+    pub now: TimestampMs,
+    /// How far the log time is ahead of `now`.
+    pub ahead: i64,
+}
+
+impl Stored<'_> {
+    /// Returns `None` if `states` has entries, but not the job's.
+    pub fn describe(&self, queue: &Queue, partition: PartitionId, states: &[JobState]) -> Option<Job> {
+        let (offset, bytes, unknown) =
+            (self.offset, self.batch.record(self.offset).unwrap_or_default(), Record::default());
+        let parts = record::Parts::read(&bytes).ok();
+        let record = match queue.fate(offset) {
+            Some(Fate::Dead(record)) => record,
+            _ => queue.record(offset).unwrap_or(&unknown),
+        };
+        let times = parts.as_ref().filter(|_| !record.is_replayed);
+        let deliver_at = times.and_then(|parts| parts.deliver_at_ms).filter(|_| record.due().is_none());
+        let due = self
+            .batch
+            .append_time
+            .max(record.ready_at)
+            .saturating_sub(self.ahead)
+            .max(deliver_at.unwrap_or(0));
+        let is_expired = times.and_then(|parts| parts.expire_at_ms).is_some_and(|at| at <= self.now);
+        let state = self.state(queue, record, due, is_expired);
+        if !states.is_empty() && !states.contains(&state) {
+            return None;
+        }
+        let (lease, details) = (queue.lease(offset), record.details.as_deref().cloned().unwrap_or_default());
+        let start_of = |text: &[u8]| text[..text.len().min(TEXT_MAX_BYTES)].to_vec();
+        let trace = parts.as_ref().and_then(|parts| Carried::read(parts.traceparent?).context());
+        let message_id = record::find_message_id(&bytes).ok().flatten().map(start_of).unwrap_or_default();
+        Some(Job {
+            partition,
+            offset,
+            state,
+            attempts: record.failures + u32::from(state == JobState::Running),
+            last_error: details.last_error,
+            worker: lease.map_or(details.worker, |lease| lease.worker.clone()),
+            due: matches!(state, JobState::Waiting | JobState::Delayed | JobState::Retrying).then_some(due),
+            lease_expires: lease.map(|lease| lease.until),
+            cancel_requested: details.is_cancelled,
+            key: parts.as_ref().and_then(|parts| parts.key).map(start_of),
+            message_id: String::from_utf8_lossy(&message_id).into_owned(),
+            trace_id: trace.map(|context| context.trace.to_string()).unwrap_or_default(),
+            enqueued: Some(self.batch.append_time),
+        })
+    }
+
+    fn state(&self, queue: &Queue, record: &Record, due: TimestampMs, is_expired: bool) -> JobState {
+        let (offset, is_settled) = (self.offset, queue.is_settled(self.offset));
+        match (queue.fate(offset), &record.dead) {
+            (_, Some(death)) if death.cause == Cause::Expired => JobState::Expired,
+            (_, Some(_)) => JobState::Dead,
+            (Some(Fate::Cancelled), _) => JobState::Cancelled,
+            (Some(Fate::Skipped), _) => JobState::Skipped,
+            _ if is_settled && queue.tracking().is_none_or(|start| offset < start.fates_from) => {
+                JobState::Settled
+            }
+            _ if queue.lease(offset).is_some() || queue.pending(offset).is_some() => JobState::Running,
+            _ if self.is_excluded && !record.is_replayed => JobState::Skipped,
+            _ if is_settled => JobState::Finished,
+            _ if self.is_uncommitted => JobState::Uncommitted,
+            _ if is_expired => JobState::Expired,
+            _ if due > self.now && (record.failures == 0 || record.due() == Some(record.ready_at)) => {
+                JobState::Delayed
+            }
+            _ if record.failures > 0 => JobState::Retrying,
+            _ => JobState::Waiting,
+        }
+    }
+}

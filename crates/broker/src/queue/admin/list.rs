@@ -1,0 +1,195 @@
+//! Lists queue groups by name, in pages.
+
+use super::warnings::{Warning, warnings};
+use crate::context::Context;
+use crate::core::of_queues;
+use crate::forward::{Wire, declare_request};
+use crate::groups::status::GroupStatus;
+use crate::groups::{Filter, GroupState, ListGroups};
+use crate::queue::depth::Depth;
+use crate::queue::manager::policy::PolicyDto;
+use crate::queue::partition::read_queue;
+use crate::queue::types::error::Error;
+use crate::queue::types::names::LETTERS_GROUP;
+use crate::queue::{QueueManager, admin::stats};
+use flotilla_machine::queue::{Policy, Settings};
+use flotilla_raft::Shard;
+use flotilla_types::{GroupId, Permission, Resource, TimestampMs, TopicName};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+/// A queue group in a list.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ListedQueue {
+    /// Its name.
+    pub group: GroupId,
+    /// The topics that it was used with.
+    pub topics: BTreeSet<TopicName>,
+    /// It has connected workers or leased records.
+    pub is_used: bool,
+    /// Records that are not settled. `None` = the filter does not ask for them, or a partition's leader cannot be
+    /// asked.
+    pub lag: Option<u64>,
+    /// The end of its pause, if it is paused in any partition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<TimestampMs>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy: Option<PolicyDto>,
+    /// The conflicts between its policy and the topics that the caller may describe.
+    #[serde(skip)]
+    pub warnings: Vec<Warning>,
+}
+
+impl ListedQueue {
+    /// The policy in one of its partitions. Older nodes do not report it, and `warnings` is then empty.
+    pub fn policy(&self) -> Option<Policy> {
+        self.policy.clone().map(Policy::from)
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        self.policy.as_ref().map(PolicyDto::settings).unwrap_or_default()
+    }
+
+    /// The state that a consumer group would have.
+    pub const fn state(&self) -> GroupState {
+        if self.is_used { GroupState::Stable } else { GroupState::Empty }
+    }
+}
+
+/// A page of queue groups.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QueuePage {
+    /// By name.
+    pub groups: Vec<ListedQueue>,
+    /// For the next page; empty = this was the last.
+    pub next_page_token: String,
+    /// The topics whose groups may be missing, because neither the controller nor a partition's leader responded.
+    pub(crate) unchecked: BTreeSet<TopicName>,
+}
+
+/// Up to one more group than a page has, and the topics whose groups may be missing.
+pub(in crate::queue) type Listing = (BTreeMap<GroupId, ListedQueue>, BTreeSet<TopicName>);
+
+declare_request! {
+    /// Returns those of the groups that have workers or leases at a node.
+    struct GetUsed { groups: BTreeSet<GroupId> }
+    wire: Wire::queue("Used", "Used"),
+    handle: |request, queues: &QueueManager| -> Vec<GroupId> {
+        Ok(queues.local.used().intersection(&request.groups).cloned().collect())
+    }
+}
+
+impl QueueManager {
+    pub async fn list_queue_groups(&self, context: &Context, list: ListGroups) -> Result<QueuePage, Error> {
+        let routes = self.serving_routes()?;
+        let filter: Filter = list.filter.parse()?;
+        let (after, limit) = (list.after()?, list.size());
+        self.require_id_levels(after.as_ref().map(GroupId::level))?;
+        let timeout = context.remaining(self.clock.monotonic(), self.groups.report_timeout());
+        // Without a controller, the local records may include a deleted group.
+        let (found, unchecked) = if self.has_queue_records() && self.refresh_queue_records().await {
+            self.list_records(after, limit, timeout).await?
+        } else {
+            self.list_in_partitions(after, limit, timeout).await
+        };
+        let is_last = found.len() <= limit as usize;
+        let mut page = QueuePage { unchecked, ..QueuePage::default() };
+        for mut group in found.into_values().take(limit as usize) {
+            if !is_last {
+                page.next_page_token = group.group.to_string();
+            }
+            if !filter.takes(group.state(), &group.topics) {
+                continue;
+            }
+            if filter.asks_for_lag() {
+                group.lag = self.lag_of(context, &group).await?;
+            }
+            if filter.takes_lag(group.lag) {
+                if let Some(policy) = group.policy() {
+                    group.warnings =
+                        warnings(&routes, None, &group.group, &policy, &group.settings(), &group.topics);
+                    group.warnings.retain(|warning| {
+                        self.may(context, Permission::Describe, &Resource::topic(warning.topic.as_str()))
+                    });
+                }
+                page.groups.push(group);
+            }
+        }
+        Ok(page)
+    }
+
+    async fn list_records(
+        &self,
+        after: Option<GroupId>,
+        limit: u32,
+        timeout: Duration,
+    ) -> Result<Listing, Error> {
+        let now = self.clock.wall();
+        let mut found = BTreeMap::new();
+        self.read_controller(|state| {
+            let records = state.queue_groups().all().range((after.map_or(Unbounded, Excluded), Unbounded));
+            for (group, record) in
+                records.filter(|(_, record)| !record.topics.is_empty()).take(limit as usize + 1)
+            {
+                let listed = ListedQueue {
+                    group: group.clone(),
+                    topics: record
+                        .topics
+                        .keys()
+                        .filter_map(|id| Some(state.topic_by_id(*id)?.0.clone()))
+                        .collect(),
+                    is_used: false,
+                    lag: None,
+                    paused_until: record.definition.paused_until.filter(|until| *until > now),
+                    policy: Some((&record.definition).into()),
+                    warnings: Vec::new(),
+                };
+                found.insert(group.clone(), listed);
+            }
+        })?;
+        if !found.is_empty() {
+            let request = GetUsed { groups: found.keys().cloned().collect() };
+            for group in self.gather_all(self, timeout, request).await.partial().0.into_values().flatten() {
+                found.entry(group).and_modify(|listed| listed.is_used = true);
+            }
+        }
+        Ok((found, BTreeSet::new()))
+    }
+
+    async fn lag_of(&self, context: &Context, group: &ListedQueue) -> Result<Option<u64>, Error> {
+        let mut lag = Some(0);
+        for topic in &group.topics {
+            let partitions = self.queue_stats(context, &group.group, Some(topic)).await?;
+            lag = lag.zip(stats::total(&partitions)).map(|(sum, more)| sum + more);
+        }
+        Ok(lag)
+    }
+
+    /// The depth of each group in a partition that this node leads.
+    pub(crate) async fn depths_here(&self, shard: &Shard) -> Vec<(GroupId, Depth)> {
+        let mut depths = Vec::new();
+        for group in visible_groups(shard) {
+            if let Some(depth) = self.depth_here(shard, &group).await {
+                depths.push((group, depth));
+            }
+        }
+        depths
+    }
+
+    /// The status of a group in a partition that this node leads.
+    pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
+        let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
+        let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
+        let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
+        let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
+        GroupStatus::of_queue(workers, is_used, paused_until.is_some())
+    }
+}
+
+/// A partition's groups, ordered by name, without the internal one.
+pub(in crate::queue) fn visible_groups(shard: &Shard) -> Vec<GroupId> {
+    let names = of_queues(shard, |_| Some(())).into_iter().map(|(name, ())| name);
+    names.filter(|name| name.as_str() != LETTERS_GROUP).collect()
+}

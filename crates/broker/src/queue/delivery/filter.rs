@@ -1,0 +1,103 @@
+//! Applies a queue group's filter. The scan and the survey evaluate it on the thread pool, and the excluded records are
+//! settled in ranges.
+//!
+//! | Excluded record | Result |
+//! | --- | --- |
+//! | available, delayed, expired or waiting for a retry | skipped |
+//! | leased under an earlier filter | stays with its worker, and is skipped if it returns |
+//! | replayed, or waiting to be stored as a dead letter | not affected |
+//!
+//! Replicas never evaluate a filter. The command carries the filter's hash, and has no effect if the filter has changed.
+
+use crate::core::of_queues;
+use crate::queue::QueueManager;
+use crate::queue::partition::{QueuePartition, configure, read_queue};
+use crate::queue::types::error::Error;
+use crate::queue::types::excluded::Excluded;
+use crate::queue::types::timeline::{RUNS_MAX, Run};
+use flotilla_filter::Filter;
+use flotilla_machine::queue::{Command, Outcome, Settings};
+use flotilla_raft::Shard;
+use flotilla_types::{GroupId, Offset};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest time that a trim waits for excluded records to be skipped.
+const TRIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Fails if a worker requests a filter that is not the group's.
+pub(in crate::queue) fn check_requested(
+    group: &GroupId,
+    settings: &Settings,
+    requested: Option<&Filter>,
+) -> Result<(), Error> {
+    match requested.map(Filter::as_str) {
+        Some(requested) if Some(requested) != settings.filter.as_deref() => Err(Error::FilterMismatch {
+            group: group.clone(),
+            current: settings.filter.clone(),
+            requested: requested.to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+impl QueueManager {
+    /// Skips the excluded records below `end` in every group, so that a trim does not count them as dropped.
+    pub(in crate::queue) async fn skip_excluded_below(
+        &self,
+        shard: &Shard,
+        end: Offset,
+    ) -> Result<(), Error> {
+        let groups = of_queues(shard, |queue| {
+            (queue.settings().filter.is_some() && queue.start() < end).then_some(())
+        });
+        let skip_all = async {
+            for (group, ()) in groups {
+                let (_, shard) = self.led_place(shard.id())?;
+                loop {
+                    let has_more = self.is_unread_below(&shard, &group, end)
+                        && self.read_backlog(&shard, &group, false, &mut None).await;
+                    self.settle_due(&shard, &group).await?;
+                    if !has_more {
+                        break;
+                    }
+                }
+            }
+            Ok::<(), Error>(())
+        };
+        let timed_out = |_| Error::Unavailable("its backlog was not read in time".to_owned());
+        tokio::time::timeout(TRIM_TIMEOUT, skip_all).await.map_err(timed_out)?
+    }
+
+    fn is_unread_below(&self, shard: &Shard, group: &GroupId, end: Offset) -> bool {
+        let Some(cursor) = self.survey_of(shard, group).map(|survey| survey.lock().cursor) else {
+            return false;
+        };
+        read_queue(shard, group, |queue| queue.next_open(cursor) < end).unwrap_or(false)
+    }
+}
+
+impl QueuePartition {
+    /// Settles the excluded records that are not leased. Returns whether there were any.
+    pub(in crate::queue) async fn skip_excluded(&self, excluded: &Excluded) -> Result<bool, Error> {
+        let Some(filter_hash) = excluded.filter_hash.filter(|_| !excluded.runs.is_empty()) else {
+            return Ok(false);
+        };
+        let leased: BTreeSet<Offset> = self.table.lock().leased().collect();
+        let ranges: Vec<Run> = self.read_state(|state| {
+            excluded.runs.iter().flat_map(|run| state.skippable(*run, &leased)).collect()
+        })?;
+        let mut has_skipped = false;
+        for chunk in ranges.chunks(RUNS_MAX) {
+            let command = Command::Skip {
+                group: self.group.clone(),
+                filter_hash,
+                ranges: chunk.to_vec(),
+                now: self.now(),
+            };
+            let outcome = configure(&self.env.core, &self.shard, command).await?;
+            has_skipped |= matches!(outcome, Outcome::Skipped { records: 1.. });
+        }
+        Ok(has_skipped)
+    }
+}

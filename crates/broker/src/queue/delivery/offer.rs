@@ -1,0 +1,277 @@
+//! Records on their way to a worker, through any API. Their leases are committed before they are sent, and released if
+//! they never are, so that a job that no worker holds does not wait for a lease.
+
+use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::manager::routing::PartitionLeader;
+use crate::queue::partition::QueuePartition;
+use crate::queue::partition::outbox::{SettleResult, received};
+use crate::queue::partition::release::released;
+use crate::queue::table::{Assignment, Holder};
+use crate::queue::types::error::Error;
+use crate::queue::types::request::{Delivery, ReleaseUnsent};
+use flotilla_machine::queue::{Lease, Settlement};
+use flotilla_types::error::Describe;
+use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
+use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The attempts to release unsent records, and the backoff between them. After the last one, the leases expire.
+const RELEASE_ATTEMPTS: usize = 6;
+const RELEASE_BACKOFF: Duration = Duration::from_millis(500);
+/// The stored length of a worker's name.
+const NAME_MAX_CHARS: usize = 128;
+
+/// The holder of leases.
+#[derive(Clone, Debug)]
+pub(in crate::queue) struct Worker {
+    pub holder: Holder,
+    /// Its member ID or address.
+    pub name: String,
+    /// Some Kafka clients discard their acknowledgements when the leader changes, which must not cost an attempt.
+    pub is_share_consumer: bool,
+}
+
+/// A delivery of a sampled record, with the data for its span.
+#[derive(Debug)]
+pub(super) struct Sampled {
+    pub parent: TraceContext,
+    pub correlation_id: Option<String>,
+    pub offset: Offset,
+    pub attempt: u32,
+    /// Of the record's batch.
+    pub base_offset: Offset,
+    pub append_time: TimestampMs,
+}
+
+/// Records of one partition that the table has leased. Dropping the offer makes them available again.
+#[derive(Debug)]
+pub(in crate::queue) struct Offer {
+    queue: Arc<QueuePartition>,
+    pub deliveries: Vec<Delivery>,
+    sampled: Vec<Sampled>,
+    unsent: BTreeMap<Offset, Assignment>,
+    /// The start and the end of the leases.
+    period: (TimestampMs, TimestampMs),
+    /// Set once the leases have been proposed.
+    holder: Option<Holder>,
+    commits: Vec<oneshot::Receiver<SettleResult>>,
+}
+
+declare_request! {
+    type ReleaseUnsent;
+    wire: Wire::queue("ReleaseUnsent", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Safe,
+    handle: |request, queues: &QueueManager| -> () {
+        let queue = queues.serve(request.shard, &request.group, false).await?;
+        queue.confirm_led().await?;
+        queue.settle_all(request.settlements(&queue)).await
+    }
+}
+
+impl ReleaseUnsent {
+    fn settlements(&self, queue: &QueuePartition) -> Vec<Settlement> {
+        let table = queue.table.lock();
+        let is_unsent = |delivery: &(Offset, LogIndex)| {
+            self.only.as_ref().is_none_or(|(at, records)| {
+                records.binary_search(delivery).is_ok()
+                    && table.lease(delivery.0).is_some_and(|(of, _)| of.delivered_at == *at)
+            })
+        };
+        table.held_by(self.holder).into_iter().filter(is_unsent).map(released).collect()
+    }
+}
+
+impl Offer {
+    pub fn new(
+        queue: &Arc<QueuePartition>,
+        records: &[Assignment],
+        period: (TimestampMs, TimestampMs),
+    ) -> Self {
+        let mut unsent = BTreeMap::new();
+        unsent.extend(records.iter().map(|record| (record.offset, *record)));
+        Self {
+            queue: Arc::clone(queue),
+            deliveries: Vec::new(),
+            sampled: Vec::new(),
+            unsent,
+            period,
+            holder: None,
+            commits: Vec::new(),
+        }
+    }
+
+    /// Sets the records that fit in the response, and returns the others to the table.
+    pub(super) fn fill(&mut self, deliveries: Vec<Delivery>, sampled: Vec<Sampled>) {
+        if deliveries.len() < self.unsent.len() {
+            let kept: Vec<_> =
+                deliveries.iter().filter_map(|of| self.unsent.remove_entry(&of.offset)).collect();
+            self.put_back();
+            self.unsent.extend(kept);
+        }
+        (self.deliveries, self.sampled) = (deliveries, sampled);
+    }
+
+    /// Proposes the leases, in the same log entries as the settlements of other workers.
+    pub fn propose(&mut self, worker: &Worker) {
+        if self.unsent.is_empty() || !self.queue.is_tracked() {
+            return;
+        }
+        let (delivered_at, until) = self.period;
+        let grant = |confirm_start: bool| {
+            let selected = self.unsent.values().filter(|record| record.confirm_start == confirm_start);
+            let records: Vec<_> = selected.map(|record| (record.offset, record.since)).collect();
+            let lease = || Lease {
+                term: self.queue.term,
+                holder: worker.holder,
+                worker: worker.name.chars().take(NAME_MAX_CHARS).collect(),
+                delivered_at,
+                until,
+                duration_ms: until.abs_diff(delivered_at),
+                is_unconfirmed: confirm_start || worker.is_share_consumer,
+            };
+            (!records.is_empty()).then(|| Settlement::Lease { records, lease: Arc::new(lease()) })
+        };
+        self.commits = self.queue.enqueue([false, true].into_iter().filter_map(grant).collect());
+        self.holder = Some(worker.holder);
+    }
+
+    /// Waits for the commit, and returns the records. There are none if one of them was cancelled or changed in the
+    /// meantime. Cancel safe.
+    pub async fn complete(&mut self, manager: &QueueManager) -> Result<Vec<Delivery>, Error> {
+        while let Some(commit) = self.commits.last_mut() {
+            match received(commit.await) {
+                Ok(_) => _ = self.commits.pop(),
+                Err(Error::Rules(_)) => return Ok(Vec::new()),
+                Err(error) if error.describe().outcome_unknown => {
+                    return Err(Error::Unavailable(
+                        "a majority of its replicas did not confirm the leases".to_owned(),
+                    ));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // A later leader knows the leases, but a table that replaces this one in the same term may not.
+        let leadership = self.queue.shard.leadership();
+        if self.queue.is_over.load(Ordering::Acquire)
+            && leadership.is_leader
+            && leadership.term == self.queue.term
+        {
+            return Err(Error::Moved);
+        }
+        if self.is_outdated() {
+            return Ok(Vec::new());
+        }
+        self.unsent.clear();
+        manager.metrics.queue_deliveries.inc_by(self.deliveries.len() as u64);
+        manager.traffic.record_delivery(self.deliveries.iter().map(|delivery| delivery.record.len()).sum());
+        self.queue.trace_deliveries(&self.sampled);
+        Ok(std::mem::take(&mut self.deliveries))
+    }
+
+    /// Whether a lease has ended, or a cancellation or a pause has arrived, while the offer waited for its worker.
+    fn is_outdated(&self) -> bool {
+        let now = self.queue.now();
+        let is_outdated = self.queue.read_state(|state| {
+            let has_changed = |unsent: &Assignment| {
+                state.is_settled(unsent.offset)
+                    || state
+                        .record(unsent.offset)
+                        .is_some_and(|record| record.since != unsent.since || record.is_cancelled())
+            };
+            state.paused_until(now).is_some() || self.unsent.values().any(has_changed)
+        });
+        is_outdated.unwrap_or(true)
+    }
+
+    fn put_back(&mut self) {
+        let (now, mut table) = (self.queue.now(), self.queue.table.lock());
+        for (offset, record) in std::mem::take(&mut self.unsent) {
+            // Its lease may have ended, and another worker may hold it.
+            if table.lease(offset).is_some_and(|(_, since)| since == record.since) {
+                table.put_back(offset, now);
+            }
+        }
+        drop(table);
+        self.queue.notify();
+    }
+}
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        if self.unsent.is_empty() {
+            return;
+        }
+        let Some(holder) = self.holder else { return self.put_back() };
+        let (queue, records) =
+            (&self.queue, self.unsent.values().map(|record| (record.offset, record.since)).collect());
+        let request = ReleaseUnsent {
+            group: queue.group.clone(),
+            shard: queue.id(),
+            holder,
+            only: Some((self.period.0, records)),
+        };
+        queue.env.unsent.lock().push(request);
+        queue.env.maintenance.notify_one();
+    }
+}
+
+impl QueueManager {
+    pub(in crate::queue) async fn release_unsent(self: Arc<Self>, request: ReleaseUnsent) {
+        self.try_release(&request).await;
+        if request.only.is_none() {
+            // The first request may have overtaken the one that leases the records.
+            tokio::time::sleep(self.peers.timeout).await;
+            self.try_release(&request).await;
+        }
+    }
+
+    async fn try_release(&self, request: &ReleaseUnsent) {
+        for _ in 0..RELEASE_ATTEMPTS {
+            match self.call(request.clone()).await {
+                Err(error) if error.describe().action != Action::Fail || error.describe().outcome_unknown => {
+                    tokio::time::sleep(RELEASE_BACKOFF).await;
+                }
+                _ => return,
+            }
+        }
+    }
+}
+
+impl QueuePartition {
+    /// Records a span for each delivery of a sampled record, from the commit of its batch until now. Redeliveries and
+    /// delayed records also start at the commit.
+    ///
+    /// The commit time is not stored. If this node does not remember it, the span has no duration: the producer's
+    /// timestamp and the append time both precede the commit and may come from another machine's clock, so either
+    /// could start the span before its parent. `queue_ms` is then estimated from the append time.
+    fn trace_deliveries(&self, sampled: &[Sampled]) {
+        for record in sampled {
+            let Some(started) = self.env.core.tracer.begin(Some(record.parent), 0.0) else { continue };
+            let now = self.env.clock.monotonic();
+            let committed = self.env.log.reader.deliveries.committed(self.shard.id(), record.base_offset);
+            let waited = match committed {
+                Some(committed) => now.since(committed).as_millis() as u64,
+                None => self.env.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
+            };
+            let since = committed.unwrap_or(now);
+            let name = format!("deliver {}", self.place.topic);
+            let span = self
+                .env
+                .core
+                .span(name, SpanKind::Internal, started.place, (since, now))
+                .with("messaging.operation.name", "deliver");
+            let span = self
+                .annotate(span, record.offset)
+                .with_some(CONVERSATION_ID, record.correlation_id.clone())
+                .with("messaging.flotilla.attempt", record.attempt)
+                .with("messaging.flotilla.queue_ms", waited);
+            self.env.core.tracer.record(span);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
+//! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
+
+use crate::forward::{Component, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::manager::routing::Leaders;
+use crate::queue::table::Holder;
+use crate::queue::types::request::Side;
+use flotilla_types::{FeatureLevel, GroupId, NodeId, ShardId};
+use futures::future::join_all;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A leader that does not respond within the timeout is not queried during the backoff, and its jobs outrank none.
+const TIMEOUT: Duration = Duration::from_millis(500);
+const BACKOFF: Duration = Duration::from_secs(5);
+
+/// The priority of the next job in each partition that has one.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Priorities(BTreeMap<ShardId, u8>);
+
+declare_request! {
+    /// With a `holder`, only the partitions from which that worker's streams receive are reported.
+    struct GetPriorities { group: GroupId, shards: Vec<ShardId>, side: Side, holder: Option<Holder> }
+    wire: Wire::queue("Priorities", "Priorities"),
+    handle: |GetPriorities { group, shards, side, holder }, queues: &QueueManager| -> Vec<(ShardId, u8)> {
+        let mut found = Vec::new();
+        for shard in shards {
+            // The delivery reports the error of a partition.
+            if let Ok(queue) = queues.queue_partition(shard, &group, false).await
+                && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
+                && queues.has_records(&queue, side).await == Ok(true)
+            {
+                let now = queue.now();
+                found.extend(queue.table.lock().top_priority(holder, side, now).map(|priority| (shard, priority)));
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl Priorities {
+    /// Sorts the best of these partitions first.
+    pub fn rank(&self, shards: &[ShardId]) -> Reverse<Option<u8>> {
+        Reverse(shards.iter().filter_map(|shard| self.0.get(shard)).copied().max())
+    }
+
+    pub fn best(&self) -> Option<u8> {
+        self.0.values().copied().max()
+    }
+
+    /// Removes these partitions, and returns the lowest priority that they may deliver.
+    pub fn visit(&mut self, shards: &[ShardId]) -> u8 {
+        for shard in shards {
+            self.0.remove(shard);
+        }
+        self.best().unwrap_or(0)
+    }
+}
+
+impl QueueManager {
+    #[crate::boxed]
+    pub(in crate::queue) async fn priorities(
+        &self,
+        group: &GroupId,
+        leaders: Leaders,
+        side: Side,
+        holder: Option<Holder>,
+    ) -> Priorities {
+        let now = self.clock.monotonic();
+        self.local.silent_nodes.lock().retain(|_, at| now.since(*at) < BACKOFF);
+        let may_query = |node: NodeId| {
+            node == self.info.id
+                || (self.has_level(FeatureLevel::V0_3) && !self.local.silent_nodes.lock().contains_key(&node))
+        };
+        let (mut nodes, mut requests) = (Vec::new(), Vec::new());
+        for (node, shards) in leaders.into_iter().filter(|(node, _)| may_query(*node)) {
+            nodes.push(node);
+            requests.push(self.send_within(
+                node,
+                GetPriorities { group: group.clone(), shards, side, holder },
+                TIMEOUT,
+            ));
+        }
+        let mut priorities = Priorities::default();
+        for (node, response) in nodes.into_iter().zip(join_all(requests).await) {
+            match response {
+                Ok(found) => priorities.0.extend(found),
+                Err(_) => _ = self.local.silent_nodes.lock().insert(node, now),
+            }
+        }
+        priorities
+    }
+}

@@ -1,0 +1,415 @@
+//! Records for workers that request one response at a time, through any node.
+//!
+//! The node asks the leaders of the topic's partitions, beginning with another one each time. Only an answer that reaches
+//! the worker may hold leases: so leaders are asked first for what is ready, and then, with empty hands, to say when there
+//! is something.
+
+use super::AcquireRequest;
+use super::offer::{Offer, Worker};
+use super::priorities::Priorities;
+use crate::access::quotas::Used;
+use crate::context::Context;
+use crate::forward::{Component, RequestError, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::depth::is_default;
+use crate::queue::manager::routing::Leaders;
+use crate::queue::partition::leases::checked_lease;
+use crate::queue::partition::watch::Watch;
+use crate::queue::partition::{QueuePartition, read_queue};
+use crate::queue::types::error::Error;
+use crate::queue::types::names::check_group;
+use crate::queue::types::request::{Delivery, Pull, ReleaseUnsent, Settlement, Side, StreamOptions};
+use crate::telemetry::metrics;
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, FeatureLevel, GroupId, Reason, ShardId, limits};
+use futures::future::{join_all, select_all};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Most records of one answer.
+pub(super) const RECORDS_MAX: usize = 1_000;
+/// The most bytes that a delivery adds to its record in a response: the topic name, the delivery id and numbers.
+const DELIVERY_OVERHEAD: usize = limits::NAME_MAX_LEN + 160;
+/// The size of the largest record from a gRPC producer, with the tags and lengths of its fields and headers.
+const RECORD_ENCODED_MAX: usize = limits::RECORD_MAX_BYTES + 12 * limits::RECORD_MAX_HEADERS + 64;
+/// Workers that may wait on a node at once.
+const WAITING_MAX: i64 = 16_384;
+/// The backoff between attempts while no leader responds.
+const BACKOFF: Duration = Duration::from_millis(50);
+/// A wait ends at once while a ready record cannot be read. After this many such waits, the pull backs off.
+const SHORT_WAITS_MAX: u32 = 8;
+/// Leaders are asked again this often: a partition may have moved.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The bytes of serialized records that fit in a response with up to `records` deliveries.
+pub(super) fn record_budget(records: usize) -> usize {
+    limits::RESPONSE_MAX_BYTES - records.min(RECORDS_MAX) * DELIVERY_OVERHEAD
+}
+
+declare_request! {
+    /// Leases records that are available now.
+    struct Take {
+        group: GroupId,
+        shards: Vec<ShardId>,
+        records: u32,
+        bytes: usize,
+        lease: Option<Duration>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        side: Side,
+        /// Chosen by the worker's node, which releases the leases if it gets no response.
+        #[serde(default, skip_serializing_if = "is_default")]
+        holder: Option<u64>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        worker: String,
+        #[serde(default, skip_serializing_if = "is_default")]
+        min_priority: u8,
+    }
+    wire: Wire::queue("Take", "Taken"),
+    handle: |request, queues: &QueueManager| -> Vec<Delivery> { queues.take_here(request).await }
+}
+
+/// Releases the leases of a request when it is dropped, unless the response has arrived.
+struct Unanswered<'a> {
+    manager: &'a QueueManager,
+    request: Option<Take>,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(Take { group, shards, holder: Some(holder), .. }) = self.request.take()
+            && self.manager.has_level(FeatureLevel::V0_3)
+        {
+            let requests = shards.into_iter().map(|shard| ReleaseUnsent {
+                group: group.clone(),
+                shard,
+                holder,
+                only: None,
+            });
+            self.manager.local.unsent.lock().extend(requests);
+            self.manager.local.maintenance.notify_one();
+        }
+    }
+}
+
+declare_request! {
+    /// A long poll that returns when a record may be available.
+    struct Wait {
+        group: GroupId,
+        shards: Vec<ShardId>,
+        #[serde(rename = "most")]
+        max_wait: Duration,
+        #[serde(default, skip_serializing_if = "is_default")]
+        side: Side,
+    }
+    wire: Wire::queue("Wait", "Done"),
+    handle: |request, queues: &QueueManager| -> () {
+        queues.wait_here(&request.group, &request.shards, request.max_wait, request.side).await
+    }
+}
+
+impl QueueManager {
+    pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
+        let pulled = self.try_pull(context, &pull).await;
+        if let Err(error) = &pulled {
+            metrics::count(&self.metrics.group_errors, error.describe().reason);
+        }
+        pulled
+    }
+
+    async fn try_pull(&self, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
+        check_group(&pull.group)?;
+        self.check_side(pull.side)?;
+        checked_lease("lease_duration", pull.lease)?;
+        let records = (pull.max_records as usize).clamp(1, RECORDS_MAX);
+        let begun = self.clock.monotonic();
+        let wait = context.remaining(begun, pull.max_wait.min(self.config.fetch_wait_max));
+        if !self.await_quota_for(context, Used::Fetched, wait).await.is_zero() {
+            return Ok(Vec::new());
+        }
+        let mut short_waits = 0;
+        loop {
+            self.recheck(context)?;
+            let leaders = self.leaders_of(&BTreeSet::from([&pull.topic]))?;
+            let taken = self.take_from(context, &leaders, pull, records).await;
+            let left = wait.saturating_sub(self.clock.monotonic().since(begun));
+            match taken {
+                Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
+                    return Ok(deliveries);
+                }
+                Err(error) if left.is_zero() || !error.is_redirect() || self.background.is_stopped() => {
+                    return Err(error);
+                }
+                Ok(_) if short_waits < SHORT_WAITS_MAX => {
+                    let started = self.clock.monotonic();
+                    self.wait_for_any(leaders, pull, left.min(WAIT_MAX)).await;
+                    let is_short = self.clock.monotonic().since(started) < BACKOFF;
+                    short_waits = if is_short { short_waits + 1 } else { 0 };
+                }
+                Ok(_) | Err(_) => {
+                    short_waits = 0;
+                    tokio::time::sleep(BACKOFF.min(left)).await;
+                }
+            }
+        }
+    }
+
+    /// Asks one leader after the other until one has something. An error only if none could be asked.
+    async fn take_from(
+        &self,
+        context: &Context,
+        leaders: &Leaders,
+        pull: &Pull,
+        records: usize,
+    ) -> Result<Vec<Delivery>, Error> {
+        let mut nodes: Vec<_> = leaders.iter().collect();
+        let first = self.random.below(nodes.len() as u64) as usize;
+        nodes.rotate_left(first);
+        let mut priorities = Priorities::default();
+        if nodes.len() > 1 && self.queue_record(&pull.group).definition.settings.priority_by.is_some() {
+            priorities = self.priorities(&pull.group, leaders.clone(), pull.side, None).await;
+            nodes.sort_by_cached_key(|(_, shards)| priorities.rank(shards));
+        }
+
+        let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
+        let mut overloaded = None;
+        for (node, shards) in nodes {
+            let mut shards = shards.clone();
+            let first = self.random.below(shards.len() as u64) as usize;
+            shards.rotate_left(first);
+            let take = Take {
+                holder: Some(self.random.bits()),
+                worker: context.client.to_string(),
+                min_priority: priorities.visit(&shards),
+                group: pull.group.clone(),
+                shards,
+                records: records as u32,
+                bytes: record_budget(records),
+                lease: pull.lease,
+                side: pull.side,
+            };
+            let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
+            let deadline = self.clock.monotonic().plus(self.peers.timeout);
+            let taken = self.send(*node, take).await.map_err(|error| match self.too_busy(*node, deadline) {
+                Some(busy) if *node != self.info.id => {
+                    Error::remote(Failure { outcome_unknown: true, ..busy })
+                }
+                _ => error,
+            });
+            unanswered
+                .request
+                .take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
+            match taken {
+                Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
+                Ok(deliveries) if *node == self.info.id => return Ok(deliveries),
+                Ok(deliveries) => return self.adopt_deliveries(&pull.group, deliveries).await,
+                Err(error) if error.describe().reason == Reason::Overloaded => overloaded = Some(error),
+                Err(error) if answer.is_err() => answer = Err(error),
+                Err(_) => {}
+            }
+        }
+        overloaded.map_or(answer, Err)
+    }
+
+    /// Reserves the memory of deliveries from another node. Without any, releases them and waits until there is some.
+    pub(crate) async fn adopt_deliveries(
+        &self,
+        group: &GroupId,
+        mut deliveries: Vec<Delivery>,
+    ) -> Result<Vec<Delivery>, Error> {
+        let Err(bytes) =
+            self.memory.adopt(deliveries.iter_mut().map(|delivery| &mut delivery.record).collect())
+        else {
+            return Ok(deliveries);
+        };
+        self.release_unprocessed(group, deliveries).await?;
+        self.memory.await_capacity(bytes).await.ok();
+        Err(Error::Read(self.memory.exhausted().into()))
+    }
+
+    /// Returns leased records if the caller may still read them. Otherwise, it releases them without using an attempt.
+    pub(crate) fn deliver(
+        self: &Arc<Self>,
+        context: &Context,
+        group: &GroupId,
+        deliveries: Vec<Delivery>,
+    ) -> Result<Vec<Delivery>, Error> {
+        let Err(denied) = self.recheck(context) else { return Ok(deliveries) };
+        let (manager, group) = (Arc::clone(self), group.clone());
+        self.background.spawn(async move { manager.release_unprocessed(&group, deliveries).await });
+        Err(denied.into())
+    }
+
+    #[crate::boxed]
+    pub(crate) async fn release_unprocessed(
+        &self,
+        group: &GroupId,
+        deliveries: Vec<Delivery>,
+    ) -> Result<(), Error> {
+        let release = |Delivery { id, .. }| Settlement {
+            id,
+            outcome: crate::queue::Outcome::Release,
+            delay: None,
+            reason: String::new(),
+            unprocessed: true,
+        };
+        self.settle(&Context::internal(), group, deliveries.into_iter().map(release).collect())
+            .await
+            .map(drop)
+    }
+
+    /// Until one of the leaders says that there may be a record.
+    async fn wait_for_any(&self, leaders: Leaders, pull: &Pull, most: Duration) {
+        let asked = leaders.into_iter().map(|(node, shards)| {
+            let wait = Wait { group: pull.group.clone(), shards, max_wait: most, side: pull.side };
+            Box::pin(async move {
+                let limit = most + self.config.forward_timeout;
+                if let Err(error) = self.send_within(node, wait, limit).await {
+                    tracing::debug!(%node, %error, "cannot wait for records at a partition leader");
+                    tokio::time::sleep(BACKOFF).await;
+                }
+            })
+        });
+        let asked: Vec<_> = asked.collect();
+        if asked.is_empty() {
+            return tokio::time::sleep(BACKOFF).await;
+        }
+        select_all(asked).await;
+    }
+
+    /// Leases records of the best partitions, or else of the first ones that have some.
+    async fn take_here(&self, mut take: Take) -> Result<Vec<Delivery>, Error> {
+        let (group, side, records) = (&take.group, take.side, take.records as usize);
+        let holder = take.holder.unwrap_or_else(|| self.random.bits());
+        let has_priorities = |id: &ShardId| {
+            read_queue(&*self.shard(*id)?, group, |queue| queue.settings().priority_by.is_some())
+        };
+        let mut priorities = Priorities::default();
+        if take.shards.len() > 1 && take.shards.iter().find_map(has_priorities) == Some(true) {
+            priorities = self
+                .priorities(group, Leaders::from([(self.info.id, take.shards.clone())]), side, None)
+                .await;
+            take.shards.sort_by_cached_key(|shard| priorities.rank(&[*shard]));
+        }
+        let (mut offers, mut served, mut failed) = (Vec::<Offer>::new(), Vec::new(), None);
+        let (mut count, mut size) = (0, 0);
+        for shard in &take.shards {
+            // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
+            // left for a later request.
+            if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
+                break;
+            }
+            let request = AcquireRequest {
+                holder,
+                records: records - count,
+                bytes: take.bytes - size,
+                allow_oversized: count == 0,
+                is_idle: count == 0,
+                stream: None,
+                lease: take.lease,
+                min_priority: take.min_priority.max(priorities.visit(&[*shard])),
+                options: StreamOptions { side, ..StreamOptions::default() },
+            };
+            let offered = async {
+                let queue = self.queue_partition(*shard, group, true).await?;
+                Ok::<_, Error>((self.offer(&queue, &request).await?, queue))
+            };
+            match offered.await {
+                Ok((offer, queue)) if offer.deliveries.is_empty() => served.push(queue),
+                Ok((offer, queue)) => {
+                    count += offer.deliveries.len();
+                    size += offer.deliveries.iter().map(|delivery| delivery.record.len()).sum::<usize>();
+                    offers.push(offer);
+                    let (now, table) = (queue.now(), queue.table.lock());
+                    if table.holdings(holder).1 {
+                        break;
+                    }
+                    if table.settings().priority_by.is_some() {
+                        take.min_priority =
+                            take.min_priority.max(table.top_priority(None, side, now).unwrap_or(0));
+                    }
+                }
+                Err(error) if error.lacks_memory() && count == 0 => return Err(error),
+                Err(error) => failed = Some(error),
+            }
+        }
+        let (worker, mut taken) =
+            (Worker { holder, name: take.worker, is_share_consumer: false }, Vec::new());
+        offers.iter_mut().for_each(|offer| offer.propose(&worker));
+        for mut offer in offers {
+            match offer.complete(self).await {
+                Ok(deliveries) => taken.extend(deliveries),
+                Err(error) => failed = Some(error),
+            }
+        }
+        let mut is_confirmed = !taken.is_empty();
+        if !is_confirmed {
+            // A deposed leader would report an empty queue while its successor has records.
+            let mut pending = Vec::with_capacity(served.len());
+            for queue in &served {
+                pending.push(queue.confirm_led());
+            }
+            for confirmed in join_all(pending).await {
+                match confirmed {
+                    Ok(()) => is_confirmed = true,
+                    Err(error) => failed = Some(error),
+                }
+            }
+        }
+        match failed {
+            Some(error) if !is_confirmed => Err(error),
+            _ => Ok(taken),
+        }
+    }
+
+    /// Answers when one of these partitions may have a record, or after `most`.
+    pub(in crate::queue) async fn wait_here(
+        &self,
+        group: &GroupId,
+        shards: &[ShardId],
+        most: Duration,
+        side: Side,
+    ) -> Result<(), Error> {
+        let _waiting = Waiting::enter(&self.metrics.queue_waiting)?;
+        let begun = self.clock.monotonic();
+        let most = most.min(self.config.fetch_wait_max);
+        let mut queues: Vec<Arc<QueuePartition>> = Vec::with_capacity(shards.len());
+        for shard in shards {
+            queues.push(self.queue_partition(*shard, group, true).await?);
+        }
+        let mut first = None;
+        loop {
+            let watch = Watch::new(&queues, side);
+            for queue in &queues {
+                if self.has_records(queue, side).await? {
+                    return Ok(());
+                }
+            }
+            drop(first.take());
+            let left = most.saturating_sub(self.clock.monotonic().since(begun));
+            if left.is_zero() || self.is_draining() {
+                return Ok(());
+            }
+            first = watch.changed(left).await;
+        }
+    }
+}
+
+/// A worker in the gauge.
+pub(in crate::queue) struct Waiting<'a>(&'a prometheus_client::metrics::gauge::Gauge);
+
+impl<'a> Waiting<'a> {
+    fn enter(gauge: &'a prometheus_client::metrics::gauge::Gauge) -> Result<Self, Error> {
+        if gauge.get() >= WAITING_MAX {
+            return Err(Error::Full { what: "waiting workers on the node", limit: WAITING_MAX as usize });
+        }
+        gauge.inc();
+        Ok(Self(gauge))
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

@@ -1,0 +1,401 @@
+//! A worker's stream with the leader of its partitions: records as they become ready, and word of those it has lost.
+//!
+//! A worker cannot distinguish an empty queue from a long scan for matching records, so the stream can report that it is
+//! idle. Statistics cannot replace that: they count withheld records, and are not ordered with the deliveries.
+
+mod take;
+
+use super::filter::check_requested;
+use super::offer::{Offer, Worker};
+use crate::context::Context;
+use crate::queue::QueueManager;
+use crate::queue::partition::QueuePartition;
+use crate::queue::partition::watch::Watch;
+use crate::queue::table::Lease;
+use crate::queue::types::delivery_id::DeliveryId;
+use crate::queue::types::error::Error;
+use crate::queue::types::names::check_group;
+use crate::queue::types::request::{Delivery, Open, StreamOptions};
+use crate::routes::RouteError;
+use bytes::Bytes;
+use flotilla_machine::queue::{Policy, Settings, Settlement};
+use flotilla_types::{GroupId, MemberId, Monotonic, Offset, Permission, Resource, ShardId, limits};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicUsize};
+use std::time::Duration;
+use tokio::sync::watch;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// A stream looks around this often, whatever happens.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The most bytes that the tag and the length add to a delivery id in a response.
+const ID_OVERHEAD: usize = 5;
+
+/// What a worker takes at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Room {
+    /// Records.
+    pub records: usize,
+    /// Bytes of records. The first one comes also if it is larger.
+    pub bytes: usize,
+}
+
+/// Something for the worker.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// Records that are its own until it settles them.
+    Records(Vec<Delivery>),
+    /// Delivery ids of records that are not its own any more.
+    Lost(Vec<Bytes>),
+    /// Whether the scan is complete and has found no record for the worker, if [`StreamOptions::report_idle`] requests
+    /// it. Records and [`Receiver::reset_idle`] end the idle state without this event.
+    Idle(bool),
+    /// The group's state, if [`StreamOptions::report_group`] requests it.
+    Group {
+        /// This stream created the group.
+        created: bool,
+        /// Its current policy.
+        policy: Policy,
+        /// Its current settings.
+        settings: Settings,
+    },
+}
+
+impl Event {
+    /// What it adds to the worker's fetch quota.
+    pub(crate) fn record_bytes(&self) -> usize {
+        let Self::Records(deliveries) = self else { return 0 };
+        deliveries.iter().map(|delivery| delivery.record.len()).sum()
+    }
+}
+
+/// A worker's stream. When it is dropped, the worker's leases go on: it may open another one and keep its records.
+#[derive(Debug)]
+pub struct Receiver {
+    manager: Arc<QueueManager>,
+    /// The worker, and the permissions that each delivery requires.
+    pub(in crate::queue) context: Context,
+    group: GroupId,
+    pub(in crate::queue) worker: Worker,
+    /// The delivery whose leases are being committed. It outlives a caller that stops waiting.
+    offer: tokio::sync::Mutex<Option<Offer>>,
+    /// The number of consecutive requests in which another partition had a more urgent job for the worker, or an isolated one.
+    outranked: AtomicU32,
+    /// The worker has jobs of other partitions, so it receives no isolated job here before this time.
+    isolation_after: Mutex<Monotonic>,
+    opened_at: Monotonic,
+    /// Which stream this is.
+    number: u64,
+    options: StreamOptions,
+    queues: Vec<Arc<QueuePartition>>,
+    /// The partition that is asked first.
+    next: AtomicUsize,
+    /// Delivery ids of leases that the worker has lost and that have not been reported yet.
+    lost: Mutex<Vec<Bytes>>,
+    /// Opening this stream created the group.
+    created_group: bool,
+    /// The policy and settings that were last reported to the worker.
+    reported: Mutex<Option<(Policy, Settings)>>,
+    /// Whether the worker regards the stream as idle.
+    is_idle: watch::Sender<bool>,
+}
+
+impl QueueManager {
+    pub async fn receive(self: &Arc<Self>, context: &Context, open: Open) -> Result<Receiver, Error> {
+        check_group(&open.group)?;
+        self.require_id_levels(open.member.as_ref().map(MemberId::level))?;
+        self.check_side(open.options.side)?;
+        let most = self.config.fetch_max_partitions as usize;
+        if !(1..=most).contains(&open.partitions.len()) {
+            return Err(Error::invalid("partitions", open.partitions.len(), format!("1 to {most}")));
+        }
+        let mut queues = Vec::with_capacity(open.partitions.len());
+        let mut created_group = false;
+        for (topic, partition) in &open.partitions {
+            let routes = self.routes();
+            let located = self.locate_soon(&routes, topic, *partition, None).await?;
+            let shard = located.shard.id();
+            let (must_exist, filter) = (open.options.require_group, open.filter.as_ref());
+            created_group |= self.ensure_filtered_group(shard, &open.group, must_exist, filter).await?;
+            let queue = self.queue_partition(shard, &open.group, false).await?;
+            if let Err(mismatch) = queue
+                .read_state(|state| check_requested(&open.group, state.settings(), filter))
+                .unwrap_or(Ok(()))
+            {
+                // The worker does not retry, so a stale leader must not refuse it.
+                queue.confirm_led().await?;
+                return Err(mismatch);
+            }
+            queues.push(queue);
+        }
+        let mut receiver = Receiver::new(self, context, open.group, open.member.as_ref(), open.options);
+        (receiver.queues, receiver.created_group) = (queues, created_group);
+        let mut kept = BTreeSet::new();
+        for queue in &receiver.queues {
+            kept.extend(receiver.join(queue, &open.held).await?);
+        }
+        if !open.held.is_empty() {
+            for queue in &receiver.queues {
+                queue.confirm_led().await?;
+            }
+        }
+        receiver.lost.lock().extend(open.held.into_iter().filter(|id| !kept.contains(id)));
+        Ok(receiver)
+    }
+}
+
+impl Receiver {
+    /// A stream without partitions.
+    pub(in crate::queue) fn new(
+        manager: &Arc<QueueManager>,
+        context: &Context,
+        group: GroupId,
+        member: Option<&MemberId>,
+        options: StreamOptions,
+    ) -> Self {
+        let number = manager.local.next_number();
+        Self {
+            manager: Arc::clone(manager),
+            context: context.clone(),
+            group,
+            worker: Worker {
+                holder: member
+                    .map_or_else(|| manager.random.bits(), |member| xxh3_64(member.as_str().as_bytes())),
+                name: member.map_or_else(|| context.client.to_string(), ToString::to_string),
+                is_share_consumer: false,
+            },
+            offer: tokio::sync::Mutex::default(),
+            outranked: AtomicU32::new(0),
+            isolation_after: Mutex::default(),
+            opened_at: manager.clock.monotonic(),
+            number,
+            options,
+            queues: Vec::new(),
+            next: AtomicUsize::new(0),
+            lost: Mutex::default(),
+            created_group: false,
+            reported: Mutex::default(),
+            is_idle: watch::Sender::new(false),
+        }
+    }
+
+    /// Adds a partition, in which the worker holds these records.
+    pub(in crate::queue) async fn add(
+        &mut self,
+        queue: &Arc<QueuePartition>,
+        held: &[Bytes],
+    ) -> Result<(), Error> {
+        self.queues.push(Arc::clone(queue));
+        self.join(queue, held).await.map(drop)
+    }
+
+    /// Checks deliveries against this caller and the current partitions. A connection may have authenticated again.
+    pub(in crate::queue) fn set_caller(&mut self, context: &Context) {
+        let topics = self.queues.iter().map(|queue| Resource::topic(queue.place.topic.as_str()));
+        let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
+        let mut needs: Vec<_> = read.map(|resource| (Permission::Read, resource)).collect();
+        needs.dedup();
+        self.context = context.requiring(&needs);
+    }
+
+    /// Removes a partition. The worker's leases remain valid.
+    pub(in crate::queue) fn remove(&mut self, shard: ShardId) {
+        *self.offer.get_mut() = None;
+        for queue in self.queues.extract_if(.., |queue| queue.id() == shard) {
+            queue.table.lock().leave(self.worker.holder, self.number);
+        }
+    }
+
+    /// The stream's state in a partition, unless another stream or another leader has taken over.
+    pub(in crate::queue) fn served(&self, shard: ShardId) -> Option<&Arc<QueuePartition>> {
+        let queue = self.queues.iter().find(|queue| queue.id() == shard)?;
+        (queue.can_serve() && queue.table.lock().is_latest(self.worker.holder, self.number)).then_some(queue)
+    }
+
+    /// Whether the worker may have to settle a record before it receives another.
+    pub(in crate::queue) fn may_block_itself(&self) -> bool {
+        let holds = |queue: &Arc<QueuePartition>| queue.table.lock().holdings(self.worker.holder);
+        let may_wait =
+            |queue: &Arc<QueuePartition>| holds(queue).1 || queue.table.lock().may_wait_for_leases();
+        self.queues.iter().any(|queue| holds(queue).0 > 0) && self.queues.iter().any(may_wait)
+    }
+
+    /// Takes the place of the worker's stream before this one. The records that the worker names stay its own; others
+    /// that it was given never reached it, and are free. Answers the delivery ids of those that it keeps.
+    async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
+        // From here on nothing is handed out to the stream before.
+        let _delivering = queue.delivery_lock.lock().await;
+        queue.table.lock().join(self.worker.holder, self.number, self.options, queue.now());
+        queue.notify_all();
+        let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
+        let kept: BTreeMap<Offset, Bytes> = claimed.collect();
+        let all = queue.table.lock().held_by(self.worker.holder);
+        let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
+        let release =
+            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
+        queue.settle_all(others.map(release).collect()).await?;
+        Ok(kept.into_values().collect())
+    }
+
+    /// Gives the worker a record back that it says it has; `None` if it is not its own any more.
+    fn claim(&self, queue: &QueuePartition, id: &[u8]) -> Option<Offset> {
+        let id = DeliveryId::decode(id).filter(|id| {
+            let of = (queue.id(), queue.incarnation(), DeliveryId::of_group(&self.group));
+            (id.shard, id.incarnation, id.group) == of
+        })?;
+        let lease = Duration::from_millis(queue.table.lock().policy().lease_ms);
+        let clock = &self.manager.clock;
+        let until = clock.monotonic().plus(lease);
+        let lease = Lease {
+            holder: self.worker.holder,
+            until,
+            delivered_at: clock.wall(),
+            is_unconfirmed: false,
+            side: Some(self.options.side),
+            is_inherited: true,
+        };
+        let is_its = queue.restore((id.offset, id.since), lease).unwrap_or(false);
+        is_its.then_some(id.offset)
+    }
+
+    /// Waits until there is something for the worker. If the future is dropped, no record is lost.
+    pub(crate) async fn next(&self, room: Room) -> Result<Event, Error> {
+        let is_hungry = room.records > 0 && room.bytes > 0;
+        let mut first = None;
+        loop {
+            let watch = Watch::new(&self.queues, self.options.side);
+            if self.manager.is_draining() {
+                return Err(RouteError::ShuttingDown.into());
+            }
+            self.manager.recheck(&self.context)?;
+            if let Some(moved) = self.queues.iter().find(|queue| !queue.can_serve()) {
+                return Err(moved.redirect_error().await);
+            }
+            let is_latest =
+                |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.worker.holder, self.number);
+            if !self.queues.iter().all(is_latest) {
+                return Err(Error::Replaced);
+            }
+            if let Some(event) = self.group_change() {
+                return Ok(event);
+            }
+            let lost = self.take_lost();
+            if !lost.is_empty() {
+                return Ok(Event::Lost(lost));
+            }
+            if !is_hungry {
+                watch.changed_otherwise(LOOK_EVERY).await;
+                continue;
+            }
+            let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
+            match self.take_in_turn(first.take(), room, |_| true).await {
+                Ok(records) if records.is_empty() => {
+                    if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
+                        let is_idle = !self.is_scanning(&scans) && self.outranked_backoff().is_none();
+                        if is_idle != *self.is_idle.borrow() {
+                            self.is_idle.send_replace(is_idle);
+                            return Ok(Event::Idle(is_idle));
+                        }
+                    }
+                    tokio::select! {
+                        biased;
+                        woken = watch.changed(self.outranked_backoff().unwrap_or(LOOK_EVERY)) => first = woken,
+                        _ = reset.changed() => {}
+                    }
+                }
+                Ok(records) => {
+                    self.reset_idle();
+                    return Ok(Event::Records(records));
+                }
+                Err(error) if error.lacks_memory() => {}
+                // The next round names the next leader.
+                Err(_) if self.queues.iter().any(|queue| !queue.can_serve()) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Checks for records again before the stream is next reported as idle. A settlement can unblock records.
+    pub fn reset_idle(&self) {
+        if self.options.report_idle {
+            self.is_idle.send_replace(false);
+        }
+    }
+
+    /// The scan position and the end offset of each partition. Empty unless the worker requested idle reports.
+    fn scan_positions(&self) -> Vec<(Offset, Offset)> {
+        let position = |queue: &Arc<QueuePartition>| {
+            let end = queue.version().end;
+            (queue.table.lock().cursor(), end)
+        };
+        self.queues.iter().filter(|_| self.options.report_idle).map(position).collect()
+    }
+
+    /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
+    /// count, because a steady flow of excluded records would keep the stream from ever being idle.
+    fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
+        let is_refilling = |queue: &Arc<QueuePartition>| {
+            queue.table.lock().next_refill().is_some_and(|refill| refill.is_empty)
+        };
+        self.queues.iter().any(is_refilling)
+            || self
+                .scan_positions()
+                .iter()
+                .zip(before)
+                .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
+    }
+
+    /// The options that the stream was opened with.
+    pub fn options(&self) -> StreamOptions {
+        self.options
+    }
+
+    /// The stream's group.
+    pub fn group(&self) -> &GroupId {
+        &self.group
+    }
+
+    /// The group's state, if the worker requested it and does not have the current policy.
+    fn group_change(&self) -> Option<Event> {
+        let queue = self.queues.first().filter(|_| self.options.report_group)?;
+        let mut reported = self.reported.lock();
+        let table = queue.table.lock();
+        if reported
+            .as_ref()
+            .is_some_and(|(policy, settings)| policy == table.policy() && settings == table.settings())
+        {
+            return None;
+        }
+        let (policy, settings) = (table.policy().clone(), table.settings().clone());
+        let is_first = reported.replace((policy.clone(), settings.clone())).is_none();
+        Some(Event::Group { created: is_first && self.created_group, policy, settings })
+    }
+
+    /// As many lost leases as fit in one response.
+    pub(in crate::queue) fn take_lost(&self) -> Vec<Bytes> {
+        let mut lost = std::mem::take(&mut *self.lost.lock());
+        for queue in &self.queues {
+            let of_queue = queue.table.lock().take_lost(self.worker.holder);
+            lost.extend(of_queue.into_iter().map(|record| queue.delivery_id(record).encode()));
+        }
+        let mut bytes = 0;
+        let overflow = lost.iter().position(|id| {
+            bytes += id.len() + ID_OVERHEAD;
+            bytes > limits::RESPONSE_MAX_BYTES
+        });
+        if let Some(overflow) = overflow {
+            self.lost.lock().extend(lost.split_off(overflow.max(1)));
+        }
+        lost
+    }
+}
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.queues.iter().for_each(|queue| queue.table.lock().leave(self.worker.holder, self.number));
+    }
+}

@@ -1,0 +1,211 @@
+//! Chooses the partition from which a stream receives its next records.
+
+use super::{Receiver, Room};
+use crate::queue::delivery::AcquireRequest;
+use crate::queue::delivery::isolation::{GetLoad, Load};
+use crate::queue::delivery::offer::Offer;
+use crate::queue::delivery::priorities::Priorities;
+use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
+use crate::queue::manager::routing::Leaders;
+use crate::queue::partition::QueuePartition;
+use crate::queue::partition::watch::First;
+use crate::queue::{Delivery, Error};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The first interval at which an outranked stream compares the partitions again, and how often it doubles.
+const OUTRANKED_BACKOFF: Duration = Duration::from_millis(8);
+const DOUBLINGS_MAX: u32 = 5;
+/// For this long, a stream assumes that its worker is about to open streams to all other partitions.
+const STARTUP: Duration = Duration::from_millis(500);
+/// The backoff while a worker is not free for an isolated job is random, from this to twice this, so that two streams
+/// take turns.
+const ISOLATION_BACKOFF_MS: u64 = 250;
+/// How long one request suspends a worker that drains. It covers that backoff and the next request.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+impl Receiver {
+    /// The records that are ready now in one of the selected partitions, or those of a call that was dropped.
+    pub(in crate::queue) async fn take(
+        &self,
+        room: Room,
+        is_selected: impl Fn(&QueuePartition) -> bool,
+    ) -> Result<Vec<Delivery>, Error> {
+        self.take_in_turn(None, room, is_selected).await
+    }
+
+    /// Like `take`. The next waiting worker is woken before the commit, so that their leases can share a log entry.
+    pub(super) async fn take_in_turn(
+        &self,
+        first: Option<First>,
+        room: Room,
+        is_selected: impl Fn(&QueuePartition) -> bool,
+    ) -> Result<Vec<Delivery>, Error> {
+        let mut pending = self.offer.lock().await;
+        if pending.is_none() {
+            let queues = self.queues.iter().filter(|queue| is_selected(queue)).cloned().collect();
+            *pending = self.choose(room, queues).await?;
+        }
+        drop(first);
+        let Some(offer) = pending.as_mut() else { return Ok(Vec::new()) };
+        let result = offer.complete(&self.manager).await;
+        *pending = None;
+        self.manager.deliver(&self.context, &self.group, result?)
+    }
+
+    /// How long to wait if the last request was outranked. No local event reports when that ends.
+    pub(super) fn outranked_backoff(&self) -> Option<Duration> {
+        let doublings = self.outranked.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(OUTRANKED_BACKOFF * (1 << doublings.min(DOUBLINGS_MAX)))
+    }
+
+    async fn choose(&self, room: Room, mut queues: Vec<Arc<QueuePartition>>) -> Result<Option<Offer>, Error> {
+        let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.worker.holder));
+        let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
+        let outranked = self.outranked.swap(0, Ordering::Relaxed);
+        let may_isolate = self.manager.clock.monotonic() >= *self.isolation_after.lock();
+        let back_off = || self.outranked.store(outranked.saturating_add(1), Ordering::Relaxed);
+        if !may_isolate {
+            back_off();
+        }
+        if queues.is_empty() || is_alone || (held > 0 && may_isolate && self.must_drain(true)) {
+            return Ok(None);
+        }
+        let mut is_idle = held == 0 && may_isolate;
+        if is_idle && queues.iter().any(|queue| self.is_isolated_next(queue)) {
+            is_idle = self.drain_other_streams().await;
+        }
+        if self.manager.poll_suspension(&self.group, self.worker.holder).await {
+            back_off();
+            queues.retain(|queue| is_idle && self.is_isolated_next(queue));
+            if queues.is_empty() {
+                return Ok(None);
+            }
+        }
+        let first = self.next.fetch_add(1, Ordering::Relaxed) % queues.len();
+        queues.rotate_left(first);
+        let mut priorities = self.priorities().await?;
+        // A worker that has drained for an isolated record must receive it before the records of other partitions.
+        let has_isolated =
+            |queue: &QueuePartition| held == 0 && queue.table.lock().has_isolated(self.options.side);
+        queues.sort_by_cached_key(|queue| (priorities.rank(&[queue.id()]), !has_isolated(queue)));
+        for queue in queues {
+            let (best, min_priority) = (priorities.rank(&[queue.id()]).0, priorities.visit(&[queue.id()]));
+            if best.is_some_and(|best| best < min_priority) {
+                back_off();
+            }
+            let request = AcquireRequest {
+                holder: self.worker.holder,
+                records: room.records.min(RECORDS_MAX),
+                bytes: room.bytes.min(record_budget(room.records)),
+                allow_oversized: true,
+                is_idle,
+                stream: Some(self.number),
+                lease: None,
+                min_priority,
+                options: self.options,
+            };
+            let (manager, source) = (Arc::clone(&self.manager), Arc::clone(&queue));
+            let mut offer = self.in_task(async move { manager.offer(&source, &request).await }).await??;
+            if !offer.deliveries.is_empty() {
+                if self.must_withdraw(&queue).await {
+                    self.postpone_isolation();
+                    return Ok(None);
+                }
+                self.manager.recheck(&self.context)?;
+                offer.propose(&self.worker);
+                return Ok(Some(offer));
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_isolated_next(&self, queue: &QueuePartition) -> bool {
+        let now = queue.now();
+        queue.table.lock().isolated_since(self.worker.holder, self.options.side, now).is_some()
+    }
+
+    /// Returns whether the worker is idle in all partitions. If not, it may be suspended until it is.
+    async fn drain_other_streams(&self) -> bool {
+        let request = || GetLoad::new(&self.group, self.worker.holder);
+        let load = self.manager.worker_load(request()).await;
+        if load == Load::Idle {
+            return true;
+        }
+        if load != Load::Isolated && self.must_drain(load == Load::Quick) {
+            self.manager.worker_load(GetLoad { suspend: Some(DRAIN_TIME), ..request() }).await;
+        }
+        self.postpone_isolation();
+        false
+    }
+
+    /// Whether the partition's offer could put an isolated job and a job of another partition on the worker.
+    async fn must_withdraw(&self, queue: &QueuePartition) -> bool {
+        let (manager, holder) = (&self.manager, self.worker.holder);
+        let is_isolated = queue.table.lock().holdings(holder).1;
+        if !is_isolated {
+            return manager.local.suspensions.get(&self.group, holder).is_some();
+        }
+        let (except, suspend) = (Some(queue.id()), Some(Duration::ZERO));
+        manager.worker_load(GetLoad { group: self.group.clone(), holder, except, suspend }).await
+            != Load::Idle
+    }
+
+    fn postpone_isolation(&self) {
+        let backoff_ms = ISOLATION_BACKOFF_MS + self.manager.random.below(ISOLATION_BACKOFF_MS);
+        *self.isolation_after.lock() = self.manager.clock.monotonic().plus(Duration::from_millis(backoff_ms));
+        self.outranked.store(1, Ordering::Relaxed);
+    }
+
+    fn must_drain(&self, is_quick_elsewhere: bool) -> bool {
+        let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
+        self.queues.iter().any(|queue| queue.table.lock().has_isolated(side)) && {
+            let is_quick = is_quick_elsewhere
+                && self.queues.iter().all(|queue| queue.table.lock().is_quick(holder, now));
+            self.queues.iter().any(|queue| queue.table.lock().must_drain(holder, side, is_quick, now))
+        }
+    }
+
+    /// Includes the worker's other streams, unless this one has no job that they could outrank.
+    async fn priorities(&self) -> Result<Priorities, Error> {
+        if self.queues.first().is_none_or(|queue| queue.table.lock().settings().priority_by.is_none()) {
+            return Ok(Priorities::default());
+        }
+        let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
+        let (holder, side, now) = (self.worker.holder, self.options.side, manager.clock.wall());
+        self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
+        let all = manager.leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).collect())?;
+        let count = all.values().map(Vec::len).sum::<usize>();
+        if count < 2 {
+            return Ok(Priorities::default());
+        }
+        let own = Leaders::from([(manager.info.id, self.queues.iter().map(|queue| queue.id()).collect())]);
+        let has_others = count > self.queues.len();
+        let connected = (manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(holder);
+        self.in_task(async move {
+            match manager.priorities(&group, own, side, Some(holder)).await {
+                own if has_others && own.best().is_some() => {
+                    manager.priorities(&group, all, side, connected).await
+                }
+                own => own,
+            }
+        })
+        .await
+    }
+
+    /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the
+    /// others. The task ends with its caller.
+    async fn in_task<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.manager.runtime);
+        task.join_next()
+            .await
+            .and_then(Result::ok)
+            .ok_or_else(|| Error::Unavailable("the node is stopping".to_owned()))
+    }
+}

@@ -1,0 +1,295 @@
+//! Settlements: sends them to the leaders of their partitions, which propose them.
+
+use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::manager::routing::PartitionLeader;
+use crate::queue::partition::QueuePartition;
+use crate::queue::types::delivery_id::DeliveryId;
+use crate::queue::types::error::Error;
+use crate::queue::types::names::check_group;
+use crate::queue::types::request::{Outcome, Settlement};
+use crate::telemetry::metrics;
+use flotilla_machine::queue::{Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash};
+use flotilla_types::error::Describe;
+use flotilla_types::trace::{SpanKind, TraceContext};
+use flotilla_types::{Failure, GroupId, Monotonic, ShardId, TransactionalId};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The maximum number of settlements in one request.
+pub const SETTLEMENTS_MAX: usize = 10_000;
+
+/// A settlement, and the hand-out that it is for.
+pub(in crate::queue) type Named = (DeliveryId, Settlement);
+
+declare_request! {
+    struct Settle { group: GroupId, shard: ShardId, settlements: Vec<Settlement> }
+    wire: Wire::queue("Settle", "Settled"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Vec<Option<RemoteFailure>> {
+        let with_id = |settlement: Settlement| Some((DeliveryId::decode(&settlement.id)?, settlement));
+        let named: Vec<_> = request.settlements.into_iter().filter_map(with_id).collect();
+        let results = queues.settle_here(request.shard, &request.group, &named).await?;
+        Ok(results.into_iter().map(|result| Some(RemoteFailure(result.err()?.describe()))).collect())
+    }
+}
+
+/// The failure of one settlement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RemoteFailure(#[serde(with = "crate::forward::failure")] pub Failure);
+
+impl QueueManager {
+    /// Settles records through any node. Returns the failure of each settlement, in order.
+    pub async fn settle(
+        &self,
+        _context: &Context,
+        group: &GroupId,
+        settlements: Vec<Settlement>,
+    ) -> Result<Vec<Option<Failure>>, Error> {
+        check_group(group)?;
+        check_settlement_count(settlements.len())?;
+        let mut answers: Vec<Option<Failure>> = vec![None; settlements.len()];
+        let (by_shard, invalid) = group_by_shard(group, settlements);
+        for (position, error) in invalid {
+            answers[position] = Some(error.describe());
+        }
+        let calls = by_shard.into_iter().map(|(shard, (numbers, settlements))| async move {
+            (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)
+        });
+        for (numbers, answer) in join_all(calls).await {
+            match answer {
+                Ok(told) => {
+                    let told = told.into_iter().map(|told| told.map(|told| told.0));
+                    numbers.into_iter().zip(told).for_each(|(number, told)| answers[number] = told);
+                }
+                Err(error) => {
+                    numbers.into_iter().for_each(|number| answers[number] = Some(error.describe()));
+                }
+            }
+        }
+        for failure in answers.iter().flatten() {
+            metrics::count(&self.metrics.group_errors, failure.reason);
+        }
+        Ok(answers)
+    }
+
+    /// Settles records of one partition that this node leads. One answer per settlement, in order; an error if it does
+    /// not lead it.
+    pub(super) async fn settle_here(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        settlements: &[Named],
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let queue = match self.queue_partition(shard, group, false).await {
+            Ok(queue) => queue,
+            // Without the group there is no hand-out of it.
+            Err(Error::Rules(refusal)) if matches!(*refusal, Refusal::UnknownGroup(_)) => {
+                self.confirmed_place(shard).await?;
+                let stale = |(id, _): &Named| Err(Refusal::Stale { offset: id.offset }.into());
+                return Ok(settlements.iter().map(stale).collect());
+            }
+            Err(error) => return Err(error),
+        };
+        let begun = self.clock.monotonic();
+        let prepared: Vec<_> = settlements.iter().map(|(id, said)| queue.prepare(id, said)).collect();
+        let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
+        let decisions = prepared.iter().filter_map(|one| one.as_ref().ok()?.clone()).collect();
+        let mut decided = queue.settle(decisions).await.into_iter();
+        let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
+        let has_moved = |result: &Result<_, Error>| {
+            result.as_ref().is_err_and(|error| {
+                *error == Error::Moved
+                    || (is_repeatable && (!queue.can_serve() || error.describe().outcome_unknown))
+            })
+        };
+        if decided.len() > 0 && decided.as_slice().iter().all(has_moved) {
+            return Err(Error::Moved);
+        }
+        // Refusals that precede a proposal are decided in memory, and so are extensions below feature level 16.
+        let is_all_replicated = prepared.iter().all(|one| matches!(one, Ok(Some(_))));
+        let confirmed = if is_all_replicated { Ok(()) } else { queue.confirm_led().await };
+        if decided.len() == 0 {
+            // Nothing was written, so the caller can retry all of it at the new leader.
+            confirmed.clone()?;
+        }
+        let mut counts = BTreeMap::new();
+        let mut answers = Vec::with_capacity(settlements.len());
+        for ((prepared, (id, said)), trace) in prepared.into_iter().zip(settlements).zip(traces) {
+            let answer = match prepared {
+                Err(error) => confirmed.clone().and(Err(error)),
+                Ok(None) => confirmed.clone(),
+                Ok(Some(_)) => {
+                    let no_answer = || Err(Error::outcome_unknown("no response was received"));
+                    let settled = decided.next().unwrap_or_else(no_answer);
+                    if said.outcome != Outcome::Extend {
+                        if settled.is_ok() {
+                            self.metrics.queue_settled(said.outcome.name());
+                            *counts.entry(said.outcome.name()).or_default() += 1;
+                        }
+                        queue.trace_settlement((id, said.outcome), &settled, (begun, trace), None);
+                    }
+                    settled.map(|_| ())
+                }
+            };
+            let explain = |error| queue.history.lock().explain((id.offset, id.since), said.outcome, error);
+            // The id may be of a deleted group of the same name, or from before a forced recovery.
+            answers.push(if id.incarnation == queue.incarnation() {
+                answer.map_err(explain)
+            } else {
+                answer
+            });
+        }
+        for (outcome, count) in counts {
+            queue.count(outcome, count);
+        }
+        Ok(answers)
+    }
+}
+
+impl Outcome {
+    /// For metrics and spans.
+    pub(in crate::queue) const fn name(self) -> &'static str {
+        match self {
+            Self::Acknowledge => "ack",
+            Self::Release => "release",
+            Self::Retry => "retry",
+            Self::Reject => "reject",
+            Self::Extend => "extend",
+        }
+    }
+}
+
+impl QueuePartition {
+    /// What the partition has to decide; `None` where the leader's memory was enough.
+    pub(super) fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Option<Decision>, Error> {
+        let DeliveryId { offset, since, incarnation, .. } = *id;
+        if incarnation != self.incarnation() {
+            return Err(Refusal::Stale { offset }.into());
+        }
+        let how = match said.outcome {
+            Outcome::Extend => return self.extend(id, said.delay),
+            Outcome::Acknowledge => End::Acknowledged,
+            Outcome::Release => {
+                let delay_ms = delay_ms(said.delay)?.unwrap_or(0);
+                if said.unprocessed {
+                    End::Released { delay_ms }
+                } else {
+                    self.release((offset, since), delay_ms)
+                }
+            }
+            Outcome::Retry if is_crash(&said.reason) && self.spares(offset) => {
+                End::Suspected { reason: said.short_reason() }
+            }
+            Outcome::Retry => {
+                let delay_ms = delay_ms(said.delay)?.unwrap_or_else(|| self.backoff_ms(id));
+                End::Failed { delay_ms, reason: said.short_reason(), delivered_at: self.delivered_at(id) }
+            }
+            Outcome::Reject => End::Rejected {
+                cause: Cause::Rejected,
+                reason: said.short_reason(),
+                delivered_at: Some(self.delivered_at(id)),
+            },
+        };
+        Ok(Some(Decision::End { offset, since, how }))
+    }
+
+    /// The pause after one more failure of a record.
+    pub(in crate::queue) fn backoff_ms(&self, id: &DeliveryId) -> u64 {
+        let failures = self.read_state(|queue| queue.record(id.offset).map_or(0, |record| record.failures));
+        let backoff = self.table.lock().policy().backoff;
+        backoff.delay_ms(failures.unwrap_or(0).saturating_add(1), self.env.core.random.bits())
+    }
+
+    /// When this hand-out began; now, where an earlier leader made it.
+    pub(in crate::queue) fn delivered_at(&self, id: &DeliveryId) -> i64 {
+        let lease = self.table.lock().lease(id.offset).filter(|(_, since)| *since == id.since);
+        lease.map_or_else(|| self.env.clock.wall(), |(lease, _)| lease.delivered_at)
+    }
+
+    pub(super) fn trace_of(&self, id: &DeliveryId) -> Option<TraceContext> {
+        self.table.lock().known(id.offset).and_then(|(_, _, trace)| trace)
+    }
+
+    /// Records the span of a settlement, if the record is sampled.
+    pub(super) fn trace_settlement<T>(
+        &self,
+        (id, outcome): (&DeliveryId, Outcome),
+        settled: &Result<T, Error>,
+        (begun, trace): (Monotonic, Option<TraceContext>),
+        transaction: Option<&TransactionalId>,
+    ) {
+        let Some(above) = trace else { return };
+        let Some(begun_span) = self.env.core.tracer.begin(Some(above), 0.0) else { return };
+        let times = (begun, self.env.clock.monotonic());
+        let span = self.env.core.span(
+            format!("ack {}", self.place.topic),
+            SpanKind::Internal,
+            begun_span.place,
+            times,
+        );
+        let span = self
+            .annotate(span, id.offset)
+            .with("messaging.flotilla.outcome", outcome.name())
+            .with_some("messaging.flotilla.transactional_id", transaction.map(ToString::to_string));
+        self.env.core.tracer.record(match settled {
+            Ok(_) => span,
+            Err(error) => span.failed(error.describe().reason.name(), error.to_string()),
+        });
+    }
+}
+
+pub(in crate::queue) fn delay_ms(delay: Option<Duration>) -> Result<Option<u64>, Error> {
+    let Some(delay) = delay else { return Ok(None) };
+    let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+    if ms > DELAY_MAX_MS {
+        return Err(Error::invalid("settlement.delay", delay, "at most 7 days"));
+    }
+    Ok(Some(ms))
+}
+
+/// Decodes a settlement's delivery id, which must belong to `group`.
+pub(super) fn checked_id(group: &GroupId, settlement: &Settlement) -> Result<DeliveryId, Error> {
+    match DeliveryId::decode(&settlement.id) {
+        None => Err(Error::invalid("delivery_id", "malformed", "an id that was delivered with a record")),
+        Some(id) if id.group != DeliveryId::of_group(group) => {
+            let expected = "an id that was delivered with a record of this group";
+            Err(Error::invalid("delivery_id", "from another group", expected))
+        }
+        Some(id) => Ok(id),
+    }
+}
+
+/// Rejects a request with more than [`SETTLEMENTS_MAX`] settlements.
+pub fn check_settlement_count(count: usize) -> Result<(), Error> {
+    if count > SETTLEMENTS_MAX {
+        return Err(Error::invalid("settlements", count, format!("at most {SETTLEMENTS_MAX}")));
+    }
+    Ok(())
+}
+
+/// The settlements of each partition, and their positions in the request.
+pub(super) type ByShard = BTreeMap<ShardId, (Vec<usize>, Vec<Settlement>)>;
+
+/// Groups settlements by partition. Also returns the position and the error of each invalid delivery id.
+pub(super) fn group_by_shard(
+    group: &GroupId,
+    settlements: Vec<Settlement>,
+) -> (ByShard, Vec<(usize, Error)>) {
+    let (mut by_shard, mut invalid) = (ByShard::new(), Vec::new());
+    for (position, settlement) in settlements.into_iter().enumerate() {
+        match checked_id(group, &settlement) {
+            Ok(id) => {
+                let (positions, of_shard) = by_shard.entry(id.shard).or_default();
+                positions.push(position);
+                of_shard.push(settlement);
+            }
+            Err(error) => invalid.push((position, error)),
+        }
+    }
+    (by_shard, invalid)
+}

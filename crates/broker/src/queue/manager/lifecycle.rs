@@ -1,0 +1,128 @@
+//! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
+
+use super::registry::Edit;
+use super::{Key, QueueManager};
+use crate::context::Context;
+use crate::queue::partition::{Environment, QueuePartition, read_queue};
+use crate::queue::types::error::Error;
+use crate::queue::types::names::LETTERS_GROUP;
+use flotilla_filter::Filter;
+use flotilla_machine::queue::{Definition, Refusal, Setting, Settings};
+use flotilla_types::{FeatureLevel, GroupId, ShardId};
+use std::sync::Arc;
+
+impl QueueManager {
+    /// Returns the state of a group in a partition that this node leads, and starts serving it if necessary. With
+    /// `create`, a missing group is created.
+    pub(in crate::queue) async fn queue_partition(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        create: bool,
+    ) -> Result<Arc<QueuePartition>, Error> {
+        let queue = self.serve(shard, group, create).await?;
+        queue.start_grace();
+        Ok(queue)
+    }
+
+    /// Like `queue_partition`, for background work: it does not use up the workers' grace period.
+    pub(in crate::queue) async fn serve(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        create: bool,
+    ) -> Result<Arc<QueuePartition>, Error> {
+        let key = (shard, group.clone());
+        if let Some(found) = self.local.find(&key).filter(|found| found.is_current()) {
+            return Ok(found);
+        }
+        let (place, led) = self.led_place(shard)?;
+        if create {
+            self.ensure_group(shard, group, false).await?;
+        }
+        let _takeover = self.local.takeover_lock.lock().await;
+        if let Some(found) = self.local.find(&key) {
+            if found.is_current() {
+                return Ok(found);
+            }
+            found.end().await;
+        }
+        let queue = QueuePartition::new(group.clone(), place, led, self.environment(group))?;
+        queue.inherit_leases(self.config.max_clock_skew)?;
+        queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
+        self.local.served.lock().insert(key, Arc::clone(&queue));
+        self.local.maintenance.notify_one();
+        Ok(queue)
+    }
+
+    /// Adds the group to a partition that lacks it, and to its topic. Returns whether the group was created with the default
+    /// policy, which `must_exist` refuses.
+    pub(in crate::queue) async fn ensure_group(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        must_exist: bool,
+    ) -> Result<bool, Error> {
+        self.ensure_filtered_group(shard, group, must_exist, None).await
+    }
+
+    /// Like `ensure_group`, but a new group gets `filter`, and a group with another filter is not added.
+    pub(in crate::queue) async fn ensure_filtered_group(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        must_exist: bool,
+        filter: Option<&Filter>,
+    ) -> Result<bool, Error> {
+        let (place, led) = self.led_place(shard)?;
+        if read_queue(&led, group, |_| ()).is_some() {
+            return Ok(false);
+        }
+        if group.as_str() == LETTERS_GROUP || !self.has_level(FeatureLevel::V0_3) {
+            return self.create_unregistered(shard, group, must_exist, filter).await;
+        }
+        let settings =
+            Settings::default().with(&[Setting::Filter(filter.map(|filter| filter.as_str().to_owned()))]);
+        let edit = Edit {
+            initial: (!must_exist).then(|| Definition { settings, ..Definition::default() }),
+            expected_filter: filter.cloned(),
+            topics: vec![place.topic.clone()],
+            ..Edit::default()
+        };
+        let edited = self.edit_group(&Context::internal(), group, &edit).await?;
+        let is_new = edited.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?.is_new;
+        self.sync_group(shard, group).await?;
+        tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
+        Ok(is_new)
+    }
+
+    /// Stops serving a group, because the leader has changed or the partition or the group was deleted.
+    pub(in crate::queue) async fn forget_queue(&self, queue: &Arc<QueuePartition>) {
+        let _takeover = self.local.takeover_lock.lock().await;
+        queue.end().await;
+        let key: Key = (queue.id(), queue.group.clone());
+        let mut served = self.local.served.lock();
+        if served.get(&key).is_some_and(|found| Arc::ptr_eq(found, queue)) {
+            served.remove(&key);
+        }
+    }
+
+    /// Stops serving a deleted group before its name is reused, so that its late settlements cannot affect the new
+    /// group.
+    pub(super) async fn forget_deleted(&self, key: &Key) {
+        if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
+            self.forget_queue(&deleted).await;
+        }
+    }
+
+    fn environment(&self, group: &GroupId) -> Environment {
+        Environment {
+            core: Arc::clone(&self.core),
+            clock: Arc::clone(&self.clock),
+            log: Arc::clone(&self.log),
+            counters: self.local.counters.of(group, &self.metrics),
+            maintenance: Arc::clone(&self.local.maintenance),
+            unsent: Arc::clone(&self.local.unsent),
+        }
+    }
+}

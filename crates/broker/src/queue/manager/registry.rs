@@ -1,0 +1,272 @@
+//! Reads and changes the record of a queue group in the controller. `sync` copies it to the partitions.
+
+use super::policy::PolicyDto;
+use crate::context::Context;
+use crate::core::Core;
+use crate::core::control::{self, ControllerLeader};
+use crate::core::gather::NodeFailure;
+use crate::core::reserve::Table;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::groups::NAME_CHECK_MAX;
+use crate::groups::describe::GetGroup;
+use crate::queue::QueueManager;
+use crate::queue::delivery::filter::check_requested;
+use crate::queue::types::classes::check_classes;
+use crate::queue::types::error::Error;
+use crate::queue::types::names::{check_group, topic_of};
+use flotilla_filter::Filter;
+use flotilla_machine::controller::{self, Command, GroupRecord};
+use flotilla_machine::queue::{Definition, Policy, Refusal, Setting};
+use flotilla_types::error::Describe;
+use flotilla_types::{
+    FeatureLevel, GroupId, LogIndex, Permission, Resource, TimestampMs, TopicId, TopicName,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A change of a group.
+#[derive(Clone, Debug, Default)]
+pub(in crate::queue) struct Edit {
+    /// The definition with which a missing group is created. `None` requires the group to exist.
+    pub initial: Option<Definition>,
+    /// The filter that the group must have.
+    pub expected_filter: Option<Filter>,
+    /// The topics to add, and the time until which the group skips the records of those that are new to it.
+    pub topics: Vec<TopicName>,
+    pub start_after: Option<TimestampMs>,
+    pub policy: Option<Policy>,
+    pub changes: Vec<Setting>,
+    pub sets_pause: bool,
+    pub paused_until: Option<TimestampMs>,
+}
+
+pub(in crate::queue) struct Edited {
+    pub record: GroupRecord,
+    pub is_new: bool,
+}
+
+declare_request! {
+    /// Returns `false` if the stored record has another revision.
+    struct SetQueueGroup {
+        group: GroupId,
+        revision: LogIndex,
+        definition: PolicyDto,
+        topics: Vec<(TopicId, Option<TimestampMs>)>,
+        detaching: BTreeSet<TopicId>,
+    }
+    wire: Wire::new("SetQueueGroup", "Stored"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::Safe,
+    handle: |request, core: &Core| -> bool {
+        let SetQueueGroup { group, revision, definition, topics, detaching } = request;
+        let mut record = GroupRecord { revision, definition: definition.into(), detaching, ..GroupRecord::default() };
+        record.topics.extend(topics);
+        match core.command(Command::SetQueueGroup { group, record: Arc::new(record) }).await {
+            Err(control::Error::Rules(refusal)) if *refusal == controller::Refusal::QueueGroupChanged => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+}
+
+impl QueueManager {
+    /// The topics of a group. Without a controller, they are those that this node knows, if it knows the group.
+    #[crate::boxed]
+    pub(in crate::queue) async fn find_topics(&self, group: &GroupId) -> Result<BTreeSet<TopicName>, Error> {
+        let is_fresh = self.refresh_queue_records().await;
+        let topics = self.topics_of(&self.queue_record(group));
+        match topics.is_empty() {
+            false => Ok(topics),
+            true if is_fresh => Ok(self.topics_of(&self.survey_group(group).await?)),
+            true => {
+                Err(Error::Unavailable(format!("cannot look up queue group {group} without the controller")))
+            }
+        }
+    }
+
+    pub(crate) fn topics_of(&self, record: &GroupRecord) -> BTreeSet<TopicName> {
+        self.topic_names(record.topics.keys().copied().collect())
+    }
+
+    /// Deleted topics are left out.
+    pub(super) fn topic_names(&self, ids: Vec<TopicId>) -> BTreeSet<TopicName> {
+        self.read_controller(|state| {
+            ids.into_iter().filter_map(|id| Some(state.topic_by_id(id)?.0.clone())).collect()
+        })
+        .unwrap_or_default()
+    }
+
+    /// A group's record, including every acknowledged change. For a group without one, it is built from the partitions.
+    #[crate::boxed]
+    pub(in crate::queue) async fn current_record(&self, group: &GroupId) -> Result<GroupRecord, Error> {
+        if self.has_level(FeatureLevel::V0_3) {
+            self.freshen().await?;
+        }
+        match self.queue_record(group) {
+            GroupRecord { revision: LogIndex(0), .. } => self.survey_group(group).await,
+            record => Ok(record),
+        }
+    }
+
+    /// Returns `false` if the record was changed since it was read.
+    pub(super) async fn store_record(&self, group: &GroupId, record: &GroupRecord) -> Result<bool, Error> {
+        if *record == self.queue_record(group) {
+            return Ok(true);
+        }
+        let request = SetQueueGroup {
+            group: group.clone(),
+            revision: record.revision,
+            definition: (&record.definition).into(),
+            topics: record.topics.clone().into_iter().collect(),
+            detaching: record.detaching.clone(),
+        };
+        Ok(self.core.call(request).await?)
+    }
+
+    /// Validates and stores a change. Returns `None` if the group does not exist, and the edit does not create it.
+    #[crate::boxed]
+    pub(in crate::queue) async fn edit_group(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        edit: &Edit,
+    ) -> Result<Option<Edited>, Error> {
+        check_group(group)?;
+        edit.policy.as_ref().map_or(Ok(()), Policy::check).map_err(Refusal::from)?;
+        loop {
+            let mut record = self.current_record(group).await?;
+            let is_new = record.topics.is_empty();
+            if is_new {
+                let Some(initial) = &edit.initial else { return Ok(None) };
+                self.check_name(group).await?;
+                record.definition = initial.clone();
+            }
+            self.apply_edit(context, group, edit, &mut record)?;
+            if !self.has_level(FeatureLevel::V0_3) {
+                self.edit_partitions(group, edit, &record, is_new).await?;
+            } else if record.detaching.iter().any(|topic| record.topics.contains_key(topic)) {
+                self.finish_detach(group).await?;
+                continue;
+            } else if !self.store_record(group, &record).await? {
+                continue;
+            }
+            return Ok(Some(Edited { record, is_new }));
+        }
+    }
+
+    fn check_reserve(&self, group: &GroupId, topic: TopicId, is_new: bool) -> Result<(), Error> {
+        let admitted = self.read_controller(|state| {
+            let admit = |table: Table<'_>| table.admit(group.as_str(), &self.reserve());
+            admit(Table::queue_groups_of(state, topic))?;
+            if is_new { admit(Table::queue_groups(state)) } else { Ok(()) }
+        });
+        admitted.unwrap_or(Ok(())).map_err(Error::remote)
+    }
+
+    fn apply_edit(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        edit: &Edit,
+        record: &mut GroupRecord,
+    ) -> Result<(), Error> {
+        let levels = edit
+            .changes
+            .iter()
+            .map(Setting::level)
+            .chain(edit.sets_pause.then_some(FeatureLevel::QUEUE_CONTROL));
+        levels.max().map_or(Ok(()), |level| self.require_level(level)).map_err(Error::remote)?;
+        for topic in &edit.topics {
+            let id = self.topic_route(topic)?.id;
+            if !record.topics.contains_key(&id) {
+                self.check_reserve(group, id, record.topics.is_empty())?;
+            }
+            record.topics.entry(id).or_insert(edit.start_after);
+        }
+        if record.topics.is_empty() {
+            return Err(Error::invalid("group.topics", "", "the topics in which to create the group"));
+        }
+        let (topics, definition) = (self.topics_of(record), &mut record.definition);
+        if edit.sets_pause {
+            definition.paused_until = edit.paused_until;
+        }
+        if let Some(policy) = &edit.policy {
+            definition.policy = policy.clone();
+        }
+        definition.settings = std::mem::take(&mut definition.settings).with(&edit.changes);
+        check_classes(&definition.policy, &definition.settings)?;
+        check_requested(group, &definition.settings, edit.expected_filter.as_ref())?;
+        if edit.policy.as_ref().is_some_and(|policy| policy.dead_letter_topic.is_some()) {
+            // The caller chooses where copies of their records are stored.
+            self.permit(
+                context,
+                topics.iter().map(|topic| (Permission::Read, Resource::topic(topic.as_str()))),
+            )?;
+        }
+        for topic in &topics {
+            if definition.settings.holds_retention() {
+                self.check_uncompacted(topic)?;
+            }
+            if definition.stores_dead_letters() && (edit.policy.is_some() || !edit.changes.is_empty()) {
+                self.check_uncompacted(&topic_of(&definition.policy, topic, group))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a group from topics, and deletes it with its last one.
+    #[crate::boxed]
+    pub(in crate::queue) async fn detach(
+        &self,
+        group: &GroupId,
+        topics: BTreeSet<TopicName>,
+    ) -> Result<(), Error> {
+        if !self.has_level(FeatureLevel::V0_3) {
+            return self.delete_in_partitions(group, topics).await;
+        }
+        loop {
+            let (mut record, routes) = (self.current_record(group).await?, self.routes());
+            for topic in topics.iter().filter_map(|name| routes.topics.get(name)) {
+                record.topics.remove(&topic.id);
+                record.detaching.insert(topic.id);
+            }
+            if self.store_record(group, &record).await? {
+                // The deletion completes by itself. A client that retried it could delete a new group of this name.
+                let finished = self.finish_detach(group).await;
+                return finished.map_err(|error| Error::remote(error.describe().outcome_unknown()));
+            }
+        }
+    }
+
+    /// A topic stays in the record until none of its partitions has the group, because those would register it again.
+    #[crate::boxed]
+    pub(super) async fn finish_detach(&self, group: &GroupId) -> Result<(), Error> {
+        loop {
+            self.freshen().await?;
+            let mut record = self.queue_record(group);
+            if record.detaching.is_empty() {
+                return Ok(());
+            }
+            self.sync_topics(group, std::mem::take(&mut record.detaching).into_iter().collect()).await?;
+            self.store_record(group, &record).await?;
+        }
+    }
+
+    /// Rejects a new queue group's name if it belongs to a consumer group.
+    pub(in crate::queue) async fn check_name(&self, group: &GroupId) -> Result<(), Error> {
+        let get = self.groups.call(GetGroup { group: group.clone() });
+        match tokio::time::timeout(NAME_CHECK_MAX, get).await {
+            Ok(Ok(_)) => Err(Error::OtherType(group.clone())),
+            Ok(Err(_)) => Ok(()),
+            Err(_) => {
+                let routes = self.routes();
+                let silent = routes.nodes.keys().map(|node| (*node, NodeFailure::NoResponse)).collect();
+                match routes.coordinator_of(group).and_then(|placed| self.silent_leader(placed, &silent)) {
+                    Some(node) => Err(Error::Unavailable(format!(
+                        "node {node} has not reported whether it has a consumer group of this name"
+                    ))),
+                    None => Ok(()),
+                }
+            }
+        }
+    }
+}

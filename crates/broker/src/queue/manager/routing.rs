@@ -1,0 +1,122 @@
+//! Where queue requests go: to the leader of a partition.
+
+use crate::forward::{Component, Leader, LeaderRequest, Peers, RequestError};
+use crate::queue::{Error, QueueManager};
+use flotilla_types::{Action, Failure, NodeId, Reason, ShardId, TopicName};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of partitions with a request in flight.
+pub(in crate::queue) const CONCURRENCY: usize = 64;
+
+pub(in crate::queue) type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
+
+impl Component for QueueManager {
+    type Error = Error;
+
+    fn peers(&self) -> &Peers {
+        &self.core.peers
+    }
+}
+
+pub(crate) struct PartitionLeader(pub ShardId);
+
+impl Leader<QueueManager> for PartitionLeader {
+    fn find(&self, queues: &QueueManager) -> Result<Option<NodeId>, Error> {
+        queues.leader_of(self.0)
+    }
+
+    fn no_leader(&self, _last: Option<Error>) -> Error {
+        Error::Unavailable("it currently has no leader".to_owned())
+    }
+}
+
+impl QueueManager {
+    /// The partitions of these topics.
+    pub(in crate::queue) fn shards_of(
+        &self,
+        topics: impl Iterator<Item = TopicName>,
+    ) -> Result<Vec<ShardId>, Error> {
+        let mut shards = Vec::new();
+        for topic in topics.collect::<BTreeSet<_>>() {
+            let route = self.topic_route(&topic)?;
+            shards.extend(route.partitions.iter().map(|placed| placed.shard));
+        }
+        Ok(shards)
+    }
+
+    /// Sends an idempotent request to each partition, and returns the first error.
+    pub(super) async fn call_all<R>(
+        &self,
+        shards: &[ShardId],
+        request: impl Fn(ShardId) -> R,
+    ) -> Result<(), Error>
+    where
+        R: LeaderRequest<Component = Self, Leader = PartitionLeader, Response = ()>,
+    {
+        let requests: Vec<R> = shards.iter().copied().map(request).collect();
+        self.call_each(requests).await.into_iter().collect()
+    }
+
+    /// Sends all requests, even if some fail. Returns one result per request, in order.
+    pub(in crate::queue) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
+    where
+        R: LeaderRequest<Component = Self, Leader = PartitionLeader>,
+    {
+        let mut results = Vec::with_capacity(requests.len());
+        for chunk in requests.chunks(CONCURRENCY) {
+            let mut calls = Vec::with_capacity(chunk.len());
+            for request in chunk {
+                calls.push(match self.check_online(request.leader().0) {
+                    Ok(()) => self.call(request.clone()),
+                    Err(error) => Box::pin(std::future::ready(Err(error))),
+                });
+            }
+            results.extend(join_all(calls).await);
+        }
+        results
+    }
+
+    /// Fails if a partition cannot elect a leader, so that the caller does not wait for one.
+    fn check_online(&self, shard: ShardId) -> Result<(), Error> {
+        let routes = self.routes();
+        let Some((topic, partition, placed)) = routes.of_shard(shard) else { return Ok(()) };
+        let is_online = |node: NodeId| node == self.info.id || self.is_online(node);
+        let (online, all) =
+            (placed.replicas.iter().filter(|node| is_online(**node)).count(), placed.replicas.len());
+        if 2 * online > all || self.who_leads(placed).is_some_and(is_online) {
+            return Ok(());
+        }
+        Err(Error::Unavailable(format!("{}/{partition} has {online} of {all} replicas online", topic.name)))
+    }
+
+    /// The partitions of these topics that have a leader, by that leader.
+    pub(in crate::queue) fn leaders_of(&self, topics: &BTreeSet<&TopicName>) -> Result<Leaders, Error> {
+        let mut leaders = Leaders::new();
+        for topic in topics {
+            for placed in &self.topic_route(topic)?.partitions {
+                if let Some(node) = self.who_leads(placed) {
+                    leaders.entry(node).or_default().push(placed.shard);
+                }
+            }
+        }
+        Ok(leaders)
+    }
+
+    /// The last known leader of a partition.
+    pub(super) fn leader_of(&self, id: ShardId) -> Result<Option<NodeId>, Error> {
+        if self.led(id).is_some() {
+            return Ok(Some(self.info.id));
+        }
+        let routes = self.serving_routes()?;
+        match routes.of_shard(id) {
+            Some((_, _, placed)) => Ok(self.who_leads(placed)),
+            // The shard id was allocated, so its topic has been deleted.
+            None if id < routes.next_shard => {
+                let why = "the record's partition no longer exists";
+                Err(Error::remote(Failure::new(Reason::UnknownTopicOrPartition, why).action(Action::Fail)))
+            }
+            None => Ok(None),
+        }
+    }
+}

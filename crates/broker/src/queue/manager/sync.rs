@@ -1,0 +1,219 @@
+//! Keeps the queue groups of each partition in line with their records in the controller.
+//!
+//! | Record | Partition | Step |
+//! | --- | --- | --- |
+//! | has the topic | lacks the group, or has another definition | define the group |
+//! | detaches the topic | any | delete the group |
+//! | lacks the topic | has the group | add the topic to the record |
+//!
+//! The last row covers upgrades, restores and forced recoveries, so state is deleted only on request.
+//!
+//! Deliveries use the partition's copy, so they need no controller. Definitions are compared by content, because revisions
+//! would not survive a restore.
+
+use super::routing::{CONCURRENCY, PartitionLeader};
+use crate::forward::{Retry, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::admin::list::visible_groups;
+use crate::queue::background::sweep::SWEEP_INTERVAL;
+use crate::queue::partition::{configure, read_queue};
+use crate::queue::types::error::Error;
+use flotilla_machine::queue::{Command, Definition, Queue};
+use flotilla_raft::Shard;
+use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TopicId};
+use futures::future::join_all;
+use std::collections::BTreeMap;
+
+declare_request! {
+    struct SyncGroup { group: GroupId, shard: ShardId }
+    wire: Wire::queue("Sync", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Safe,
+    handle: |request, queues: &QueueManager| -> () { queues.sync_group(request.shard, &request.group).await }
+}
+
+/// The groups of a topic. One that is being detached has no definition.
+type Expected = BTreeMap<GroupId, Option<Definition>>;
+
+impl QueueManager {
+    /// Waits until the partitions of these topics follow the group's record.
+    pub(in crate::queue) async fn sync_topics(
+        &self,
+        group: &GroupId,
+        topics: Vec<TopicId>,
+    ) -> Result<(), Error> {
+        if !self.has_level(FeatureLevel::V0_3) {
+            return Ok(());
+        }
+        let shards = self.shards_of(self.topic_names(topics).into_iter())?;
+        self.call_all(&shards, |shard| SyncGroup { group: group.clone(), shard }).await.map_err(|error| {
+            match error {
+                Error::Unavailable(why) => Error::Unavailable(format!(
+                    "{why}; it applies the last change or deletion of group {group} when it returns"
+                )),
+                error => error,
+            }
+        })
+    }
+
+    /// Covers added partitions, and those that missed a request. It sends nothing while there is no difference.
+    pub(in crate::queue) async fn run_sync(&self) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let mut outdated = Vec::new();
+            for topic in self.routes().topics.values().filter(|_| self.has_level(FeatureLevel::V0_3)) {
+                let expected = self.expected_groups(topic.id);
+                let led = topic.partitions.iter().filter_map(|placed| self.led(placed.shard));
+                outdated.extend(
+                    led.filter(|shard| !differences(shard, &expected).is_empty())
+                        .map(|shard| (topic.id, shard)),
+                );
+            }
+            for chunk in outdated.chunks(CONCURRENCY) {
+                let pending: Vec<_> =
+                    chunk.iter().map(|(topic, shard)| self.sync_partition(*topic, shard)).collect();
+                if let Some(error) = join_all(pending).await.into_iter().find_map(Result::err) {
+                    tracing::debug!(%error, "cannot update the queue groups of a partition yet");
+                }
+            }
+        }
+    }
+
+    /// On the controller's leader, completes the migration and interrupted deletions.
+    pub(in crate::queue) async fn run_registry(&self) {
+        let mut completed = None;
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let version = Some(self.version());
+            if self.controller().is_err() || !self.has_level(FeatureLevel::V0_3) || completed == version {
+                continue;
+            }
+            let detaching = self.read_controller(|state| {
+                let found =
+                    state.queue_groups().all().iter().filter(|(_, record)| !record.detaching.is_empty());
+                found.map(|(group, _)| group.clone()).collect::<Vec<_>>()
+            });
+            let mut result = self.migrate_groups().await;
+            for group in detaching.unwrap_or_default() {
+                result = result.and(self.finish_detach(&group).await);
+            }
+            match result {
+                Ok(()) => completed = version,
+                Err(error) => tracing::debug!(%error, "cannot complete the records of queue groups yet"),
+            }
+        }
+    }
+
+    /// Updates all groups of a partition that this node leads.
+    #[crate::boxed]
+    pub(crate) async fn sync_partition(&self, topic: TopicId, shard: &Shard) -> Result<(), Error> {
+        let mut refused = Ok(());
+        for group in differences(shard, &self.expected_groups(topic)) {
+            match self.sync_group(shard.id(), &group).await {
+                Err(error @ Error::Rules(_)) => refused = Err(error),
+                result => result?,
+            }
+        }
+        refused
+    }
+
+    #[crate::boxed]
+    pub(in crate::queue) async fn sync_group(&self, id: ShardId, group: &GroupId) -> Result<(), Error> {
+        // An outdated replica of the controller would revert a change.
+        self.freshen().await?;
+        let locks = &self.local.sync_locks;
+        let syncing = locks[id.get() as usize % locks.len()].lock().await;
+        let record = self.queue_record(group);
+        let (place, shard) = self.confirmed_place(id).await?;
+        if record.detaching.contains(&place.topic_id) {
+            return self.delete_queue_here(id, group.clone()).await;
+        }
+        let Some(start_after) = record.topics.get(&place.topic_id) else {
+            let Some(copy) = read_queue(&shard, group, Queue::definition) else { return Ok(()) };
+            return self.register(group, place.topic_id, &copy).await;
+        };
+        let is_current = read_queue(&shard, group, |queue| has_definition(queue, &record.definition));
+        let is_migrated = read_queue(&shard, group, |queue| queue.tracking().is_none()) == Some(true);
+        if is_current != Some(true) {
+            let start = match start_after.filter(|_| is_current.is_none()) {
+                Some(time) => self.log.offset_after(&shard, time).await?,
+                None => Offset(0),
+            };
+            self.forget_deleted(&(id, group.clone())).await;
+            self.adopt_level(&shard);
+            let (definition, now) = (Box::new(record.definition), self.clock.wall());
+            configure(&self.core, &shard, Command::Define { group: group.clone(), definition, start, now })
+                .await?;
+        }
+        drop(syncing);
+        if let Some(queue) = self.local.current(id, group).filter(|_| is_migrated) {
+            queue.replicate_leases().await;
+        }
+        self.adopt_definition(id, group).await
+    }
+
+    /// Also waits for a delivery that started under the previous definition.
+    pub(super) async fn adopt_definition(&self, shard: ShardId, group: &GroupId) -> Result<(), Error> {
+        if let Some(queue) = self.local.current(shard, group) {
+            let _delivering = queue.delivery_lock.lock().await;
+            if queue.has_stale_settings() {
+                queue.rebuild_table()?;
+            }
+            queue.notify();
+        }
+        Ok(())
+    }
+
+    /// Adds a topic to a group's record. If there is none, the partition's copy becomes the definition.
+    async fn register(&self, group: &GroupId, topic: TopicId, copy: &Definition) -> Result<(), Error> {
+        let mut record = self.current_record(group).await?;
+        if record.topics.is_empty() {
+            record.definition = copy.clone();
+        }
+        if !record.detaching.contains(&topic) {
+            record.topics.entry(topic).or_insert(copy.settings.start_after);
+        }
+        self.store_record(group, &record).await.map(drop)
+    }
+
+    fn expected_groups(&self, topic: TopicId) -> Expected {
+        let mut expected = Expected::new();
+        _ = self.read_controller(|state| {
+            for (group, record) in state.queue_groups().of_topic(topic) {
+                expected.insert(
+                    group.clone(),
+                    record.topics.contains_key(&topic).then(|| record.definition.clone()),
+                );
+            }
+        });
+        expected
+    }
+
+    pub(super) async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {
+        let (_, shard) = self.led_place(id)?;
+        let command = Command::Delete { group: group.clone(), now: self.clock.wall() };
+        configure(&self.core, &shard, command).await?;
+        if let Some(served) = self.local.find(&(id, group)) {
+            self.forget_queue(&served).await;
+        }
+        Ok(())
+    }
+}
+
+fn has_definition(queue: &Queue, definition: &Definition) -> bool {
+    queue.tracking().is_some() && queue.definition() == *definition
+}
+
+fn differences(shard: &Shard, expected: &Expected) -> Vec<GroupId> {
+    let mut groups = visible_groups(shard);
+    groups.retain(|group| expected.get(group).is_none_or(Option::is_none));
+    for (group, definition) in expected {
+        if definition
+            .as_ref()
+            .is_some_and(|of| read_queue(shard, group, |queue| has_definition(queue, of)) != Some(true))
+        {
+            groups.push(group.clone());
+        }
+    }
+    groups
+}

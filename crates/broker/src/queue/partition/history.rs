@@ -1,0 +1,76 @@
+//! How recent deliveries ended. The replicated state keeps no delivery id of a settled record, so it refuses a repeated
+//! settlement and a late one alike. The leader's memory distinguishes them, until it is overwritten or the leader changes.
+
+use crate::forward::RequestError;
+use crate::queue::types::error::Error;
+use crate::queue::types::request::Outcome;
+use flotilla_machine::queue::{Cause, End, Refusal, TRANSACTION_ABORTED};
+use flotilla_types::error::Describe;
+use flotilla_types::{LogIndex, Offset};
+use std::collections::VecDeque;
+
+pub(in crate::queue) use flotilla_machine::queue::LEASE_EXPIRED;
+
+/// The reason of a failed attempt that was a release.
+pub(in crate::queue) const TOO_MANY_RELEASES: &str = "released too often without a result";
+/// Deliveries in each list: twice the default `max_in_flight`.
+const KEPT_MAX: usize = 4_000;
+
+/// A record, and the entry by which it was available.
+type Name = (Offset, LogIndex);
+
+#[derive(Debug, Default)]
+pub(in crate::queue) struct History {
+    settled: VecDeque<(Name, Outcome)>,
+    /// Ended by the leader. Kept apart, because their workers report late, after many other settlements.
+    expired: VecDeque<Name>,
+}
+
+impl History {
+    /// Records a settlement that the partition has applied.
+    pub fn record(&mut self, name: Name, how: &End) {
+        match requested_outcome(how) {
+            Some(outcome) => push(&mut self.settled, (name, outcome)),
+            None => push(&mut self.expired, name),
+        }
+    }
+
+    /// Adds to the refusal of a settlement whether an earlier request for the same outcome was applied, if that is known.
+    pub fn explain(&self, name: Name, outcome: Outcome, error: Error) -> Error {
+        let Error::Rules(refusal) = &error else { return error };
+        if !matches!(**refusal, Refusal::Stale { .. } | Refusal::Settled { .. } | Refusal::Dead { .. }) {
+            return error;
+        }
+        let stale = || Refusal::Stale { offset: name.0 }.describe();
+        let ended = self.settled.iter().rev().find(|(known, _)| *known == name).map(|(_, ended)| *ended);
+        let (failure, applied) = match ended {
+            Some(ended) if ended == outcome => (error.describe(), true),
+            Some(Outcome::Acknowledge | Outcome::Reject) => (error.describe(), false),
+            // The delivery had ended before the record was settled, by whichever worker.
+            Some(_) => (stale(), false),
+            None if self.expired.contains(&name) => (stale(), false),
+            None => return error,
+        };
+        Error::remote(failure.with("applied", applied))
+    }
+}
+
+/// The outcome that the worker requested, or `None` if the cluster ended the delivery.
+pub(in crate::queue) fn requested_outcome(how: &End) -> Option<Outcome> {
+    match how {
+        End::Acknowledged => Some(Outcome::Acknowledge),
+        End::Released { .. } => Some(Outcome::Release),
+        End::Failed { reason, .. } if reason == LEASE_EXPIRED || reason == TRANSACTION_ABORTED => None,
+        End::Failed { reason, .. } if reason == TOO_MANY_RELEASES => Some(Outcome::Release),
+        End::Suspected { .. } => None,
+        End::Failed { .. } => Some(Outcome::Retry),
+        End::Rejected { cause, .. } => (*cause == Cause::Rejected).then_some(Outcome::Reject),
+    }
+}
+
+fn push<T>(list: &mut VecDeque<T>, item: T) {
+    if list.len() >= KEPT_MAX {
+        list.pop_front();
+    }
+    list.push_back(item);
+}

@@ -1,0 +1,124 @@
+//! Batches the settlements of many workers into few log entries. While proposals are in flight, the next ones
+//! accumulate.
+
+use super::QueuePartition;
+use crate::forward::RequestError;
+use crate::queue::types::error::Error;
+use flotilla_machine::queue::{Settled, Settlement};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
+
+/// The maximum number of settlements per log entry.
+pub(in crate::queue) const BATCH_MAX: usize = 1_000;
+/// The maximum number of proposals in flight per group and partition.
+const IN_FLIGHT_MAX: usize = 4;
+/// The maximum number of queued settlements per group and partition.
+const WAITING_MAX: usize = 50_000;
+
+pub(in crate::queue) type SettleResult = Result<Settled, Error>;
+
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Outbox {
+    waiting: VecDeque<(Settlement, oneshot::Sender<SettleResult>)>,
+    in_flight: usize,
+}
+
+impl QueuePartition {
+    /// Replicates settlements, batched with those of other callers. Returns one result per settlement, in order.
+    pub(in crate::queue) async fn settle(
+        self: &Arc<Self>,
+        settlements: Vec<Settlement>,
+    ) -> Vec<SettleResult> {
+        let mut results = Vec::with_capacity(settlements.len());
+        for response in self.enqueue(settlements) {
+            results.push(received(response.await));
+        }
+        results
+    }
+
+    /// Like `settle`, but fails if any settlement could not be replicated. A refusal is not a failure: it means that
+    /// the record's outcome was decided earlier.
+    pub(in crate::queue) async fn settle_all(
+        self: &Arc<Self>,
+        settlements: Vec<Settlement>,
+    ) -> Result<(), Error> {
+        if settlements.is_empty() {
+            return Ok(());
+        }
+        for response in self.settle(settlements).await {
+            if let Err(error) = response
+                && !matches!(error, Error::Rules(_))
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// The log has the settlements in the order of these calls.
+    pub(in crate::queue) fn enqueue(
+        self: &Arc<Self>,
+        settlements: Vec<Settlement>,
+    ) -> Vec<oneshot::Receiver<SettleResult>> {
+        let mut responses = Vec::with_capacity(settlements.len());
+        let mut outbox = self.outbox.lock();
+        let is_full = outbox.waiting.len() + settlements.len() > WAITING_MAX;
+        for settlement in settlements {
+            let (response, receiver) = oneshot::channel();
+            if is_full {
+                _ = response.send(Err(Error::Full {
+                    what: "pending settlements for the partition",
+                    limit: WAITING_MAX,
+                }));
+            } else {
+                outbox.waiting.push_back((settlement, response));
+            }
+            responses.push(receiver);
+        }
+        let starts_flush = outbox.in_flight < IN_FLIGHT_MAX && !outbox.waiting.is_empty();
+        outbox.in_flight += usize::from(starts_flush);
+        drop(outbox);
+        if starts_flush {
+            let queue = Arc::clone(self);
+            self.env.core.background.spawn(async move { queue.flush().await });
+        }
+        responses
+    }
+
+    /// Proposes one batch after another until the outbox is empty.
+    async fn flush(&self) {
+        loop {
+            let (decided, responses) = {
+                let mut outbox = self.outbox.lock();
+                if self.is_over.load(Ordering::Acquire) {
+                    // The group may have been deleted and recreated, and these settlements must not affect the new one.
+                    outbox.waiting.drain(..).for_each(|(_, response)| _ = response.send(Err(Error::Moved)));
+                }
+                if outbox.waiting.is_empty() {
+                    outbox.in_flight -= 1;
+                    return;
+                }
+                let count = outbox.waiting.len().min(BATCH_MAX);
+                let (settlements, responses): (Vec<_>, Vec<_>) = outbox.waiting.drain(..count).unzip();
+                // Propose under the lock, so that two settlements of one record are applied in arrival order.
+                (self.propose(settlements), responses)
+            };
+            match decided.await {
+                Ok(settled) => {
+                    for (response, settled) in responses.into_iter().zip(settled) {
+                        let _ = response.send(settled.map_err(Error::from));
+                    }
+                }
+                Err(error) => {
+                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())));
+                }
+            }
+        }
+    }
+}
+
+pub(in crate::queue) fn received(response: Result<SettleResult, oneshot::error::RecvError>) -> SettleResult {
+    response.unwrap_or_else(|_| Err(Error::outcome_unknown("the node is stopping")))
+}

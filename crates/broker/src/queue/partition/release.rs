@@ -1,0 +1,44 @@
+//! The limit on returning a record to the queue without a failed attempt.
+//!
+//! A released record is the oldest ready one, so a worker that always releases it would never get another. Releases are
+//! counted in the leader's memory: the replicated number of returns also includes those that no worker caused, such as
+//! a change of leader.
+
+use super::QueuePartition;
+use super::history::TOO_MANY_RELEASES;
+use flotilla_machine::queue::{End, Settlement};
+use flotilla_types::{LogIndex, Offset};
+
+/// Releases of a record after which it is available at once. Later ones are delayed by the group's backoff.
+pub(in crate::queue) const IMMEDIATE_MAX: u32 = 3;
+/// Releases of a record that count no attempt.
+pub(in crate::queue) const RELEASES_MAX: u32 = 20;
+
+impl QueuePartition {
+    /// Counts that a worker returns a record without a result, and decides how that delivery ends. `delay_ms` is the delay
+    /// that the worker requests.
+    pub(in crate::queue) fn release(&self, (offset, since): (Offset, LogIndex), delay_ms: u64) -> End {
+        if delay_ms > 0 && self.env.core.behavior().unlimited_snoozes {
+            return End::Released { delay_ms };
+        }
+        let mut table = self.table.lock();
+        let releases = table.count_release(offset, since);
+        if releases <= IMMEDIATE_MAX {
+            return End::Released { delay_ms };
+        }
+        let backoff_ms =
+            table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.core.random.bits());
+        let delay_ms = delay_ms.max(backoff_ms);
+        if releases <= RELEASES_MAX {
+            return End::Released { delay_ms };
+        }
+        let lease = table.lease(offset);
+        let delivered_at = lease.map_or_else(|| self.env.clock.wall(), |(lease, _)| lease.delivered_at);
+        End::Failed { delay_ms, reason: TOO_MANY_RELEASES.to_owned(), delivered_at }
+    }
+}
+
+/// A settlement that makes a record available again without counting a failed attempt.
+pub(in crate::queue) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
+    Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
+}

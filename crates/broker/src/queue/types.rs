@@ -1,0 +1,12 @@
+//! Requests, errors and other values that have no access to the node.
+
+pub(super) mod batch;
+pub(super) mod classes;
+pub(super) mod delivery_id;
+pub(super) mod error;
+pub(super) mod excluded;
+pub(super) mod names;
+pub(super) mod obstacle;
+pub(super) mod request;
+pub(super) mod survey;
+pub(super) mod timeline;
