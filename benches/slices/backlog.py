@@ -61,9 +61,11 @@ class Client:
 
     def __init__(self, cluster: Cluster, partitions: int, forwarded: bool = False) -> None:
         self.cluster, self.topic, self.partitions = cluster, cluster.create_topic(partitions), partitions
-        node = (cluster.leader_ids(self.topic)[0] - 1 + forwarded) % len(cluster.addresses)
-        channel = load_grpc().insecure_channel(cluster.addresses[node], [("grpc.enable_http_proxy", 0)])
-        cluster.run.callback(channel.close)
+        self.connect((cluster.leader_ids(self.topic)[0] - 1 + forwarded) % len(cluster.addresses))
+
+    def connect(self, node: int) -> None:
+        channel = load_grpc().insecure_channel(self.cluster.addresses[node], [("grpc.enable_http_proxy", 0)])
+        self.cluster.run.callback(channel.close)
         self.messaging_types, messaging = load_grpc().protos_and_services("flotilla/v1/messaging.proto")
         self.queue_types, queue = load_grpc().protos_and_services("flotilla/v1/queue.proto")
         self.messaging, self.queue = messaging.MessagingStub(channel), queue.QueueStub(channel)

@@ -5,15 +5,19 @@ use crate::cluster::Cluster;
 use crate::readers::fetch;
 use flotilla_broker::fetch::Isolation;
 use flotilla_broker::offsets::{Position, Query, Request};
+use flotilla_machine::queue::parked::{Index, Key, Verifier};
 use flotilla_raft::Shard;
+use flotilla_store::Store;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, PartitionId, Reason, ShardId, TopicName};
+use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Replicas are equal within this time after everything is quiet.
 const CONVERGE: Duration = Duration::from_secs(20);
+
+pub const PARKED: &str = "jobs: a job was parked";
 
 /// Checks placement, disks and replicas after the clients have ended.
 pub async fn cluster(admin: &Caller) {
@@ -49,8 +53,41 @@ pub async fn replicas(cluster: &Arc<Cluster>) {
             if let Some(why) = shard.broken() {
                 cluster.find(format!("shard {id} is broken on node {node}: {why}"));
             }
+            for why in parked_jobs(cluster, cluster.disk(node).rows(), &shard) {
+                cluster.find(format!("the parked jobs of shard {id} are wrong on node {node}: {why}"));
+            }
         }
     }
+}
+
+/// Compares the rows of a replica's parked jobs with the totals in its state.
+fn parked_jobs(cluster: &Cluster, store: &dyn Store, shard: &Shard) -> Vec<String> {
+    let groups: Vec<_> = shard.read(|state| {
+        let all = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
+        all.map(|(_, queue)| (queue.parking().id(), *queue.parking().totals()))
+            .filter(|(id, _)| *id > 0)
+            .collect()
+    });
+    cluster.trace.sometimes(PARKED, groups.len() as u64);
+    let differences = groups.into_iter().filter_map(|(id, expected)| {
+        let ((from, to), mut verifier) = (Key::all(id, id), Verifier::default());
+        let scanned = store.scan_job_rows(shard.id(), &from[..]..&to[..], &mut |key, value| {
+            verifier.add(key, value);
+            true
+        });
+        let found = scanned.map_err(|error| error.to_string()).and_then(|()| verifier.finish());
+        (found != Ok(expected)).then(|| format!("{found:?} instead of {expected:?}"))
+    });
+    differences.collect()
+}
+
+/// Whether a group has finished a job, which is not the case if it is parked.
+pub fn is_settled(store: &dyn Store, shard: &Shard, group: &flotilla_types::GroupId, offset: Offset) -> bool {
+    let closed = shard.read(|state| {
+        let queue = state.partition()?.queues().get(group).filter(|queue| queue.is_closed(offset))?;
+        Some(Key::new(Index::Jobs, 0, offset).encode(queue.parking().id()))
+    });
+    closed.is_some_and(|key| store.job_row(shard.id(), &key).expect("an intact store").is_none())
 }
 
 type Hosted = BTreeMap<ShardId, Arc<Shard>>;

@@ -583,6 +583,8 @@ fn config(params: &Params) -> Config {
         ..Config::default()
     };
     config.groups.coordinators = params.coordinators;
+    // With a small table, most jobs that wait are parked.
+    config.queues.window = [None, Some(2), Some(6)][(params.seed % 3) as usize];
     config.groups.session_timeout = Duration::from_secs(6);
     config.groups.heartbeat_interval = Duration::from_secs(1);
     config.groups.rebalance_timeout_max = Duration::from_secs(8);

@@ -362,6 +362,19 @@ impl Store for Mounted {
         self.disk.store.checkpoints(shard)
     }
 
+    fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.disk.store.job_row(shard, key)
+    }
+
+    fn scan_job_rows(
+        &self,
+        shard: ShardId,
+        keys: Range<&[u8]>,
+        visit: flotilla_store::VisitRow<'_>,
+    ) -> Result<(), ReadError> {
+        self.disk.store.scan_job_rows(shard, keys, visit)
+    }
+
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         self.disk.store.shards()
     }

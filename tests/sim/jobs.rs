@@ -36,6 +36,7 @@ use workers::Worker;
 
 /// The events that the seeds of the test must reach together.
 pub const PROBES: &[&str] = &[
+    audit::PARKED,
     "jobs: a job was settled in a transaction",
     "jobs: a job was snoozed",
     "jobs: a lease was extended",

@@ -225,8 +225,11 @@ pub struct QueuesConfig {
     /// A new leader adds this to the leases of its predecessor. Default 2s: clients find a new leader sooner.
     #[serde(with = "flotilla_types::duration")]
     pub reconnect_grace: Duration,
-    /// Memory for the delayed and blocked records that all queue groups of this node track. Default 1GiB.
+    /// Has no effect, because waiting jobs are on disk. Default 1GiB.
     pub table_bytes: ByteSize,
+    /// Not a setting. Tests lower the number of waiting jobs in memory, to at least 2, so that a few jobs suffice to park some.
+    #[serde(skip)]
+    pub window: Option<usize>,
 }
 
 /// The `[broker.disk]` table: produce and topic creation stop at the soft limit, every append at the hard
@@ -327,7 +330,7 @@ impl Default for GroupsConfig {
 
 impl Default for QueuesConfig {
     fn default() -> Self {
-        Self { reconnect_grace: Duration::from_secs(2), table_bytes: ByteSize(1 << 30) }
+        Self { reconnect_grace: Duration::from_secs(2), table_bytes: ByteSize(1 << 30), window: None }
     }
 }
 

@@ -42,7 +42,7 @@ pub use paging::AccessPage;
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
-pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
+pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues, passes_jobs};
 pub(crate) use watermarks::Watermarks;
 
 use crate::access::quotas::Quotas;

@@ -3,7 +3,7 @@
 //! The controller has the record of each group (`manager/registry`, `manager/sync`). A partition's leader serves its groups,
 //! and replicates their leases and settlements, many per log entry. [`flotilla_machine::queue`] describes the rules of both.
 //!
-//! Start with `partition`, then read `delivery` and `delivery/settle`. Workers reach leaders through a stream
+//! Start with `partition`, then read `backlog`, `delivery` and `delivery/settle`. Workers reach leaders through a stream
 //! (`delivery/receive`) or through any node (`delivery/pull`).
 //!
 //! | Module, from the lowest | Content |
@@ -12,8 +12,9 @@
 //! | `log` | `LogReader`, which reads and filters records |
 //! | `table` | the lease table, which selects the next records |
 //! | `partition` | `QueuePartition`, the leader's state of one group in one partition |
+//! | `backlog` | moves jobs between the log, the table and the store |
 //! | `manager` | `QueueManager`, which has the node's partitions and sends requests to other nodes |
-//! | `delivery` | scans, streams, pulls and settlements |
+//! | `delivery` | streams, pulls and settlements |
 //! | `depth` | counts and ages of unsettled records |
 //! | `admin` | operations on groups and jobs |
 //! | `dead_letters`, `share` | dead letters, and Kafka's share groups |
@@ -21,6 +22,7 @@
 
 pub(crate) mod admin;
 mod background;
+mod backlog;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery;
 mod depth;

@@ -16,6 +16,7 @@
 //! A damaged payload at the end of a log does not quarantine the store, because the log still ends at the right id.
 
 pub(crate) mod entry;
+mod jobs;
 pub(crate) mod rebuild;
 pub(crate) mod request;
 mod schedule;
@@ -47,6 +48,7 @@ pub(crate) struct Repairer {
     repairing: tokio::sync::Mutex<()>,
     /// When the rate limit allows the next read. All scrubs share it.
     next_read_at: Mutex<Monotonic>,
+    verification: jobs::Running,
     pub progress: Mutex<ScrubProgress>,
 }
 
@@ -70,6 +72,7 @@ impl Repairer {
             core,
             repairing: tokio::sync::Mutex::new(()),
             next_read_at: Mutex::default(),
+            verification: jobs::Running::default(),
             progress: Mutex::default(),
         }
     }

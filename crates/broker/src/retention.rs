@@ -8,8 +8,8 @@ mod confirmation;
 #[cfg(test)]
 mod settings_tests;
 
-use crate::core::DropCause;
 use crate::core::followers::Followers;
+use crate::core::{DropCause, passes_jobs};
 use crate::fetch::{self, Reader};
 use crate::queue::{self, QueueManager};
 use crate::routes::{RouteError, TopicRoute};
@@ -218,7 +218,10 @@ async fn delete(
         tracing::warn!(shard = %shard.id(), %error, "cannot prepare queue groups for retention");
     }
     let forced = queues.save_dead_letters(shard, forced, cause).await;
-    if confirmation.confirm(topic, shard.id()).await && queues.propose_trim(shard, if_settled, forced, now) {
+    let passes = || passes_jobs(&topic.resolved) && queues.propose_passing_trim(shard, if_settled, now);
+    if confirmation.confirm(topic, shard.id()).await
+        && (passes() || queues.propose_trim(shard, if_settled, forced, now))
+    {
         queues.metrics.trims.inc();
     }
 }
@@ -237,7 +240,8 @@ fn maintain(reader: &Reader, shard: &Shard, config: &ResolvedSettings) {
         && reader.has_level(FeatureLevel::V0_2)
         && shard.read(has_expired_ids)
     {
-        propose_quietly(reader, shard, Command::TrimKeepingIds { log_start: standing.log_start, now });
+        // The present log start would delete the jobs that retention has passed.
+        propose_quietly(reader, shard, Command::TrimKeepingIds { log_start: Offset(0), now });
     }
 }
 
@@ -442,7 +446,7 @@ mod tests {
     use super::*;
     use flotilla_store::{EntryKind, Identity, LogRow, MemoryStore, Write};
     use flotilla_types::topic::TopicSettings;
-    use flotilla_types::{ChangeSet, ClusterId, IndexRow, LogId, LogIndex, NodeId, Term};
+    use flotilla_types::{ClusterId, IndexRow, LogId, LogIndex, NodeId, Term, WriteSet};
 
     #[test]
     fn all_batches_count_however_many_they_are_and_each_once() {
@@ -466,7 +470,7 @@ mod tests {
                 transactional: false,
                 max_timestamp: None,
             };
-            let changes = ChangeSet { index: offsets.map(row).collect(), ..ChangeSet::default() };
+            let changes = WriteSet { index: offsets.map(row).collect(), ..WriteSet::default() };
             write(Write::Apply { shard, changes, applied, membership: nothing(), checkpoint: None });
         };
         let more = ROWS_MAX as u64 + 1000;

@@ -29,6 +29,7 @@ use flotilla_types::text::abbreviate;
 use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, TopicName};
 use rule::Rule;
 use serde::{Deserialize, Serialize};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +76,17 @@ pub struct ScheduleInfo {
     /// Why the record that is due has not been produced.
     pub error: Option<String>,
     pub(crate) created: LogIndex,
+}
+
+/// Selects schedules in the order of their names. The default selects all.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SchedulePage<'a> {
+    /// Only those of this topic.
+    pub topic: Option<&'a TopicName>,
+    /// Only those with a later name.
+    pub after: &'a str,
+    /// At most this many.
+    pub limit: Option<usize>,
 }
 
 /// A change of an existing schedule.
@@ -156,24 +168,29 @@ impl Scheduler {
     pub async fn find_replaced(&self, name: &str) -> Result<Option<(ScheduleSpec, Schedule)>, Error> {
         self.core.freshen().await?;
         self.core.require_level(FeatureLevel::V0_3).map_err(Error::remote)?;
-        Ok(self.core.read_controller(|state| select(state, |other, _| other == name))?.pop())
+        self.get(name)
     }
 
-    /// All schedules by name, including every acknowledged change.
-    pub async fn list(&self) -> Result<Vec<ScheduleInfo>, Error> {
+    /// A page of the schedules whose topics are selected, including every acknowledged change.
+    pub async fn list(
+        &self,
+        page: SchedulePage<'_>,
+        is_selected: impl Fn(&TopicName) -> bool,
+    ) -> Result<Vec<ScheduleInfo>, Error> {
         self.core.freshen().await?;
-        self.read(|_, _| true)
+        self.read(page, |topic, _| is_selected(topic))
     }
 
     /// Describes a schedule, including every acknowledged change.
     pub async fn find(&self, name: &str) -> Result<ScheduleInfo, Error> {
         self.core.freshen().await?;
-        self.read(|other, _| other == name)?.pop().ok_or_else(|| not_found(name))
+        self.get(name)?.map(|(spec, schedule)| describe(spec, schedule)).ok_or_else(|| not_found(name))
     }
 
     /// The schedules whose due record could not be produced, according to this node's replica.
     pub fn failing(&self) -> Vec<ScheduleInfo> {
-        self.read(|_, schedule| schedule.progress.error.is_some()).unwrap_or_default()
+        self.read(SchedulePage::default(), |_, schedule| schedule.progress.error.is_some())
+            .unwrap_or_default()
     }
 
     pub async fn change(
@@ -223,8 +240,25 @@ impl Scheduler {
         Ok(record)
     }
 
-    fn read(&self, is_selected: impl Fn(&str, &Schedule) -> bool) -> Result<Vec<ScheduleInfo>, Error> {
-        let selected = self.core.read_controller(|state| select(state, is_selected))?;
+    fn get(&self, name: &str) -> Result<Option<(ScheduleSpec, Schedule)>, Error> {
+        self.core.read_controller(|state| with_spec(state, name, state.schedules().get(name)?))
+    }
+
+    fn read(
+        &self,
+        page: SchedulePage<'_>,
+        is_selected: impl Fn(&TopicName, &Schedule) -> bool,
+    ) -> Result<Vec<ScheduleInfo>, Error> {
+        let selected: Vec<_> = self.core.read_controller(|state| {
+            let is_listed = |(_, schedule): &(&String, &Schedule)| {
+                state.topic_by_id(schedule.definition.topic).is_some_and(|(topic, _)| {
+                    page.topic.is_none_or(|wanted| wanted == topic) && is_selected(topic, schedule)
+                })
+            };
+            let later = state.schedules().range::<str, _>((Bound::Excluded(page.after), Bound::Unbounded));
+            let listed = later.filter(is_listed).take(page.limit.unwrap_or(usize::MAX));
+            listed.filter_map(|(name, schedule)| with_spec(state, name, schedule)).collect()
+        })?;
         Ok(selected.into_iter().map(|(spec, schedule)| describe(spec, schedule)).collect())
     }
 
@@ -266,24 +300,16 @@ fn key_partition(state: &Controller, definition: &ScheduleDefinition) -> Option<
     Some(key_hash::partition_for(key, state.topic_by_id(definition.topic)?.1.partitions.len() as u32))
 }
 
-fn select(
-    state: &Controller,
-    is_selected: impl Fn(&str, &Schedule) -> bool,
-) -> Vec<(ScheduleSpec, Schedule)> {
-    let selected = state.schedules().iter().filter(|(name, schedule)| is_selected(name, schedule));
-    let with_spec = |(name, schedule): (&String, &Schedule)| {
-        let ScheduleDefinition { topic, partition, key, value, headers, recurrence, .. } =
-            (*schedule.definition).clone();
-        let (name, topic) = (name.clone(), state.topic_by_id(topic)?.0.clone());
-        let ScheduleOptions { expire_after, follows_key, .. } = schedule.options.unwrap_or_default();
-        let partition =
-            key_partition(state, &schedule.definition).filter(|_| follows_key).or(Some(partition));
-        Some((
-            ScheduleSpec { name, topic, partition, recurrence, key, value, headers, expire_after },
-            schedule.clone(),
-        ))
-    };
-    selected.filter_map(with_spec).collect()
+fn with_spec(state: &Controller, name: &str, schedule: &Schedule) -> Option<(ScheduleSpec, Schedule)> {
+    let ScheduleDefinition { topic, partition, key, value, headers, recurrence, .. } =
+        (*schedule.definition).clone();
+    let (name, topic) = (name.to_owned(), state.topic_by_id(topic)?.0.clone());
+    let ScheduleOptions { expire_after, follows_key, .. } = schedule.options.unwrap_or_default();
+    let partition = key_partition(state, &schedule.definition).filter(|_| follows_key).or(Some(partition));
+    Some((
+        ScheduleSpec { name, topic, partition, recurrence, key, value, headers, expire_after },
+        schedule.clone(),
+    ))
 }
 
 fn definition(spec: ScheduleSpec, topic: TopicId, creator: String) -> ScheduleDefinition {

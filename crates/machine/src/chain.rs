@@ -13,7 +13,7 @@ use crate::encoding::{Field, fields};
 use crate::outcome::{Broken, Outcome};
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, IndexRow, LogId, LogIndex};
+use flotilla_types::{IndexRow, JobWrite, LogId, LogIndex, WriteSet};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -102,7 +102,7 @@ impl Chain {
 
     /// Extends the chain by an entry and the rows it wrote, and adds the chain's own rows to `changes`. A
     /// `command` of `None` stands for one of Raft's own entries.
-    pub fn extend(&mut self, at: LogId, command: Option<&Command>, changes: &mut ChangeSet) {
+    pub fn extend(&mut self, at: LogId, command: Option<&Command>, changes: &mut WriteSet) {
         let mut bytes = Vec::with_capacity(1024);
         self.position.value.put(&mut bytes);
         at.put(&mut bytes);
@@ -116,6 +116,16 @@ impl Chain {
             write.value.is_some().put(&mut bytes);
             put_blob(write.value.as_deref().unwrap_or_default(), &mut bytes);
         }
+        for write in &changes.jobs {
+            let (kind, key, value): (u8, &[u8], &[u8]) = match write {
+                JobWrite::Put { key, value } => (1, key, value),
+                JobWrite::Delete(key) => (2, key, &[]),
+                JobWrite::DeleteRange(from, to) => (3, from, to),
+            };
+            bytes.push(kind);
+            put_blob(key, &mut bytes);
+            put_blob(value, &mut bytes);
+        }
         self.position.last = Some(at);
         self.position.value = xxh3_128(&bytes);
         if at.index.get() != 0 && at.index.get().is_multiple_of(MARK_EVERY) {
@@ -124,7 +134,7 @@ impl Chain {
         row::put(changes, RowKind::Position, &[], &self.position);
     }
 
-    fn mark(&mut self, at: LogIndex, changes: &mut ChangeSet) {
+    fn mark(&mut self, at: LogIndex, changes: &mut WriteSet) {
         self.marks.insert(at, self.position.value);
         row::put(changes, RowKind::Mark, &at.get().to_be_bytes(), &self.position.value);
         while self.marks.len() > MARKS_KEPT {

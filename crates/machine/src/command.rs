@@ -47,6 +47,10 @@ pub enum Command {
         log_start: Offset,
         now: TimestampMs,
     },
+    /// Partition: like `TrimKeepingIds`, but no unsettled job is lost. The log start passes the jobs that have a copy of their
+    /// record, and stops at any other.
+    #[kind(18, V0_4)]
+    TrimKeepingJobs { log_start: Offset, now: TimestampMs },
     /// Partition or coordinator: move the log time back to `now`, after a wrong clock has advanced it.
     #[kind(8, RETENTION)]
     ResetTime { now: TimestampMs },

@@ -47,7 +47,7 @@ pub(crate) use recovery::SKIPPED_INDEXES;
 pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use restore::{RestoredCluster, TOPIC_RESTORE_PREFIX, topic_restore_setting};
-pub use schedules::{PutSchedule, SCHEDULES_MAX, Schedule, ScheduleDefinition, ScheduleProgress};
+pub use schedules::{PutSchedule, Schedule, ScheduleDefinition, ScheduleProgress, schedules_max};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, NodeCounts, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
@@ -60,8 +60,8 @@ use coordinators::Coordinators;
 use features::Features;
 use flotilla_types::access::AclOperations;
 use flotilla_types::{
-    ChangeSet, ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId,
-    ShardId, TopicId, TopicName,
+    ClusterId, FeatureLevel, GroupId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
+    TopicId, TopicName, WriteSet,
 };
 use group_configs::GroupConfigs;
 use journal::Journal;
@@ -241,6 +241,16 @@ impl Controller {
         self.schedules.all()
     }
 
+    /// The next time and the name of each schedule that is not paused.
+    pub fn schedule_times(&self) -> &std::collections::BTreeSet<(flotilla_types::TimestampMs, String)> {
+        self.schedules.times()
+    }
+
+    /// How much of [`schedules_max`] is used.
+    pub fn schedules_weight(&self) -> usize {
+        self.schedules.weight(self.level())
+    }
+
     pub fn queue_groups(&self) -> &QueueGroups {
         &self.queue_groups
     }
@@ -271,7 +281,7 @@ impl Controller {
     }
 
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Result<Ruled, Broken> {
-        let mut changes = ChangeSet::default();
+        let mut changes = WriteSet::default();
         let before = self.head.clone();
         let outcome = match self.dispatch(at.index, command, &mut changes) {
             Ok(outcome) => outcome,
@@ -309,7 +319,7 @@ impl Controller {
         &mut self,
         at: LogIndex,
         command: &Command,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if let Command::Bootstrap { cluster, nodes } = command {
             return self.bootstrap(*cluster, nodes, changes);
@@ -479,7 +489,7 @@ impl Controller {
         &mut self,
         given: ClusterId,
         nodes: &[NodeSpec],
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         match self.head.cluster {
             // Every initial node may propose the bootstrap: the first one counts.

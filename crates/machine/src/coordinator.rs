@@ -8,7 +8,7 @@ use crate::row::{self, Row, RowKind};
 use crate::shard::Ruled;
 use crate::transactions::{self, Transactions};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupEpoch, LogId, LogIndex, Offset, TimestampMs};
+use flotilla_types::{FeatureLevel, GroupEpoch, LogId, LogIndex, Offset, TimestampMs, WriteSet};
 
 /// A checkpoint of the whole state is made, and the log purged to it, after this many commands.
 pub const CHECKPOINT_EVERY: u32 = 4096;
@@ -58,7 +58,7 @@ impl Coordinator {
     }
 
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> Ruled {
-        let mut changes = ChangeSet::default();
+        let mut changes = WriteSet::default();
         let outcome = match command {
             Command::Group(command) => self.apply_to_groups(at, command, &mut changes),
             Command::Transaction(command) => self.apply_to_transactions(command, &mut changes),
@@ -80,7 +80,7 @@ impl Coordinator {
         Ruled { outcome, changes, checkpoint, purge_to }
     }
 
-    fn apply_to_groups(&mut self, at: LogId, command: &groups::Command, changes: &mut ChangeSet) -> Outcome {
+    fn apply_to_groups(&mut self, at: LogId, command: &groups::Command, changes: &mut WriteSet) -> Outcome {
         self.pass_time(command.now());
         let mut step = groups::Step {
             at: at.index,
@@ -93,7 +93,7 @@ impl Coordinator {
         Outcome::Group(Box::new(groups::Outcome { answer, changes: step.events }))
     }
 
-    fn apply_to_transactions(&mut self, command: &transactions::Command, changes: &mut ChangeSet) -> Outcome {
+    fn apply_to_transactions(&mut self, command: &transactions::Command, changes: &mut WriteSet) -> Outcome {
         self.pass_time(command.now());
         let mut step = transactions::Step { now: self.head.log_time, changes, change: None };
         let answer = self.transactions.apply(&mut step, command);

@@ -53,8 +53,8 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, FeatureLevel, GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TimestampMs,
-    TopicId, TopicName, planted,
+    FeatureLevel, GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TimestampMs, TopicId,
+    TopicName, WriteSet, planted,
 };
 use pending::{Of, Pending};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ pub(crate) struct Step<'a> {
     /// Highest epoch of any deleted group. New groups start above it, so old members stay fenced.
     pub last_epoch: &'a mut GroupEpoch,
     /// The rows to write.
-    pub changes: &'a mut ChangeSet,
+    pub changes: &'a mut WriteSet,
     /// The changes that other members or logs need to know.
     pub events: Vec<Change>,
 }

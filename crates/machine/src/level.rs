@@ -9,9 +9,7 @@ use crate::controller::topic_config;
 use crate::encoding::{Field, Reader, Variants};
 use crate::queue::settings_level_after;
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
-use flotilla_types::{
-    ChangeSet, FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName, TransactionalId,
-};
+use flotilla_types::{FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName, TransactionalId, WriteSet};
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
@@ -42,7 +40,7 @@ pub fn of_proposal(header: &[u8], current: FeatureLevel) -> FeatureLevel {
 }
 
 /// The level that a cluster must have before these rows may be written. Deletions need none.
-pub fn of_changes(changes: &ChangeSet) -> FeatureLevel {
+pub fn of_changes(changes: &WriteSet) -> FeatureLevel {
     let written = changes.state.iter().filter_map(|row| Some(of_row(&row.key, row.value.as_ref()?)));
     written.max().unwrap_or(FeatureLevel::BASE)
 }
@@ -75,7 +73,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(115..=116)) => FeatureLevel::COMPACTION,
         ([1, ..], Some(51..=55 | 117..=118)) => FeatureLevel::V0_2,
         ([1, ..], Some(56..=60 | 82 | 119..=121)) => FeatureLevel::V0_3,
-        ([1, ..], Some(3 | 61)) => FeatureLevel::V0_4,
+        ([1, ..], Some(3 | 61 | 122..=124)) => FeatureLevel::V0_4,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -123,7 +121,7 @@ mod tests {
                 key: Bytes::from(vec![*kind]),
                 value: version.map(|version| Bytes::from(vec![version])),
             });
-            of_changes(&ChangeSet { state: state.collect(), ..ChangeSet::default() })
+            of_changes(&WriteSet { state: state.collect(), ..WriteSet::default() })
         };
         assert_eq!(level(&[(1, Some(1)), (255, None)]), FeatureLevel::BASE);
         assert_eq!(level(&[(1, Some(1)), (255, Some(1))]), FeatureLevel::UNASSIGNED);

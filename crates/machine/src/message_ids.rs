@@ -12,7 +12,7 @@ use crate::outcome::Broken;
 use crate::partitions::{KnownMessageId, Refusal};
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use flotilla_types::{Offset, ProducerEpoch, ProducerId, TimestampMs, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most ids that a partition remembers; about 100 MiB of memory. A batch that does not fit is refused until
@@ -100,7 +100,7 @@ impl MessageIds {
     }
 
     /// Runs before the log start advances from `log_start`. Selects whether the ids of deleted records remain.
-    pub(crate) fn before_trim(&mut self, log_start: Offset, keeps_ids: bool, changes: &mut ChangeSet) {
+    pub(crate) fn before_trim(&mut self, log_start: Offset, keeps_ids: bool, changes: &mut WriteSet) {
         if keeps_ids && self.start.is_none() {
             self.start = Some(log_start);
             row::put(changes, RowKind::MessageIdsStart, &[], &log_start);
@@ -189,7 +189,7 @@ impl MessageIds {
         window_ms: u64,
         base_offset: Offset,
         append_time: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         if append.message_ids.is_empty() {
             return;
@@ -215,7 +215,7 @@ impl MessageIds {
     }
 
     /// A producer's transaction is decided: its ids count from now on, or are forgotten.
-    pub(crate) fn decide(&mut self, producer: ProducerId, commit: bool, changes: &mut ChangeSet) {
+    pub(crate) fn decide(&mut self, producer: ProducerId, commit: bool, changes: &mut WriteSet) {
         let all = (producer, Offset(0))..=(producer, Offset(u64::MAX));
         while let Some((_, base_offset)) = self.undecided.range(all.clone()).next().copied() {
             if commit {
@@ -231,7 +231,7 @@ impl MessageIds {
         }
     }
 
-    fn remove(&mut self, base_offset: Offset, changes: &mut ChangeSet) {
+    fn remove(&mut self, base_offset: Offset, changes: &mut WriteSet) {
         let Some(Kept { batch, undecided }) = self.by_offset.remove(&base_offset) else { return };
         row::delete(changes, RowKind::MessageIds, &base_offset.get().to_be_bytes());
         if let Some((producer, _)) = undecided {
@@ -261,7 +261,7 @@ impl MessageIds {
         now: TimestampMs,
         log_start: Offset,
         rows: usize,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         for _ in 0..rows {
             let Some((base_offset, Kept { batch, .. })) = self.by_offset.first_key_value() else { return };
@@ -275,7 +275,7 @@ impl MessageIds {
     }
 
     /// Windows that began later than `now` begin now.
-    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut WriteSet) {
         for (base_offset, Kept { batch, .. }) in &mut self.by_offset {
             if batch.append_time > now {
                 batch.until = now.saturating_add(batch.until.saturating_sub(batch.append_time));

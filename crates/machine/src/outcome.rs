@@ -1,7 +1,7 @@
 //! The results of a command: the answer to its caller, and the rows to write.
 
 use crate::{controller, partitions};
-use flotilla_types::{ChangeSet, LogIndex, Offset, TimestampMs};
+use flotilla_types::{LogIndex, Offset, TimestampMs, WriteSet};
 
 /// The answer to one command. Every replica gets the same one; the leader's goes to the caller.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +70,7 @@ pub struct Applied {
     /// For the caller.
     pub outcome: Outcome,
     /// For the store. Its size follows the change, not the state.
-    pub changes: ChangeSet,
+    pub changes: WriteSet,
     /// Write [`crate::Shard::rows`], taken now, as a checkpoint at this entry's index, together with the
     /// membership as of this index.
     pub checkpoint: bool,

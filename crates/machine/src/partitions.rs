@@ -36,7 +36,7 @@ use bytes::Bytes;
 use checkpoints::Checkpoints;
 use chunks::Tier;
 use flotilla_types::{
-    ChangeSet, FeatureLevel, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, planted,
+    FeatureLevel, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, WriteSet, planted,
 };
 use timestamps::MaxTimestamp;
 
@@ -73,7 +73,7 @@ struct Head {
     log_time: TimestampMs,
     /// Of the newest batch.
     last_append_time: TimestampMs,
-    /// Bodies of all entries ever, in bytes, also of batches that were refused: they fill the log too.
+    /// Bodies of all entries ever, in bytes. Refused batches and parked jobs count, because they fill the log too.
     bytes_logged: u64,
     /// Producers forgotten for idleness.
     producers_expired: u64,
@@ -207,9 +207,10 @@ impl Partition {
         match command {
             Command::Append(append) => self.append(at, append),
             Command::AppendRound(appends) => self.append_round(at, appends),
-            Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now, false)),
+            Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now, false, false)),
             Command::Discard { log_start, now } => Ok(self.discard(*log_start, *now, false)),
             Command::TrimKeepingIds { log_start, now } => Ok(self.discard(*log_start, *now, true)),
+            Command::TrimKeepingJobs { log_start, now } => Ok(self.trim_keeping_jobs(*log_start, *now)),
             Command::ResetTime { now } => Ok(self.reset_time(*now)),
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
@@ -227,13 +228,13 @@ impl Partition {
     }
 
     fn append(&mut self, at: LogId, append: &Append) -> Result<Ruled, Broken> {
-        let mut changes = ChangeSet::default();
+        let mut changes = WriteSet::default();
         let outcome = self.append_batch(at, 0, append, &mut changes)?;
         Ok(self.finish_appends(at, outcome, changes))
     }
 
     fn append_round(&mut self, at: LogId, appends: &[Append]) -> Result<Ruled, Broken> {
-        let mut changes = ChangeSet::default();
+        let mut changes = WriteSet::default();
         changes.index.reserve(appends.len());
         let mut outcomes = Vec::with_capacity(appends.len());
         for (position, append) in (0..).zip(appends) {
@@ -247,7 +248,7 @@ impl Partition {
         at: LogId,
         position: u16,
         append: &Append,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Broken> {
         self.pass_time(append.append_time, changes);
         let bytes = self.head.bytes_logged.checked_add(u64::from(append.body_bytes));
@@ -271,7 +272,7 @@ impl Partition {
     }
 
     /// A checkpoint is the state after a whole entry, so a purge never splits one.
-    fn finish_appends(&mut self, at: LogId, outcome: Outcome, changes: ChangeSet) -> Ruled {
+    fn finish_appends(&mut self, at: LogId, outcome: Outcome, changes: WriteSet) -> Ruled {
         let mut ruled = Ruled { changes, ..Ruled::unchanged(outcome) };
         if self.checkpoints.due(self.head.bytes_logged, self.settings.checkpoint_bytes) {
             self.make_checkpoint(at, &mut ruled);
@@ -320,13 +321,7 @@ impl Partition {
         }
     }
 
-    fn append_fresh(
-        &mut self,
-        at: LogId,
-        position: u16,
-        append: &Append,
-        changes: &mut ChangeSet,
-    ) -> Outcome {
+    fn append_fresh(&mut self, at: LogId, position: u16, append: &Append, changes: &mut WriteSet) -> Outcome {
         let previous = (self.head.next_offset > Offset(0)).then_some(self.head.last_append_time);
         let row = IndexRow {
             base_offset: self.head.next_offset,
@@ -351,7 +346,7 @@ impl Partition {
         self.appended(row.base_offset, row.append_time, false)
     }
 
-    fn enter_transaction(&mut self, append: &Append, offset: Option<Offset>, changes: &mut ChangeSet) {
+    fn enter_transaction(&mut self, append: &Append, offset: Option<Offset>, changes: &mut WriteSet) {
         if let Some(stamp) = append.batch.producer.filter(|_| append.batch.transactional) {
             self.transactions.enter(stamp, append.joins.as_ref(), offset, self.head.log_time, changes);
         }
@@ -385,7 +380,7 @@ impl Partition {
         ruled
     }
 
-    fn end_open(&mut self, marker: &Marker, next: ProducerEpoch, changes: &mut ChangeSet) -> bool {
+    fn end_open(&mut self, marker: &Marker, next: ProducerEpoch, changes: &mut WriteSet) -> bool {
         let Head { log_start, next_offset, log_time: now, .. } = self.head;
         let was_open = self.transactions.end(marker, (log_start, next_offset), changes);
         self.message_ids.decide(marker.producer, marker.commit, changes);
@@ -404,7 +399,7 @@ impl Partition {
         append: &Append,
         base_offset: Offset,
         append_time: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         if let Some(stamp) = append.batch.producer {
             let batch = producers::Remembered {
@@ -436,23 +431,47 @@ impl Partition {
         } else {
             self.queues.apply(&mut step, command)
         };
+        if let queue::Command::Park(park) = command {
+            self.head.bytes_logged = self.head.bytes_logged.saturating_add(park.bytes());
+            let before = |offset| self.checkpoints.newest(offset, None).map(|checkpoint| checkpoint.index);
+            self.queues.advance_written_after(&park.group, before, &mut ruled.changes);
+        }
         ruled.outcome = Outcome::Queue(Box::new(outcome));
         self.finish_command(&mut ruled);
         ruled
     }
 
-    fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
+    fn queue_step<'a>(&self, at: LogId, changes: &'a mut WriteSet) -> queue::Step<'a> {
         let Head { log_time: now, log_start, next_offset, .. } = self.head;
         let is_compacted = self.compacted_end() > log_start;
         let level = self.level;
         queue::Step { at: at.index, term: at.term, now, log_start, next_offset, is_compacted, level, changes }
     }
 
-    fn trim(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {
+    fn trim(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool, is_counted: bool) -> Ruled {
         if log_start > self.head.next_offset {
             return Ruled::unchanged(Outcome::TrimRefused { next_offset: self.head.next_offset });
         }
-        let mut ruled = Ruled::unchanged(Outcome::Noop);
+        let mut changes = WriteSet::default();
+        self.queues.delete_below(log_start, is_counted, &mut changes);
+        self.move_log_start(log_start, now, keeps_ids, changes)
+    }
+
+    fn trim_keeping_jobs(&mut self, wanted: Offset, now: TimestampMs) -> Ruled {
+        let Head { log_start, next_offset, .. } = self.head;
+        let mut changes = WriteSet::default();
+        let log_start = self.queues.pass_below(log_start, wanted.min(next_offset), &mut changes);
+        self.move_log_start(log_start, now, !self.message_ids.is_empty(), changes)
+    }
+
+    fn move_log_start(
+        &mut self,
+        log_start: Offset,
+        now: TimestampMs,
+        keeps_ids: bool,
+        changes: WriteSet,
+    ) -> Ruled {
+        let mut ruled = Ruled { changes, ..Ruled::unchanged(Outcome::Noop) };
         self.pass_time(now, &mut ruled.changes);
         self.message_ids.before_trim(self.head.log_start, keeps_ids, &mut ruled.changes);
         self.head.log_start = self.head.log_start.max(log_start);
@@ -463,11 +482,11 @@ impl Partition {
     }
 
     fn discard(&mut self, log_start: Offset, now: TimestampMs, keeps_ids: bool) -> Ruled {
-        let mut counts = ChangeSet::default();
+        let mut counts = WriteSet::default();
         if log_start <= self.head.next_offset {
             self.queues.count_dropped(log_start, &mut counts);
         }
-        let mut ruled = self.trim(log_start, now, keeps_ids);
+        let mut ruled = self.trim(log_start, now, keeps_ids, true);
         ruled.changes.state.append(&mut counts.state);
         ruled
     }
@@ -528,7 +547,11 @@ impl Partition {
 
     /// Completes every timed command: chooses the purge point, and writes the head.
     fn finish(&mut self, ruled: &mut Ruled) {
-        ruled.purge_to = self.checkpoints.purge_below(self.entries_start(), &mut ruled.changes);
+        ruled.purge_to = self.checkpoints.purge_below(
+            self.entries_start(),
+            || self.queues.written_after(),
+            &mut ruled.changes,
+        );
         self.put_head(&mut ruled.changes);
     }
 
@@ -540,18 +563,20 @@ impl Partition {
             time: self.head.log_time,
             bytes: self.head.bytes_logged,
         };
-        self.checkpoints.add(checkpoint, &mut ruled.changes);
+        // The rows of parked jobs may need the entries after the previous one.
+        let replaces = self.queues.written_after().is_none();
+        self.checkpoints.add(checkpoint, replaces, &mut ruled.changes);
     }
 
     /// Only a reset of the log time can return this row to its default, and deletes it then.
-    fn put_head(&self, changes: &mut ChangeSet) {
+    fn put_head(&self, changes: &mut WriteSet) {
         if self.head != Head::default() {
             row::put(changes, RowKind::Partition, &[], &self.head);
         }
     }
 
     /// Advances log time, and forgets producers that have expired.
-    fn pass_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+    fn pass_time(&mut self, now: TimestampMs, changes: &mut WriteSet) {
         self.head.log_time = self.head.log_time.max(now);
         let forgotten = self.producers.expire(self.head.log_time, &self.settings, changes);
         self.head.producers_expired = self.head.producers_expired.saturating_add(forgotten);
@@ -580,6 +605,7 @@ impl Partition {
         self.message_ids.start_row(out);
         self.chunks.remote_rows(out);
         self.queues.tracked_rows(out);
+        self.queues.parking_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -606,6 +632,9 @@ impl Partition {
             | RowKind::QueueTracking
             | RowKind::QueueLease
             | RowKind::QueueFate
+            | RowKind::QueueParking
+            | RowKind::QueueResident
+            | RowKind::QueueKey
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             RowKind::MaxTimestamp => self.max_timestamp.load(row),

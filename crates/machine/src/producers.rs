@@ -12,7 +12,7 @@ use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::limits::{PRODUCER_REMEMBERED_BATCHES, PRODUCER_REPEAT_MAX};
 use flotilla_types::{
-    BatchHeader, ChangeSet, Mutant, Offset, ProducerEpoch, ProducerId, ProducerStamp, Sequence, TimestampMs,
+    BatchHeader, Mutant, Offset, ProducerEpoch, ProducerId, ProducerStamp, Sequence, TimestampMs, WriteSet,
     planted,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,7 +146,7 @@ impl Producers {
         known.epoch == epoch || (self.continuous.contains(&id) && known.epoch.to_kafka() == epoch.to_kafka())
     }
 
-    fn set_continuous(&mut self, id: ProducerId, is_continuous: bool, changes: &mut ChangeSet) {
+    fn set_continuous(&mut self, id: ProducerId, is_continuous: bool, changes: &mut WriteSet) {
         let key = id.get().to_be_bytes();
         if is_continuous && self.continuous.insert(id) {
             row::put(changes, RowKind::ContinuousProducer, &key, &());
@@ -171,7 +171,7 @@ impl Producers {
         held: bool,
         now: TimestampMs,
         settings: &Settings,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> u64 {
         let mut forgotten = 0;
         let mut producer = match self.by_id.remove(&stamp.id) {
@@ -215,7 +215,7 @@ impl Producers {
         has_committed: bool,
         now: TimestampMs,
         settings: &Settings,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> u64 {
         let mut producer = Producer { last_append: now, ..Producer::new(epoch) };
         let forgotten = match self.by_id.remove(&id) {
@@ -248,7 +248,7 @@ impl Producers {
 
     /// Forgets the longest idle producers until there is room for one more, or none is idle. After the limit
     /// was lowered, there may be more for a while.
-    fn make_room(&mut self, now: TimestampMs, settings: &Settings, changes: &mut ChangeSet) -> u64 {
+    fn make_room(&mut self, now: TimestampMs, settings: &Settings, changes: &mut WriteSet) -> u64 {
         let limit = settings.producers_max.max(1) as usize;
         let excess = (self.len() + 1).saturating_sub(limit);
         self.forget(excess, |last_append| is_idle(last_append, now), changes)
@@ -256,14 +256,14 @@ impl Producers {
 
     /// Forgets expired producers and returns their number. To be called before a batch is judged. Each is
     /// forgotten once, so this costs no more than the appends did.
-    pub(crate) fn expire(&mut self, now: TimestampMs, settings: &Settings, changes: &mut ChangeSet) -> u64 {
+    pub(crate) fn expire(&mut self, now: TimestampMs, settings: &Settings, changes: &mut WriteSet) -> u64 {
         let oldest = now.saturating_sub_unsigned(settings.producer_expiry_ms);
         self.forget(self.len(), |last_append| last_append < oldest, changes)
     }
 
     /// Forgets at most `most` producers that `may` be forgotten, the longest idle first, and returns their
     /// number.
-    fn forget(&mut self, most: usize, may: impl Fn(TimestampMs) -> bool, changes: &mut ChangeSet) -> u64 {
+    fn forget(&mut self, most: usize, may: impl Fn(TimestampMs) -> bool, changes: &mut WriteSet) -> u64 {
         let mut forgotten = 0;
         while forgotten < most as u64
             && let Some((last_append, id)) = self.by_last_append.first().copied()
@@ -279,7 +279,7 @@ impl Producers {
     }
 
     /// Moves times that are later than `now` back to it.
-    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut WriteSet) {
         for (id, producer) in self.by_id.iter_mut().filter(|(_, producer)| producer.last_append > now) {
             if self.by_last_append.remove(&(producer.last_append, *id)) {
                 self.by_last_append.insert((now, *id));

@@ -10,8 +10,9 @@
 //!   therefore requires no lease, no clock and none of the leader's memory.
 //! - The state is sparse: a start offset, the ranges of settled offsets above it, and a row for each requeued record. A
 //!   settled job is finished unless it is listed as cancelled, skipped or dead, or the filter excludes it.
+//! - Jobs that only wait are [`parked`] in the store, so the state in memory follows the number of jobs in flight.
 //! - The leader computes a backoff, including its jitter. Each replica adds it to the entry's timestamp.
-//! - Key order, priorities and tenants are not replicated. The leader derives them from the records.
+//! - The leader derives key order, priorities and tenants from the records, and enforces them.
 //! - A cancellation does not revoke a lease, because the next record of the key would overlap with a worker that may still
 //!   run. The record is marked, and is settled when that delivery ends.
 
@@ -19,6 +20,7 @@ mod command;
 mod definition;
 mod group;
 mod outcome;
+pub mod parked;
 mod policy;
 mod ranges;
 mod record;
@@ -48,8 +50,11 @@ pub(crate) use settings::settings_level_after;
 
 use crate::row::{self, RowKind};
 use flotilla_types::Term;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupId, LogIndex, Offset, ProducerId, TimestampMs};
+use flotilla_types::{
+    FeatureLevel, GroupId, LogIndex, Mutant, Offset, ProducerId, TimestampMs, WriteSet, planted,
+};
 use group::{Head, Touched};
+use parked::VoidCause;
 use rows::offset_key;
 use std::collections::BTreeMap;
 
@@ -76,7 +81,7 @@ pub(crate) struct Step<'a> {
     pub is_compacted: bool,
     /// The feature level that the partition has adopted.
     pub level: FeatureLevel,
-    pub changes: &'a mut ChangeSet,
+    pub changes: &'a mut WriteSet,
 }
 
 impl Queues {
@@ -118,6 +123,9 @@ impl Queues {
                     stage.settlements.iter().map(|one| queue.stage(step, stage, one, touched)).collect(),
                 )
             }),
+            Command::Park(park) => {
+                self.update(step, &park.group, |queue, step, touched| queue.park(step, park, touched))
+            }
             Command::Configure { group, policy, .. } => self.configure(step, group, policy.as_ref()),
             Command::Define { group, definition, start, .. } => self.define(step, group, definition, *start),
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
@@ -180,7 +188,7 @@ impl Queues {
         for (group, queue) in self.0.iter_mut().filter(|(_, queue)| !queue.pending.is_empty()) {
             let (before, mut touched) = (queue.head.clone(), Touched::default());
             resolved.extend(queue.resolve(step, group, (producer, commit), &mut touched));
-            queue.write(group, &before, &touched, step.changes);
+            queue.write(group, &before, touched, step.changes);
         }
         resolved
     }
@@ -195,7 +203,7 @@ impl Queues {
         let queue = self.0.get_mut(group).ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
         let (before, mut touched) = (queue.head.clone(), Touched::default());
         let outcome = change(queue, step, &mut touched);
-        queue.write(group, &before, &touched, step.changes);
+        queue.write(group, &before, touched, step.changes);
         Ok(outcome)
     }
 
@@ -343,16 +351,53 @@ impl Queues {
 
     /// The partition has no records below `log_start`. Removes at most `rows` rows of each kind and group that are of no
     /// more use.
-    pub(crate) fn trim(&mut self, log_start: Offset, rows: usize, changes: &mut ChangeSet) {
-        for (group, queue) in &mut self.0 {
-            let (before, mut touched) = (queue.head.clone(), Touched::default());
-            queue.trim(log_start, rows, &mut touched);
-            queue.write(group, &before, &touched, changes);
+    pub(crate) fn trim(&mut self, log_start: Offset, rows: usize, changes: &mut WriteSet) {
+        self.update_all(changes, |queue, touched| queue.trim(log_start, rows, touched));
+    }
+
+    /// Precedes a trim that deletes all jobs below `end`. With `is_counted`, the parked ones count as dropped.
+    pub(crate) fn delete_below(&mut self, end: Offset, is_counted: bool, changes: &mut WriteSet) {
+        let cause = if is_counted { VoidCause::Dropped } else { VoidCause::Trimmed };
+        self.update_all(changes, |queue, touched| queue.delete_below(end, cause, touched));
+    }
+
+    /// Precedes a move of the log start towards `wanted` that loses no job. Returns the new log start.
+    pub(crate) fn pass_below(&mut self, log_start: Offset, wanted: Offset, changes: &mut WriteSet) -> Offset {
+        let end = self.0.values().filter_map(Queue::logged_from).fold(wanted, Offset::min).max(log_start);
+        self.update_all(changes, |queue, touched| queue.pass_below((log_start, end), touched));
+        end
+    }
+
+    /// The last entry that can be purged without losing a row of a parked job. `None` if there is no such row.
+    pub fn written_after(&self) -> Option<LogIndex> {
+        let all = self.0.values().filter_map(|queue| queue.parking.written_after());
+        all.min().filter(|_| !planted(Mutant::ParkedRowsPurged))
+    }
+
+    /// See [`Queue::advance_written_after`].
+    pub(crate) fn advance_written_after(
+        &mut self,
+        group: &GroupId,
+        checkpoint_before: impl FnOnce(Offset) -> Option<LogIndex>,
+        changes: &mut WriteSet,
+    ) {
+        if let Some(queue) = self.0.get_mut(group) {
+            let mut touched = Touched::default();
+            queue.advance_written_after(checkpoint_before, &mut touched);
+            queue.write(group, &queue.head, touched, changes);
         }
     }
 
-    /// Counts the unsettled records below `log_start`, which are about to be deleted.
-    pub(crate) fn count_dropped(&mut self, log_start: Offset, changes: &mut ChangeSet) {
+    fn update_all(&mut self, changes: &mut WriteSet, mut change: impl FnMut(&mut Queue, &mut Touched)) {
+        for (group, queue) in &mut self.0 {
+            let (before, mut touched) = (queue.head.clone(), Touched::default());
+            change(queue, &mut touched);
+            queue.write(group, &before, touched, changes);
+        }
+    }
+
+    /// Counts the open records below `log_start`, which are about to be deleted.
+    pub(crate) fn count_dropped(&mut self, log_start: Offset, changes: &mut WriteSet) {
         for (group, queue) in &mut self.0 {
             let unsettled = queue.open(log_start);
             if unsettled > 0 {
@@ -363,17 +408,18 @@ impl Queues {
     }
 
     /// The log time moves back by `shift`, to `now`. Delays keep their remaining length.
-    pub(crate) fn reset_time(&mut self, shift: i64, now: TimestampMs, changes: &mut ChangeSet) {
+    pub(crate) fn reset_time(&mut self, shift: i64, now: TimestampMs, changes: &mut WriteSet) {
         for (group, queue) in &mut self.0 {
             for (offset, record) in &mut queue.returned {
-                record.ready_at = record.ready_at.saturating_sub(shift);
-                if let Some(due) = record.due() {
-                    record.details_mut().due = Some(due.saturating_sub(shift));
-                }
+                record.shift_back(shift);
                 if let Some(death) = &mut record.dead {
                     death.at = death.at.min(now);
                 }
                 row::put(changes, RowKind::QueueRecord, &offset_key(group, *offset), &*record);
+            }
+            if queue.parking.id() != 0 {
+                queue.parking.shift_back(shift);
+                row::put(changes, RowKind::QueueParking, group.as_str().as_bytes(), &queue.parking.head);
             }
         }
     }

@@ -87,11 +87,14 @@
 //! | 119 queue tracking | group | entry and reach at its start, first offset with known fates | by the first `Define` |
 //! | 120 queue lease | group, 0, end offset | first offset, term, worker, times | before a delivery or an extension, until the delivery ends |
 //! | 121 queue fate | group, 0, end offset | first offset; cancelled, skipped, or dead with its last row 27 | when settled, until trimmed, reopened or evicted |
+//! | 122 parked jobs | group | counters, first offset, version, ranges to delete | by `Park`, seeks and trims |
+//! | 123 resident job | group, 0, offset | fields of its record, its copy | by `Park`, until the job is settled or parked |
+//! | 124 waiting key | group, 0, hash of the key | | by `Park`, while the key's first parked job may be blocked |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, StateWrite};
+use flotilla_types::{StateWrite, WriteSet};
 
 /// The first byte of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,10 +183,13 @@ pub enum RowKind {
     QueueTracking = 119,
     QueueLease = 120,
     QueueFate = 121,
+    QueueParking = 122,
+    QueueResident = 123,
+    QueueKey = 124,
 }
 
 impl RowKind {
-    const ALL: [Self; 83] = [
+    const ALL: [Self; 86] = [
         Self::Position,
         Self::Mark,
         Self::Level,
@@ -267,6 +273,9 @@ impl RowKind {
         Self::QueueTracking,
         Self::QueueLease,
         Self::QueueFate,
+        Self::QueueParking,
+        Self::QueueResident,
+        Self::QueueKey,
     ];
 }
 
@@ -363,12 +372,12 @@ pub fn row(kind: RowKind, id: &[u8], fields: &impl Field) -> (Bytes, Bytes) {
 }
 
 /// Adds a written row to a change set.
-pub fn put(changes: &mut ChangeSet, kind: RowKind, id: &[u8], fields: &impl Field) {
+pub fn put(changes: &mut WriteSet, kind: RowKind, id: &[u8], fields: &impl Field) {
     let value = encode_value(fields, Vec::with_capacity(VALUE_CAPACITY));
     changes.state.push(StateWrite { key: key(kind, id), value: Some(value) });
 }
 
 /// Adds a deleted row to a change set.
-pub fn delete(changes: &mut ChangeSet, kind: RowKind, id: &[u8]) {
+pub fn delete(changes: &mut WriteSet, kind: RowKind, id: &[u8]) {
     changes.state.push(StateWrite { key: key(kind, id), value: None });
 }

@@ -9,7 +9,7 @@ use crate::partitions::Partition;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, FeatureLevel, LogId, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, Term, TimestampMs,
+    FeatureLevel, LogId, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, Term, TimestampMs, WriteSet,
     planted,
 };
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ enum Rules {
 /// The result of a command, without the chain's rows.
 pub(crate) struct Ruled {
     pub outcome: Outcome,
-    pub changes: ChangeSet,
+    pub changes: WriteSet,
     pub checkpoint: bool,
     pub purge_to: Option<PurgeTo>,
 }
@@ -66,7 +66,7 @@ pub(crate) struct Ruled {
 impl Ruled {
     /// A result that changes nothing.
     pub fn unchanged(outcome: Outcome) -> Self {
-        Self { outcome, changes: ChangeSet::default(), checkpoint: false, purge_to: None }
+        Self { outcome, changes: WriteSet::default(), checkpoint: false, purge_to: None }
     }
 }
 
@@ -149,7 +149,7 @@ impl Shard {
         let skipped = if planted(Mutant::RecoveryReusesIds) { 1 } else { SKIPPED_INDEXES };
         let at = LogId { term, index: LogIndex(last.index.get().saturating_add(skipped)) };
         controller.recover(at.index, survivor, lost).map_err(|refusal| Broken::new(refusal.to_string()))?;
-        self.chain.extend(at, None, &mut ChangeSet::default());
+        self.chain.extend(at, None, &mut WriteSet::default());
         Ok(at)
     }
 
@@ -160,7 +160,7 @@ impl Shard {
         };
         let at = LogId { term, index: LogIndex(last.index.get().saturating_add(SKIPPED_INDEXES)) };
         controller.restore(at.index, cluster).map_err(|refusal| Broken::new(refusal.to_string()))?;
-        self.chain.extend(at, None, &mut ChangeSet::default());
+        self.chain.extend(at, None, &mut WriteSet::default());
         Ok(at)
     }
 

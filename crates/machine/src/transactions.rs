@@ -41,8 +41,8 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, FeatureLevel, GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
-    TransactionalId,
+    FeatureLevel, GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
+    TransactionalId, WriteSet,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use transaction::Head;
@@ -66,7 +66,7 @@ pub(crate) struct Step<'a> {
     /// Log time: the command's or a later one.
     pub now: TimestampMs,
     /// The rows to write.
-    pub changes: &'a mut ChangeSet,
+    pub changes: &'a mut WriteSet,
     /// The change that others need to know.
     pub change: Option<Change>,
 }

@@ -671,7 +671,7 @@ fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
 }
 
 /// Compares with a file of `testdata`, or writes it.
-fn golden(name: &str, actual: &str) {
+pub fn golden(name: &str, actual: &str) {
     // Cargo runs tests in their package.
     let path = format!("testdata/{name}");
     if std::env::var_os("MACHINE_TESTDATA").is_some_and(|how| how == "write") {

@@ -4,6 +4,7 @@ mod bounds;
 mod control;
 mod formats;
 mod model;
+mod parked;
 mod retention;
 mod settings;
 mod stories;

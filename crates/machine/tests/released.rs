@@ -2,7 +2,7 @@
 
 use flotilla_machine::level;
 use flotilla_types::topic::SETTINGS;
-use flotilla_types::{ChangeSet, FeatureLevel, StateWrite};
+use flotilla_types::{FeatureLevel, StateWrite, WriteSet};
 use std::ops::RangeInclusive;
 
 /// The level of the latest release. Only a release changes this file.
@@ -31,7 +31,7 @@ fn released_levels_keep_their_commands() {
 fn released_levels_keep_their_rows() {
     let level_of = |version: u8, kind: u8| {
         let row = StateWrite { key: vec![kind].into(), value: Some(vec![version].into()) };
-        level::of_changes(&ChangeSet { state: [row].into_iter().collect(), ..ChangeSet::default() })
+        level::of_changes(&WriteSet { state: [row].into_iter().collect(), ..WriteSet::default() })
     };
     assert_kinds(level_of, &[1..=2, 16..=60, 64..=82, 96..=100, 112..=121]);
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use flotilla_machine::{self as machine, Applied, Command, Outcome};
 use flotilla_store::Write;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{ChangeSet, LogIndex, StateWrite};
+use flotilla_types::{LogIndex, StateWrite, WriteSet};
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -57,7 +57,7 @@ struct AppliedItem {
 /// Applied entries that are written as one change set.
 #[derive(Default)]
 struct Batch {
-    changes: ChangeSet,
+    changes: WriteSet,
     items: Vec<AppliedItem>,
     checkpoint: Option<(LogIndex, Bytes)>,
     purge_to: Option<machine::PurgeTo>,
@@ -119,6 +119,7 @@ impl Applier {
             let index = batch.changes.index.len()..batch.changes.index.len() + changes.index.len();
             batch.changes.index.extend(changes.index);
             batch.changes.state.extend(changes.state);
+            batch.changes.jobs.extend(changes.jobs);
             batch.purge_to = purge_to.or(batch.purge_to);
             batch.items.push(AppliedItem {
                 id: entry.log_id,
@@ -161,6 +162,7 @@ impl Applier {
                 drop(permit);
                 if result.is_ok() {
                     stored.stored_to.fetch_max(progress.high_watermark.0, Ordering::AcqRel);
+                    stored.stored_entry.send_replace(last.index);
                     // Only now can the checkpoint be read back.
                     if let Some(purge_to) = purge_to {
                         *stored.purge_wanted.lock() = Some(purge_to);
@@ -300,6 +302,7 @@ impl RaftStateMachine<Types> for Applier {
         *replica.machine.lock() = loaded;
         replica.adopt_level();
         replica.stored_to.store(progress.high_watermark.0, Ordering::Release);
+        replica.stored_entry.send_replace(at.index);
         replica.observer.installed(replica.shard);
         replica.touch();
         replica.progress.send_replace(progress);

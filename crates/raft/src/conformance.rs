@@ -158,6 +158,19 @@ impl Store for Gapped {
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError> {
         self.store.checkpoints(shard)
     }
+    fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.store.job_row(shard, key)
+    }
+
+    fn scan_job_rows(
+        &self,
+        shard: ShardId,
+        keys: Range<&[u8]>,
+        visit: flotilla_store::VisitRow<'_>,
+    ) -> Result<(), ReadError> {
+        self.store.scan_job_rows(shard, keys, visit)
+    }
+
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         self.store.shards()
     }

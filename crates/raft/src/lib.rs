@@ -74,6 +74,7 @@ mod health;
 pub mod host;
 pub mod hostile;
 mod inbound;
+mod job_rows;
 mod lease;
 mod level;
 mod links;

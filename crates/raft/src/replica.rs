@@ -30,6 +30,8 @@ pub(crate) struct Replica {
     pub progress: watch::Sender<Progress>,
     /// Index rows below this offset are written.
     pub stored_to: AtomicU64,
+    /// The last entry whose change set is written.
+    pub stored_entry: watch::Sender<LogIndex>,
     /// The snapshot that consensus has.
     pub snapshot: Mutex<Option<SnapshotMeta>>,
     /// A written checkpoint that should become the snapshot.
@@ -108,6 +110,7 @@ impl Replica {
             log,
             apply_gate,
             stored_to: AtomicU64::new(progress.high_watermark.0),
+            stored_entry: watch::Sender::new(progress.applied.unwrap_or_default().index),
             progress: watch::Sender::new(progress),
             purge_wanted: Mutex::new(machine.purge_to()),
             machine: Mutex::new(machine),
@@ -126,6 +129,7 @@ impl Replica {
             clock,
         };
         replica.touch();
+        replica.delete_local_jobs();
         Ok(replica)
     }
 

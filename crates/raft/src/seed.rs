@@ -11,7 +11,7 @@ use crate::types::{Membership, StoredMembership, Vote, from_raft, raft_id, to_ra
 use bytes::Bytes;
 use flotilla_machine::{self as machine, Applied, Command, Kind};
 use flotilla_store::{EntryKind, LogRow, Write};
-use flotilla_types::{ChangeSet, LogId, LogIndex, NodeId, ReplicaId, ShardId, Term};
+use flotilla_types::{LogId, LogIndex, NodeId, ReplicaId, ShardId, Term, WriteSet};
 use std::collections::BTreeSet;
 
 /// The state in an encoded checkpoint.
@@ -69,11 +69,12 @@ impl Seed {
     /// Replays exported entries, and returns the writes that store them as applied. openraft would load all unapplied entries
     /// into memory at once.
     pub fn apply(self, state: &mut machine::Shard, rows: Vec<LogRow>) -> Result<Vec<Write>, String> {
-        let (mut writes, mut changes) = (Vec::new(), ChangeSet::default());
+        let (mut writes, mut changes) = (Vec::new(), WriteSet::default());
         for (count, row) in (1..).zip(&rows) {
             let applied = replay(state, row)?;
             changes.index.extend(applied.changes.index);
             changes.state.extend(applied.changes.state);
+            changes.jobs.extend(applied.changes.jobs);
             if applied.checkpoint || count == rows.len() {
                 remove_superseded(&mut changes.state);
                 writes.push(Write::Apply {

@@ -4,8 +4,8 @@ use crate::config::Config;
 use crate::rows::family;
 use flotilla_types::{Mutant, planted};
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, LogLevel,
-    Options, WaitForCompactOptions,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType,
+    DBRecoveryMode, LogLevel, Options, WaitForCompactOptions,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -112,6 +112,7 @@ fn families(config: &Config) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(config.cache_bytes());
     let of = |name: &str| match name {
         family::LOG => log_family(config, &cache),
+        family::JOBS => jobs_family(config, &cache),
         _ => small_family(config, &cache),
     };
     family::ALL.into_iter().map(|name| ColumnFamilyDescriptor::new(name, of(name))).collect()
@@ -133,12 +134,39 @@ fn small_family(config: &Config, cache: &Cache) -> Options {
     options
 }
 
-fn base_family(cache: &Cache) -> Options {
+/// Unlike the other families, it can be much larger than memory, is read at random, and has a deletion for every row.
+fn jobs_family(config: &Config, cache: &Cache) -> Options {
+    // A read that passes many deletions in the memtable has it flushed. The prefix covers the group and the index.
+    let text = "memtable_op_scan_flush_trigger=20000;memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.13";
+    let mut options = small_family(config, cache)
+        .get_options_from_string(text)
+        .expect("the pinned version of RocksDB has these options");
+    // Jobs are parked in bursts, which must not stall the writes of the log.
+    options.set_max_write_buffer_number(4);
+    // A table in which half of the rows are deletions is compacted.
+    options.add_compact_on_deletion_collector_factory(0, 0, 0.5);
+    let mut table = base_table(cache);
+    table.set_bloom_filter(10.0, false);
+    // A read then loads a few kilobytes of a table's index and filter, instead of all.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    options.set_block_based_table_factory(&table);
+    // The rows that are read by key exist.
+    options.set_optimize_filters_for_hits(true);
+    options
+}
+
+fn base_table(cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     // Index blocks count against the cache too, so that memory stays within the configured size.
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    table
+}
+
+fn base_family(cache: &Cache) -> Options {
+    let table = base_table(cache);
     // Each shard inserts into a few key ranges, mostly in ascending order. With the last position of each range, an insert
     // need not search the memtable. The prefix covers the shard and the kind of row. This option has no setter.
     let mut options = Options::default()

@@ -58,6 +58,13 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// The indexes of all checkpoints, ascending.
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError>;
 
+    /// The value of a row of a parked job.
+    fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError>;
+
+    /// Visits the rows of parked jobs in a range of keys, in order and as of one moment, while `visit` returns `true`.
+    fn scan_job_rows(&self, shard: ShardId, keys: Range<&[u8]>, visit: VisitRow<'_>)
+    -> Result<(), ReadError>;
+
     /// The chunk files of all shards.
     fn chunks(&self) -> Chunks;
 
@@ -82,6 +89,9 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// work.
     fn close(&self) -> Result<(), WriteError>;
 }
+
+/// Receives the key and the value of a row, and returns whether to continue. It must not call the store.
+pub type VisitRow<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
 /// The vote and the positions of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -23,13 +23,15 @@ use crate::presence::Presence;
 use crate::queue::{Job, Queue};
 use crate::reader::{self, family};
 use crate::reclaim::Work;
-use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, replica, state, vote};
+use crate::rows::{
+    applied, batch_number, checkpoint, family, index, job, part, purged, replica, state, vote,
+};
 use crate::segments::Appender;
 use crate::sync_latency::SyncLatency;
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
 use crate::write::{Write, Written};
-use flotilla_types::{Clock, LogId, LogIndex, Mutant, ShardId, Term, planted};
+use flotilla_types::{Clock, JobWrite, LogId, LogIndex, Mutant, ShardId, Term, planted};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -288,11 +290,13 @@ impl LogWriter {
                         None => batch.delete_cf(states, &key),
                     }
                 }
+                self.put_jobs(batch, shard, &changes.jobs);
                 batch.put_cf(states, applied::key(shard), applied::encode(shard, *applied, membership));
                 if let Some((at, body)) = checkpoint {
                     self.put_checkpoint(batch, shard, *at, body);
                 }
             }
+            Write::LocalJobs { writes, .. } => self.put_jobs(batch, shard, writes),
             Write::Install { applied, membership, mark, rows, checkpoint, .. } => {
                 let start = before.purged.map_or(LogIndex(0), LogIndex::next);
                 self.log.remove(batch, shard, start..applied.index.next());
@@ -345,10 +349,29 @@ impl LogWriter {
         batch.put_cf(checkpoints, checkpoint::key(shard, at), checkpoint::encode(shard, at, body));
     }
 
-    /// Removes a shard's index rows, state rows and checkpoints.
+    fn put_jobs(&self, batch: &mut WriteBatch, shard: ShardId, writes: &[JobWrite]) {
+        if writes.is_empty() {
+            return;
+        }
+        let jobs = family(&self.db, family::JOBS);
+        for write in writes {
+            match write {
+                JobWrite::Put { key, value } => {
+                    let key = job::key(shard, key);
+                    batch.put_cf(jobs, &key, job::encode(&key, value));
+                }
+                JobWrite::Delete(key) => batch.delete_cf(jobs, job::key(shard, key)),
+                JobWrite::DeleteRange(from, to) => {
+                    batch.delete_range_cf(jobs, job::key(shard, from), job::key(shard, to));
+                }
+            }
+        }
+    }
+
+    /// Removes a shard's index rows, state rows, checkpoints and parked jobs.
     fn clear_state(&self, batch: &mut WriteBatch, shard: ShardId) {
         let start = shard.get().to_be_bytes().to_vec();
-        for name in [family::INDEX, family::STATE, family::CHECKPOINT] {
+        for name in [family::INDEX, family::STATE, family::CHECKPOINT, family::JOBS] {
             batch.delete_range_cf(family(&self.db, name), start.clone(), reader::place_end(shard));
         }
     }

@@ -6,7 +6,7 @@ mod tables;
 use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
-use crate::interface::{DiskUsage, Permit, ShardMarks, Store};
+use crate::interface::{DiskUsage, Permit, ShardMarks, Store, VisitRow};
 use crate::level::NodeLevel;
 use crate::tails::Tails;
 use crate::write::{Done, LogRow, Write, Written};
@@ -361,6 +361,19 @@ impl Store for MemoryStore {
 
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError> {
         self.read(shard, |tables| tables.checkpoints(shard))
+    }
+
+    fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.read(shard, |tables| tables.job_row(shard, key))
+    }
+
+    fn scan_job_rows(
+        &self,
+        shard: ShardId,
+        keys: Range<&[u8]>,
+        visit: VisitRow<'_>,
+    ) -> Result<(), ReadError> {
+        self.read(shard, |tables| tables.scan_job_rows(shard, keys, visit))
     }
 
     fn chunks(&self) -> Chunks {

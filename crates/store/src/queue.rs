@@ -193,12 +193,12 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use flotilla_types::time::SystemClock;
-    use flotilla_types::{ChangeSet, LogId, LogIndex, ShardId, Term};
+    use flotilla_types::{LogId, LogIndex, ShardId, Term, WriteSet};
 
     fn deferrable(index: u64) -> Write {
         Write::Apply {
             shard: ShardId(1024),
-            changes: ChangeSet::default(),
+            changes: WriteSet::default(),
             applied: LogId { term: Term(1), index: LogIndex(index) },
             membership: Bytes::new(),
             checkpoint: None,

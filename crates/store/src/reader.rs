@@ -2,17 +2,17 @@
 
 use crate::database;
 use crate::error::ReadError;
-use crate::interface::{Applied, ShardMarks};
+use crate::interface::{Applied, ShardMarks, VisitRow};
 use crate::metrics::Metrics;
 use crate::rows::{
-    self, applied, batch_number, checkpoint, entry, family, index, part, purged, replica, state, vote,
+    self, applied, batch_number, checkpoint, entry, family, index, job, part, purged, replica, state, vote,
 };
 use crate::segments::Part;
 use bytes::Bytes;
 use flotilla_types::{IndexRow, LogIndex, Offset, ShardId, TimestampMs};
 use rocksdb::{ColumnFamily, DB, ErrorKind, ReadOptions};
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 /// Reads rows; clones read the same database.
@@ -241,6 +241,27 @@ impl Reader {
         Ok(found)
     }
 
+    pub fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        let key = job::key(shard, key);
+        let Some(value) = self.get(shard, family::JOBS, JOB_ROW, &key)? else { return Ok(None) };
+        let (_, body) = job::decode(&key, &value).map_err(|why| self.corrupt(shard, None, JOB_ROW, why))?;
+        Ok(Some(value.slice_ref(body)))
+    }
+
+    pub fn scan_job_rows(
+        &self,
+        shard: ShardId,
+        keys: Range<&[u8]>,
+        visit: VisitRow<'_>,
+    ) -> Result<(), ReadError> {
+        let (start, end) = (job::key(shard, keys.start), job::key(shard, keys.end));
+        self.scan(shard, family::JOBS, JOB_ROW, &start, end, |key, value| {
+            let (key, value) =
+                job::decode(key, value).map_err(|why| self.corrupt(shard, None, JOB_ROW, why))?;
+            Ok(visit(key, value))
+        })
+    }
+
     /// The shard's part of a segment.
     pub fn part(&self, shard: ShardId, segment: u64) -> Result<Option<Part>, ReadError> {
         let value = self.get(shard, family::LOG, PART, &part::key(shard, segment))?;
@@ -340,6 +361,7 @@ impl Reader {
 }
 
 const INDEX_ROW: &str = "an index row";
+const JOB_ROW: &str = "a row of a parked job";
 const PART: &str = "a part of a segment";
 
 /// The key after the last one that [`rows::place`] can return for a shard.

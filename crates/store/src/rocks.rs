@@ -387,6 +387,20 @@ impl Store for RocksStore {
         self.read(|| self.reader.checkpoints(shard))
     }
 
+    fn job_row(&self, shard: ShardId, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.read(|| self.reader.job_row(shard, key))
+    }
+
+    fn scan_job_rows(
+        &self,
+        shard: ShardId,
+        keys: Range<&[u8]>,
+        visit: crate::VisitRow<'_>,
+    ) -> Result<(), ReadError> {
+        // Not under the watchdog: a scrub reads all rows of a group at once.
+        self.reader.scan_job_rows(shard, keys, visit).inspect_err(|error| self.record(error))
+    }
+
     fn chunks(&self) -> Chunks {
         Chunks(Arc::new(self.chunks.clone()))
     }

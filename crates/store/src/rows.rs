@@ -13,6 +13,7 @@
 //! | `state` | shard, `a` | how far the state has come | [`applied`] |
 //! | `state` | shard, `s`, the machine's key | a state row | [`state`] |
 //! | `checkpoint` | shard, log index | a shard's small state | [`checkpoint`] |
+//! | `default` | shard, the machine's key | a row of a parked job | [`job`] |
 //!
 //! Numbers are big-endian in keys, so that a shard's rows are one range in order, and little-endian in
 //! values. Each value starts with its version and has a CRC32C that also covers the key, so that a changed
@@ -24,6 +25,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod checksum;
 pub(crate) mod entry;
 pub(crate) mod index;
+pub(crate) mod job;
 pub(crate) mod part;
 pub(crate) mod purged;
 pub(crate) mod replica;
@@ -42,7 +44,9 @@ pub(crate) mod family {
     pub const INDEX: &str = "index";
     pub const STATE: &str = "state";
     pub const CHECKPOINT: &str = "checkpoint";
-    pub const ALL: [&str; 4] = [LOG, INDEX, STATE, CHECKPOINT];
+    /// Every database has this family. Earlier releases could not open one with an additional family.
+    pub const JOBS: &str = "default";
+    pub const ALL: [&str; 5] = [LOG, INDEX, STATE, CHECKPOINT, JOBS];
 }
 
 /// Key of the identity row, in `log`. Its value is [`Identity::encode`](crate::Identity::encode).

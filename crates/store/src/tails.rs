@@ -105,7 +105,11 @@ impl Tails {
                 tail.applied = Some(applied.index);
                 purge(tail, applied.index);
             }
-            Write::Vote { .. } | Write::Create { .. } | Write::Relocate { .. } | Write::Repair { .. } => {}
+            Write::Vote { .. }
+            | Write::Create { .. }
+            | Write::LocalJobs { .. }
+            | Write::Relocate { .. }
+            | Write::Repair { .. } => {}
             Write::Destroy { .. } => {
                 self.0.remove(&shard);
             }

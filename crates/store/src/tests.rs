@@ -19,7 +19,7 @@ use bytes::Bytes;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::time::SystemClock;
 use flotilla_types::{
-    ChangeSet, ClusterId, IndexRow, LogId, LogIndex, NodeId, Offset, ShardId, StateWrite, Term,
+    ClusterId, IndexRow, LogId, LogIndex, NodeId, Offset, ShardId, StateWrite, Term, WriteSet,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -160,8 +160,9 @@ fn append(shard: ShardId, indexes: std::ops::RangeInclusive<u64>, len: usize) ->
 fn apply(shard: ShardId, index: u64) -> Write {
     Write::Apply {
         shard,
-        changes: ChangeSet {
+        changes: WriteSet {
             index: vec![index_row(index)],
+            jobs: Vec::new(),
             state: vec![StateWrite {
                 key: Bytes::from_static(b"next"),
                 value: Some(index.to_le_bytes().to_vec().into()),

@@ -2,7 +2,9 @@
 
 use crate::error::WriteError;
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, Generation, LogId, LogIndex, Monotonic, Mutant, Offset, ShardId, planted};
+use flotilla_types::{
+    Generation, JobWrite, LogId, LogIndex, Monotonic, Mutant, Offset, ShardId, WriteSet, planted,
+};
 use std::ops::RangeInclusive;
 
 /// The kind of a log entry.
@@ -85,7 +87,7 @@ pub enum Write {
     /// Never synced by itself, because the log can replay it: `done` means written, not synced.
     Apply {
         shard: ShardId,
-        changes: ChangeSet,
+        changes: WriteSet,
         /// The last applied entry. Its row must have been submitted before. Never decreases.
         applied: LogId,
         /// The voters as of `applied`, opaque.
@@ -93,7 +95,9 @@ pub enum Write {
         /// The shard's state as of an index, kept until it is purged.
         checkpoint: Option<(LogIndex, Bytes)>,
     },
-    /// Replaces everything up to `applied` by a snapshot: state, index and checkpoints become the snapshot's,
+    /// Stores rows of parked jobs that are not replicated. Never synced by itself, because they are useless after a restart.
+    LocalJobs { shard: ShardId, writes: Vec<JobWrite> },
+    /// Replaces everything up to `applied` by a snapshot: state, index, parked jobs and checkpoints become the snapshot's,
     /// log rows up to `applied` are removed, and it becomes the purge point. One batch, synced.
     Install {
         shard: ShardId,
@@ -167,6 +171,7 @@ impl Write {
             | Self::Purge { shard, .. }
             | Self::Vote { shard, .. }
             | Self::Apply { shard, .. }
+            | Self::LocalJobs { shard, .. }
             | Self::Install { shard, .. }
             | Self::Relocate { shard, .. }
             | Self::Repair { shard, .. }
@@ -178,21 +183,23 @@ impl Write {
     /// Whether `done` waits for a sync.
     pub fn needs_sync(&self) -> bool {
         match self {
-            Self::Apply { .. } | Self::Purge { .. } | Self::Relocate { .. } => false,
+            Self::Apply { .. } | Self::LocalJobs { .. } | Self::Purge { .. } | Self::Relocate { .. } => false,
             Self::Vote { .. } => !planted(Mutant::VoteNotSynced),
             _ => true,
         }
     }
 
-    /// Whether the write can wait a little for other writes to join.
-    pub const fn is_deferrable(&self) -> bool {
-        matches!(self, Self::Apply { .. })
+    /// Whether the write can wait a little for other writes to join. A leader waits for the rows of parked jobs.
+    pub fn is_deferrable(&self) -> bool {
+        matches!(self, Self::Apply { changes, .. } if changes.jobs.is_empty())
     }
 
     /// Bytes that count in the queue and in a commit.
     pub fn weight(&self) -> usize {
         const ROW: usize = 64;
+        let jobs = |writes: &[JobWrite]| writes.iter().map(|write| write.bytes() + ROW).sum::<usize>();
         ROW + match self {
+            Self::LocalJobs { writes, .. } => jobs(writes),
             Self::Append { rows, .. } => rows.iter().map(LogRow::weight).sum(),
             Self::Relocate { relocation: Relocation { rows, released, refreshed, .. }, .. } => {
                 let values: usize = rows.iter().map(|row| row.value.len()).sum();
@@ -207,6 +214,7 @@ impl Write {
                     changes.state.iter().map(|s| s.key.len() + s.value.as_ref().map_or(0, Bytes::len));
                 state.sum::<usize>()
                     + (changes.index.len() + changes.state.len()) * ROW
+                    + jobs(&changes.jobs)
                     + membership.len()
                     + checkpoint.as_ref().map_or(0, |(_, bytes)| bytes.len())
             }

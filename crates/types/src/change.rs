@@ -46,7 +46,51 @@ pub struct StateWrite {
     pub value: Option<Bytes>,
 }
 
+/// A change to the rows of a shard's parked jobs. Unlike state rows, they are not in memory or in checkpoints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JobWrite {
+    /// Writes a row.
+    Put {
+        /// The key within the shard.
+        key: Bytes,
+        /// The encoded row.
+        value: Bytes,
+    },
+    /// Deletes the row with this key, if there is one.
+    Delete(Bytes),
+    /// Deletes the rows from the first key up to the second one, exclusive.
+    DeleteRange(Bytes, Bytes),
+}
+
+impl JobWrite {
+    /// The size of its keys and its value.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Put { key, value } | Self::DeleteRange(key, value) => key.len() + value.len(),
+            Self::Delete(key) => key.len(),
+        }
+    }
+}
+
 /// Everything one apply writes, besides the position it reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteSet {
+    /// New index rows, in offset order.
+    pub index: Vec<IndexRow>,
+    /// State rows, in the order they must be written.
+    pub state: Vec<StateWrite>,
+    /// The rows of parked jobs, in the order they must be written.
+    pub jobs: Vec<JobWrite>,
+}
+
+impl WriteSet {
+    /// Whether nothing is written.
+    pub fn is_empty(&self) -> bool {
+        self.index.is_empty() && self.state.is_empty() && self.jobs.is_empty()
+    }
+}
+
+/// A [`WriteSet`] without the rows of parked jobs. Nodes no longer use it, but it is part of the released library.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangeSet {
     /// New index rows, in offset order.

@@ -124,10 +124,8 @@ impl<'a> Source<'a> {
             // The value of a result is the offset of its job.
             let results: Vec<u64> = scans["results"][&partition].values().copied().collect();
             for &job in jobs.keys() {
-                let is_settled = shard.read(|state| {
-                    let queue = state.partition().and_then(|of| of.queues().get(&pipeline.group));
-                    queue.is_some_and(|queue| queue.is_settled(Offset(job)))
-                });
+                let is_settled =
+                    crate::audit::is_settled(&restored.node.store, shard, &pipeline.group, Offset(job));
                 self.trace.sometimes(SETTLED, u64::from(is_settled));
                 let own_results = results.iter().filter(|result| **result == job).count();
                 let own_letters = letters.iter().filter(|letter| **letter == (partition, job)).count();

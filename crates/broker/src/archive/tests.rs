@@ -5,6 +5,7 @@ mod copies;
 mod followers;
 mod identity;
 mod losses;
+mod parked;
 mod points;
 mod repairs;
 mod restores;

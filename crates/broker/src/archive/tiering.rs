@@ -82,7 +82,7 @@ fn released(partition: &Partition, settings: &ResolvedSettings, now: Option<Time
     let unsettled = partition
         .queues()
         .iter()
-        .filter_map(|(_, queue)| queue.retained_from())
+        .filter_map(|(_, queue)| queue.logged_from())
         .min()
         .unwrap_or(Offset(u64::MAX));
     let horizon =

@@ -123,6 +123,7 @@ impl Observer for BrokerObserver {
                         | Command::DropChunks { .. }
                         | Command::Trim { .. }
                         | Command::TrimKeepingIds { .. }
+                        | Command::TrimKeepingJobs { .. }
                 )
             ) {
                 self.notices.chunks.notify(shard, Change::State);

@@ -218,14 +218,11 @@ impl<'a> Table<'a> {
     }
 
     pub fn schedules(state: &'a Controller) -> Self {
-        let all = state.schedules();
-        Self::new(
-            "schedules",
-            all.len(),
-            controller::SCHEDULES_MAX,
-            all.keys().map(|name| (name.as_str(), 1)),
-        )
-        .with_class(None)
+        let level = state.level();
+        let weights =
+            state.schedules().iter().map(move |(name, of)| (name.as_str(), of.definition.weight(level)));
+        Self::new("schedules", state.schedules_weight(), controller::schedules_max(level), weights)
+            .with_class(None)
     }
 
     pub fn schema_bytes(state: &'a Controller) -> Self {

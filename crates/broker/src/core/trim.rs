@@ -6,6 +6,7 @@ use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_machine::queue::{Queue, Record};
 use flotilla_raft::{Proposal, Shard};
+use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TimestampMs};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -35,6 +36,11 @@ impl DropCause {
             },
         }
     }
+}
+
+/// Whether retention by time may pass parked jobs. The other two limits delete them by their position in the log.
+pub(crate) fn passes_jobs(settings: &ResolvedSettings) -> bool {
+    settings.retention_bytes.is_none() && settings.max_retention_delay.is_none()
 }
 
 /// Stores the dead letters that a trim would otherwise lose. Implemented by the queues, which the core cannot import.
@@ -85,6 +91,8 @@ pub(crate) struct Trims {
     suspended: Mutex<Vec<ShardId>>,
     /// The last log start that this node has proposed for each partition.
     pub proposed: Mutex<BTreeMap<ShardId, Offset>>,
+    /// Why each partition's last trim that did not wait for a group was made. Parked jobs are dropped after the trim.
+    pub causes: Mutex<BTreeMap<ShardId, DropCause>>,
     /// Set once, when the broker is assembled.
     pub dead_letters: OnceLock<Weak<dyn SaveDeadLetters>>,
 }
@@ -158,6 +166,16 @@ impl Core {
         Some((trim, proposal))
     }
 
+    /// Proposes a log start that no unsettled job is lost to. Returns `false` while trims are suspended.
+    pub(crate) fn propose_keeping_jobs(&self, shard: &Shard, log_start: Offset, now: TimestampMs) -> bool {
+        let suspended = self.trims.suspended.lock();
+        if !suspended.contains(&shard.id()) {
+            self.trims.proposed.lock().insert(shard.id(), log_start);
+            drop(shard.propose(Command::TrimKeepingJobs { log_start, now }, Bytes::new()));
+        }
+        !suspended.contains(&shard.id())
+    }
+
     fn plan_trim(&self, shard: &Shard, log_start: Offset, now: TimestampMs) -> PlannedTrim {
         let unsettled = of_queues(shard, |queue| {
             queue
@@ -180,10 +198,9 @@ impl Core {
 
     /// Counts and logs the records that an applied trim has dropped.
     pub(crate) fn report_dropped(&self, shard: &Shard, trim: &PlannedTrim, cause: DropCause) {
-        let routes = self.routes();
-        let Some((topic, partition, _)) = routes.of_shard(shard.id()) else { return };
-        let label = cause.label();
-        let cause = label.cause;
+        if !trim.unsettled.is_empty() {
+            self.trims.causes.lock().insert(shard.id(), cause);
+        }
         for (group, (planned, before)) in &trim.unsettled {
             // The stored count is exact: it leaves out what was settled while the trim was in flight.
             let records = if !matches!(trim.command, Command::Trim { .. }) {
@@ -192,18 +209,30 @@ impl Core {
             } else {
                 *planned
             };
-            if records > 0 {
-                self.metrics.queue_dropped.get_or_create(&label).inc_by(records);
-                tracing::warn!(%group, topic = %topic.name, %partition, records, cause, "unsettled records dropped");
-            }
+            self.count_dropped(shard, group, records);
+        }
+    }
+
+    /// Counts and logs records that the partition's last forced trim has dropped.
+    pub(crate) fn count_dropped(&self, shard: &Shard, group: &GroupId, records: u64) {
+        let routes = self.routes();
+        if let Some((topic, partition, _)) = routes.of_shard(shard.id()).filter(|_| records > 0) {
+            let label = self.trims.causes.lock().get(&shard.id()).copied().unwrap_or_default().label();
+            self.metrics.queue_dropped.get_or_create(&label).inc_by(records);
+            tracing::warn!(%group, topic = %topic.name, %partition, records, cause = label.cause, "unsettled records dropped");
         }
     }
 
     /// The groups that keep records of a partition led here beyond its retention time, each with their number.
     pub(crate) fn past_retention(&self, shard: &Shard) -> Vec<(GroupId, u64)> {
         let Some(expired) = self.expired.lock().get(&shard.id()).copied() else { return Vec::new() };
+        let log_start = shard.progress().log_start;
         of_queues(shard, |queue| {
-            queue.retained_from().filter(|from| *from < expired).map(|from| expired.get() - from.get())
+            queue
+                .retained_from()
+                .map(|from| from.max(log_start))
+                .filter(|from| *from < expired)
+                .map(|from| expired.get() - from.get())
         })
     }
 

@@ -55,8 +55,8 @@ limits! {
     TRANSACTIONS = "transactions", "abort fewer transactions, or lower the topic's retention";
     CHUNKS = "chunks", "raise broker.compaction.chunk_bytes, or add partitions";
     QUEUE_GROUPS = "queue_groups", "delete unused queue groups";
-    QUEUE_RETRIES = "queue_retries", "fix the failing jobs, or shorten the group's backoff";
-    QUEUE_GAPS = "queue_gaps", "move delayed records to a separate topic";
+    QUEUE_RETRIES = "queue_retries", "let the workers finish the replayed jobs, or finalize the upgrade";
+    QUEUE_GAPS = "queue_gaps", "finalize the upgrade, after which gaps are not limited";
     QUEUE_DEAD_LETTERS = "queue_dead_letters", "check the dead-letter topic";
     SCHEDULES = "schedules", "delete unused schedules";
     GROUP_CONFIGS = "group_configs", "delete the Kafka configs of unused share groups";
@@ -211,7 +211,7 @@ fn of_controller(state: &Controller, now: TimestampMs) -> Vec<Measured> {
         (ACLS, access.acls().usage(), controller::RULES_MAX),
         (PASSWORDS, access.passwords().len(), controller::PASSWORDS_MAX),
         (QUOTAS, access.quotas().count(), controller::QUOTAS_MAX),
-        (SCHEDULES, state.schedules().len(), controller::SCHEDULES_MAX),
+        (SCHEDULES, state.schedules_weight(), controller::schedules_max(state.level())),
         (QUEUE_GROUPS, state.queue_groups().all().len(), controller::QUEUE_GROUPS_MAX),
         (GROUP_CONFIGS, state.group_configs().len(), controller::CONFIGURED_GROUPS_MAX),
         (NODE_IDS, state.nodes().len(), controller::NODES_MAX),

@@ -279,6 +279,7 @@ impl Reconciler {
         self.tail.forget(shard);
         self.core.admission.forget(shard);
         self.core.trims.proposed.lock().remove(&shard);
+        self.core.trims.causes.lock().remove(&shard);
         let mut broken = self.core.notices.broken.lock();
         broken.remove(&shard);
         self.core.metrics.broken_shards.set(broken.len() as i64);

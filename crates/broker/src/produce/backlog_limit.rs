@@ -101,8 +101,11 @@ impl BacklogLimiter {
             let queues = state
                 .queues()
                 .iter()
-                .filter(|(group, queue)| behind(queue.start()) >= limit && group.as_str() != LETTERS_GROUP)
-                .map(|(group, queue)| (queue.open_between(start, end) + in_flight, group));
+                .map(|(group, queue)| (group, queue, queue.parking().totals().jobs()))
+                .filter(|(group, queue, parked)| {
+                    behind(queue.start()) + parked >= limit && group.as_str() != LETTERS_GROUP
+                })
+                .map(|(group, queue, parked)| (queue.open_between(start, end) + parked + in_flight, group));
             let (backlog, group) = consumers.map(|of| (behind(of.offset), &of.group)).chain(queues).max()?;
             (backlog >= limit).then(|| (backlog, group.clone()))
         })

@@ -1,4 +1,4 @@
-//! Prepares a delivery: scans ahead in the log, reserves the ready records in the lease table, and loads them. `offer`
+//! Prepares a delivery: fills the lease table, reserves the ready records in it, and loads them. `offer`
 //! then commits the leases.
 
 mod canary;
@@ -8,13 +8,13 @@ mod offer;
 pub(crate) mod priorities;
 pub(crate) mod pull;
 pub(super) mod receive;
-pub(super) mod scan;
 pub(crate) mod settle;
 pub(crate) mod stage;
 pub(crate) mod throttle;
 mod transactional;
 
 use super::QueueManager;
+use super::backlog::dead;
 use super::partition::release::released;
 use super::partition::{QueuePartition, Version};
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
@@ -28,7 +28,6 @@ use flotilla_types::trace::correlation_of;
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
 use offer::{Offer, Sampled};
-use scan::dead;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,7 +85,7 @@ impl QueueManager {
         }
         queue.await_dead_letters(request.records).await?;
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = self.prepare(queue, (side, wanted)).await?;
+        let version = queue.prepare_delivery((side, wanted)).await?;
         let records = self.permitted(queue, &queue.acquire(request).0).await;
         let now = queue.now();
         let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..*request });
@@ -117,34 +116,34 @@ impl QueueManager {
             if !queue.admit_poll(side) || queue.is_restoring() {
                 return Ok(false);
             }
-            let version = self.prepare(queue, (side, 1)).await?;
+            let version = queue.prepare_delivery((side, 1)).await?;
             queue.note_empty(version);
             let now = queue.now();
             Ok(queue.table.lock().has_ready(side, now))
         };
         queue.with_delivery_lock(check.boxed()).await
     }
-
-    /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
-    async fn prepare(&self, queue: &Arc<QueuePartition>, wanted: (Side, usize)) -> Result<Version, Error> {
-        queue.forget_removed();
-        queue.advance_time();
-        let is_ranked = queue.table.lock().is_ranked();
-        if !is_ranked {
-            queue.reclaim_doubtful(wanted.1).await?;
-        }
-        let version = queue.version();
-        self.scan_ahead(queue, wanted).await?;
-        queue.check_ranges()?;
-        // Only the scan shows which records of a ranked table are next.
-        if is_ranked {
-            queue.reclaim_doubtful(wanted.1).await?;
-        }
-        Ok(version)
-    }
 }
 
 impl QueuePartition {
+    /// Fills the table until `wanted` records are ready. Returns the partition's version from before that.
+    async fn prepare_delivery(&self, wanted: (Side, usize)) -> Result<Version, Error> {
+        self.catch_up().await?;
+        self.forget_removed();
+        self.advance_time();
+        let is_ranked = self.table.lock().is_ranked();
+        if !is_ranked {
+            self.reclaim_doubtful(wanted.1).await?;
+        }
+        let version = self.version();
+        self.fill(wanted.0, wanted.1).await?;
+        // Only the scan shows which records of a ranked table are next.
+        if is_ranked {
+            self.reclaim_doubtful(wanted.1).await?;
+        }
+        Ok(version)
+    }
+
     /// Waits until all leased records and `wanted` more could become dead letters, so that workers that reject records
     /// slow down to the rate at which these are stored. An unavailable dead-letter topic does not stop the delivery.
     async fn await_dead_letters(&self, wanted: usize) -> Result<(), Error> {
@@ -169,7 +168,7 @@ impl QueuePartition {
 
     fn leases_after(&self, wanted: usize) -> usize {
         let table = self.table.lock();
-        (table.counts().acquired + wanted).min(table.policy().max_in_flight as usize)
+        (table.acquired() + wanted).min(table.policy().max_in_flight as usize)
     }
 
     /// Dead-letters expired records. If the group has reached its limit of pending dead letters, nothing is proposed,
@@ -205,11 +204,6 @@ impl QueuePartition {
         if has_ready {
             self.notify();
         }
-    }
-
-    fn check_ranges(&self) -> Result<(), Error> {
-        let (is_limited, mut table) = (self.limits_gaps(), self.table.lock());
-        self.read_state(|state| table.check_ranges(state, is_limited))
     }
 
     /// Releases the records that an earlier leader may have delivered and that no worker claimed in the grace period.
@@ -258,17 +252,19 @@ impl QueuePartition {
         let (mut bytes, started) = (0, self.env.clock.monotonic());
         let max_bytes = request.bytes.min(self.env.core.memory.response_limit());
         let mut last: Option<Arc<DecodedBatch>> = None;
+        let mut copies = self.copies_of(records.iter().map(|record| record.offset), max_bytes).await?;
         for Assignment { offset, since, failures, returns, confirm_start, trace, priority, tenant } in
             records.iter().copied()
         {
             let is_first = request.allow_oversized && deliveries.is_empty();
             let if_full = IfFull::Wait.after(!is_first);
             last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
+            last = last.or_else(|| copies.remove(&offset));
             if last.is_none() {
                 if !is_first && self.env.clock.monotonic().since(started) >= LOAD_TIME {
                     break;
                 }
-                last = match self.env.log.batch_of(&self.shard, offset, if_full).await {
+                last = match self.logged_batch_of(offset, if_full).await {
                     Err(error) if error.lacks_memory() && !is_first => break,
                     result => result?,
                 };

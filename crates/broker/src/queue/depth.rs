@@ -2,24 +2,25 @@
 //!
 //! | Count | Source |
 //! | --- | --- |
-//! | unsettled offsets, backoffs, pending dead letters | the replicated state |
-//! | leased and key-blocked records | the lease table |
-//! | aborted, filtered, expired and producer-delayed records | the survey |
+//! | open records, pending dead letters | the replicated state |
+//! | parked jobs | their counters |
+//! | leased, delayed, blocked and expired records in memory | the lease table |
 //! | aborted records behind an open transaction | the partition's index |
+//!
+//! An open record that the leader has examined and that is not in the table is available.
 
 mod aborted;
 mod age;
-mod backlog;
 
 use super::QueueManager;
-use super::partition::read_queue;
+use super::partition::{QueuePartition, read_queue};
 use super::table::Counts;
-use super::types::survey::Survey;
-use super::types::timeline::Run;
+use super::types::run::Run;
 use aborted::Aborted;
 use flotilla_machine::queue::Queue;
+use flotilla_machine::queue::parked::Totals;
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Offset, TimestampMs};
+use flotilla_types::{GroupId, Offset};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -75,27 +76,21 @@ impl Depth {
     }
 }
 
-/// The part of a lease table that the depth depends on.
+/// What the partition's leader knows besides the replicated state. The default is that of a new leader.
 #[derive(Debug, Default)]
-struct TableView {
+struct LeaderView {
     leased: BTreeSet<Offset>,
-    /// Only if the group orders by key: the scan position, and the counts below it.
-    cursor: Offset,
     counts: Counts,
-    /// The number of records in the table, if it lacks some blocked records below its cursor.
-    incomplete: Option<usize>,
-}
-
-/// Everything that a count needs besides the replicated state and the survey.
-struct Inputs {
-    /// The last stable offset and the high watermark.
-    undecided: Run,
-    /// The aborted records between them.
-    aborted: Aborted,
-    table: TableView,
-    now: TimestampMs,
-    /// The time by which backoffs are measured.
-    log_time: TimestampMs,
+    /// The jobs that are parked only in this node's store.
+    local: Totals,
+    /// The open records from this offset on have not been examined, except for `known_beyond` of them.
+    examined_to: Offset,
+    known_beyond: u64,
+    /// The ranges that are due to be examined again.
+    revisits: Vec<Run>,
+    /// Whether parked delayed jobs may be due, and whether any parked job may be in another state.
+    has_due_timer: bool,
+    has_outdated_jobs: bool,
 }
 
 impl QueueManager {
@@ -103,10 +98,22 @@ impl QueueManager {
     pub(super) async fn depth_here(&self, shard: &Shard, group: &GroupId) -> Option<Depth> {
         let progress = shard.progress();
         let (stable, end) = (progress.last_stable, progress.high_watermark);
-        let start = read_queue(shard, group, Queue::start)?;
+        let start = read_queue(shard, group, |queue| queue.next_open(Offset(0)))?;
         let aborted = self.log.find_aborted(shard, (stable.max(start), end), INDEX_READS_MAX).await;
-        let (depth, oldest) = self.count_unsettled(shard, group, (stable, end), aborted)?;
-        Some(Depth { oldest_age: self.oldest_age(shard, group, (oldest, end)).await, ..depth })
+        let served = self.local.current(shard.id(), group);
+        let unread = LeaderView { has_outdated_jobs: true, ..LeaderView::default() };
+        let mut view = served.as_deref().and_then(QueuePartition::leader_view).unwrap_or(unread);
+        let depth = read_queue(shard, group, |queue| {
+            view.leased
+                .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)));
+            count(queue, &view, (stable, end), &aborted)
+        })?;
+        if depth.total() == 0 {
+            return Some(depth);
+        }
+        let oldest_age =
+            self.oldest_age((shard, group), served.as_deref(), view.counts.first_due, &aborted.runs).await;
+        Some(Depth { oldest_age, ..depth })
     }
 
     /// The depth that a new group would have. The records are not read, so they all count as unscanned.
@@ -123,95 +130,56 @@ impl QueueManager {
         let oldest_age = self.log.age_of(shard, oldest, end).await;
         Depth { available, in_transaction, unscanned: available, oldest_age, ..Depth::default() }
     }
+}
 
-    /// Returns the counts, and the offset of the oldest counted record.
-    fn count_unsettled(
-        &self,
-        shard: &Shard,
-        group: &GroupId,
-        undecided: Run,
-        aborted: Aborted,
-    ) -> Option<(Depth, Offset)> {
-        let now = self.clock.wall();
-        let log_time = shard.read(|state| state.log_time()).map_or(now, |time| time.max(now));
-        let mut table = self.table_view(shard, group);
-        // A new leader may not have a lease table yet.
-        read_queue(shard, group, |queue| {
-            table
-                .leased
-                .extend(queue.pending_offsets().chain(queue.leases(Offset(0)).map(|(offset, _)| offset)));
-        })?;
-        let inputs = Inputs { undecided, aborted, table, now, log_time };
-        let has_backlog = read_queue(shard, group, |queue| queue.start() < undecided.0)?;
-        let survey = has_backlog.then(|| self.survey_of(shard, group)).flatten().unwrap_or_default();
-        let survey = survey.lock();
-        read_queue(shard, group, |queue| count(queue, &survey, &inputs))
-    }
-
-    fn table_view(&self, shard: &Shard, group: &GroupId) -> TableView {
-        let Some(queue) = self.local.current(shard.id(), group) else { return TableView::default() };
-        queue.forget_removed();
-        queue.advance_time();
-        let table = queue.table.lock();
-        let leased = table.leased().collect();
-        if table.policy().order_by_key {
-            let incomplete = table.has_spilled().then(|| table.records());
-            TableView { leased, cursor: table.cursor(), counts: table.counts(), incomplete }
-        } else {
-            TableView { leased, ..TableView::default() }
-        }
+impl QueuePartition {
+    fn leader_view(&self) -> Option<LeaderView> {
+        self.forget_removed();
+        self.advance_time();
+        let has_outdated_jobs = self.must_refile().ok()? || self.first_void().ok()?.is_some();
+        let (now, examined_to, table) = (self.now(), self.examined_to(), self.table.lock());
+        let mut backlog = self.backlog.lock();
+        // Only the table determines whether a record is blocked.
+        let examined_to = if table.policy().order_by_key { table.cursor() } else { examined_to };
+        Some(LeaderView {
+            leased: table.leased().collect(),
+            counts: table.counts(now),
+            local: backlog.local.as_ref().map(|local| *local.totals()).unwrap_or_default(),
+            examined_to,
+            known_beyond: table.records_from(examined_to) as u64,
+            revisits: backlog.due_revisits(table.cursor(), now).collect(),
+            has_due_timer: table.has_due_timer(now),
+            has_outdated_jobs: has_outdated_jobs || !backlog.is_loaded,
+        })
     }
 }
 
-fn count(queue: &Queue, survey: &Survey, inputs: &Inputs) -> (Depth, Offset) {
-    let Inputs { undecided: (stable, end), now, log_time, .. } = *inputs;
-    let (table, aborted) = (&inputs.table, &inputs.aborted);
+/// `undecided` has the last stable offset and the high watermark, and `aborted` the records between them.
+fn count(queue: &Queue, view: &LeaderView, (stable, end): Run, aborted: &Aborted) -> Depth {
+    let (parked, local, counts) = (queue.parking().totals(), &view.local, &view.counts);
     let open = |(from, to): Run| queue.open_between(from, to);
-    let gaps = survey.gaps().flat_map(|(from, to)| queue.skippable((from, to.min(stable)), &table.leased));
-    let gaps: u64 = gaps.map(open).sum();
     let in_transaction = open((stable, end)).saturating_sub(aborted.runs.iter().copied().map(open).sum());
 
     // The sources are not read atomically, so each state takes at most what the earlier ones have left.
-    let mut available = queue.open(stable).saturating_sub(gaps);
+    let mut available = queue.open(stable) + parked.jobs();
     let mut take = |records: u64| {
         let taken = records.min(available);
         available -= taken;
         taken
     };
-    let acquired = take(table.leased.iter().filter(|offset| !queue.is_settled(**offset)).count() as u64);
-    let archiving = take(queue.dead().count() as u64 + survey.expired(queue, &table.leased, now));
-    let delayed = table.counts.delayed + queue.delayed(table.cursor, log_time);
-    let delayed = take(delayed as u64 + survey.delayed(queue, table.cursor, now));
-    let spilled = table.incomplete.map_or(0, |known| {
-        let dead = queue.dead().take_while(|(offset, _)| *offset < table.cursor).count();
-        queue.open(table.cursor).saturating_sub((known + dead) as u64)
-    });
-    let blocked = take(table.counts.blocked as u64 + spilled);
+    let acquired = take(view.leased.iter().filter(|offset| !queue.is_closed(**offset)).count() as u64);
+    let archiving =
+        take(queue.dead().count() as u64 + parked.dead + parked.expired + local.expired + counts.expired);
+    let delayed = take(parked.delayed + local.delayed + counts.delayed);
+    let blocked = take(parked.blocked + local.blocked + counts.blocked);
 
-    let scanned_to =
-        if queue.policy().order_by_key { survey.cursor.min(table.cursor) } else { survey.cursor };
-    let unread = open((scanned_to, stable)).min(available);
-    let unscanned =
-        (unread + survey.outdated(now)).min(available + delayed) + open((aborted.searched_to, end));
-
-    let mut oldest = queue.start();
-    for (from, to) in survey.gaps().chain(aborted.runs.iter().copied()) {
-        if from > oldest {
-            break;
-        }
-        oldest = queue.next_open(oldest.max(to));
-    }
-    (
-        Depth {
-            available,
-            acquired,
-            delayed,
-            blocked,
-            archiving,
-            oldest_age: None,
-            in_transaction,
-            unscanned,
-        },
-        oldest,
-    )
+    let unread = open((view.examined_to, stable)).saturating_sub(view.known_beyond);
+    let unread = (unread + view.revisits.iter().copied().map(open).sum::<u64>()).min(available);
+    let outdated = match (view.has_outdated_jobs, view.has_due_timer) {
+        (true, _) => parked.jobs() + local.jobs(),
+        (false, true) => parked.delayed + local.delayed,
+        (false, false) => 0,
+    };
+    let unscanned = (unread + outdated).min(available + delayed + blocked) + open((aborted.searched_to, end));
+    Depth { available, acquired, delayed, blocked, archiving, oldest_age: None, in_transaction, unscanned }
 }

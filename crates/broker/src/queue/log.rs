@@ -69,13 +69,13 @@ impl LogReader {
         Ok(Some(found))
     }
 
+    /// Like `take_record`, for a dead letter, which must not wait for slow readers.
     pub(super) async fn original(
         &self,
-        shard: &Arc<Shard>,
+        batch: Option<Arc<DecodedBatch>>,
         offset: Offset,
     ) -> Result<Option<LogRecord>, Error> {
-        let Some(batch) = self.batch_of(shard, offset, IfFull::Wait).await? else { return Ok(None) };
-        // Dead letters must not wait for slow readers.
+        let Some(batch) = batch else { return Ok(None) };
         self.take_record(&batch, offset, IfFull::Exceed).await
     }
 

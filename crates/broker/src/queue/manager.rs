@@ -19,7 +19,6 @@ use super::partition::limiter::Bucket;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::types::error::Error;
 use super::types::request::ReleaseUnsent;
-use super::types::survey::Survey;
 use crate::admin::Admin;
 use crate::core::Core;
 use crate::groups::GroupCoordinator;
@@ -33,11 +32,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use suspensions::Suspensions;
 use tokio::sync::Notify;
-
-/// The measured memory of one record in a lease table.
-const TABLE_RECORD_BYTES: usize = 400;
-/// Each lease table may hold this many records, whatever the budget.
-const SMALL_TABLE_RECORDS: usize = 2_000;
 
 /// Identifies a group in a partition.
 pub(super) type Key = (ShardId, GroupId);
@@ -78,8 +72,6 @@ pub(crate) struct Local {
     pub(super) takeover_lock: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
     pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
-    /// The surveys of the groups that have a backlog. A survey is locked before a lease table.
-    pub(super) surveys: Mutex<BTreeMap<Key, Arc<Mutex<Survey>>>>,
     /// The rate limits of the groups that this node coordinates.
     pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
     /// The number of streams and suspensions so far.
@@ -110,20 +102,6 @@ impl Local {
         self.find(&(shard, group.clone())).filter(|queue| queue.is_current())
     }
 
-    /// The number of records in all lease tables.
-    pub(super) fn table_records(&self) -> usize {
-        self.all().iter().map(|queue| queue.table.lock().records()).sum()
-    }
-
-    /// Divides `bytes` equally among the large lease tables.
-    pub(super) fn share_memory(&self, bytes: usize) {
-        let all = self.all();
-        let large =
-            all.iter().filter(|queue| queue.table.lock().records() >= SMALL_TABLE_RECORDS / 2).count();
-        let records = (bytes / TABLE_RECORD_BYTES / large.max(1)).max(SMALL_TABLE_RECORDS);
-        all.iter().for_each(|queue| queue.table.lock().set_records_max(records));
-    }
-
     /// The group in any partition that this node leads.
     pub(super) fn find_any(&self, group: &GroupId) -> Option<Arc<QueuePartition>> {
         self.all().into_iter().find(|queue| queue.group == *group && queue.is_current())
@@ -133,7 +111,7 @@ impl Local {
     pub(super) fn used(&self) -> BTreeSet<GroupId> {
         let is_used = |queue: &Arc<QueuePartition>| {
             let table = queue.table.lock();
-            table.counts().acquired + table.workers() > 0
+            table.acquired() + table.workers() > 0
         };
         self.all().into_iter().filter(is_used).map(|queue| queue.group.clone()).collect()
     }

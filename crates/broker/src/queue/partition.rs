@@ -1,5 +1,6 @@
 //! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
+pub(super) mod backlog;
 pub(super) mod counters;
 pub(super) mod history;
 pub(super) mod leases;
@@ -10,17 +11,21 @@ pub(super) mod release;
 pub(super) mod watch;
 
 use super::log::LogReader;
-use super::table::{Table, Takeover};
+use super::table::{Table, Takeover, WINDOW};
 use super::types::delivery_id::DeliveryId;
 use super::types::error::Error;
 use super::types::request::{ReleaseUnsent, Side};
 use crate::core::Core;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
+use backlog::Backlog;
 use bytes::Bytes;
 use counters::{GroupCounters, OUTCOMES};
 use flotilla_machine::partitions::Partition;
-use flotilla_machine::queue::{Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash};
+use flotilla_machine::queue::parked::Parking;
+use flotilla_machine::queue::{
+    Command, End, Outcome, Queue, Record, Refusal, Settled, Settlement, is_crash, limits_results,
+};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
@@ -117,7 +122,9 @@ pub(crate) struct QueuePartition {
     pub(super) term: Term,
     pub(super) created: LogIndex,
     pub(super) table: Mutex<Table>,
-    /// Held during a delivery. Only one task delivers at a time, so that no record has two delivery ids.
+    /// Locked after the table.
+    pub(super) backlog: Mutex<Backlog>,
+    /// Held during a delivery, so that no record has two delivery ids, and while jobs enter or leave the table.
     pub(super) delivery_lock: tokio::sync::Mutex<()>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) history: Mutex<History>,
@@ -167,6 +174,7 @@ impl QueuePartition {
         let found = found.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
         let (at, reach, reached, created, start, policy, settings) = found;
         let takeover = Takeover { at, reach, grace_until: env.clock.monotonic().plus(env.grace()) };
+        let window = env.core.config.queues.window.unwrap_or(WINDOW);
         Ok(Arc::new(Self {
             group,
             place,
@@ -175,7 +183,10 @@ impl QueuePartition {
             env,
             term,
             created,
-            table: Mutex::new(Table::new(policy, takeover, start).with_settings(settings)),
+            table: Mutex::new(
+                Table::new(policy, takeover, start).with_window(window).with_settings(settings),
+            ),
+            backlog: Mutex::default(),
             delivery_lock: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
@@ -231,6 +242,7 @@ impl QueuePartition {
     pub(super) async fn end(&self) {
         let _delivering = self.delivery_lock.lock().await;
         self.stop();
+        self.reset_backlog();
     }
 
     /// Like `end`, for a caller that holds the delivery lock.
@@ -353,6 +365,11 @@ impl QueuePartition {
         self.read_state(|state| state.tracking().is_some()).unwrap_or(false)
     }
 
+    /// Whether the partition would refuse the acknowledgements that leave too many gaps.
+    pub(super) fn limits_gaps(&self) -> bool {
+        limits_results(self.shard.read(flotilla_machine::Shard::level))
+    }
+
     /// Ensures that the replicated upper bound of delivered offsets covers `last`.
     pub(super) async fn reach(&self, last: Offset) -> Result<(), Error> {
         self.delivered_to.fetch_max(last.get().saturating_add(1), Ordering::AcqRel);
@@ -421,9 +438,9 @@ impl QueuePartition {
                 }
             }
             match (settlement, settled) {
-                // It may have been evicted until its previous due time.
                 (Settlement::Reschedule { offset, .. }, Ok(_)) if table.known(*offset).is_none() => {
                     table.rescan(*offset);
+                    self.revisit_now((*offset, offset.next()));
                 }
                 (
                     Settlement::End { offset, .. } | Settlement::Reschedule { offset, .. },
@@ -431,8 +448,12 @@ impl QueuePartition {
                 ) => {
                     table.returned(*offset, &in_cluster_time(record.clone(), ahead), now);
                     // A cancellation may have followed while the table still had the lease.
-                    if self.read_state(|state| state.is_settled(*offset)) == Ok(true) {
+                    if self.read_state(|state| state.is_closed(*offset)) == Ok(true) {
                         table.settled(*offset, now);
+                    } else if table.known(*offset).is_none() {
+                        // The filter excludes it, or it has not been scanned.
+                        table.rescan(*offset);
+                        self.revisit_now((*offset, offset.next()));
                     }
                 }
                 // The guard excludes a record that has been reopened since.
@@ -473,12 +494,16 @@ impl QueuePartition {
         }
     }
 
-    /// The first unsettled record, if the table lacks it because a proposal was applied after its timeout.
+    /// The first open record, if the table lacks it because a proposal was applied after its timeout.
     pub(super) fn missed(&self) -> Option<(Offset, LogIndex)> {
         let table = self.table.lock();
+        // A job that is parked only on this node is open too.
+        let first_local = self.backlog.lock().local.as_ref().and_then(Parking::first);
         let first = self.read_state(|state| {
-            let record = state.record(state.start()).cloned().unwrap_or_default();
-            record.dead.is_none().then_some((state.start(), record.since))
+            let offset = state.next_open(Offset(0));
+            let record = state.record(offset).cloned().unwrap_or_default();
+            (record.dead.is_none() && first_local.is_none_or(|first| offset < first))
+                .then_some((offset, record.since))
         });
         first.ok().flatten().filter(|(offset, _)| table.misses(*offset))
     }
@@ -487,11 +512,6 @@ impl QueuePartition {
     pub(super) async fn adopt(&self) -> Result<(), Error> {
         let _delivering = self.delivery_lock.lock().await;
         self.rebuild_table()
-    }
-
-    /// Like `adopt`, but only if the replicated settings have changed.
-    pub(super) async fn adopt_settings(&self) -> Result<(), Error> {
-        if self.has_stale_settings() { self.adopt().await } else { Ok(()) }
     }
 
     pub(super) fn has_stale_settings(&self) -> bool {
@@ -513,6 +533,7 @@ impl QueuePartition {
         }
         self.clamps_priorities.store(self.env.core.behavior().clamped_priorities, Ordering::Relaxed);
         *table = table.with_policy(policy, start).with_settings(settings);
+        self.reset_backlog();
         drop(table);
         self.notify();
         Ok(())

@@ -1,27 +1,38 @@
-//! The lease table: the leader's in-memory view of one group's records in one partition, with the scan position and the
-//! holder of each lease. It uses neither a clock nor the log, so its rules are tested without them.
+//! The lease table: the leader's in-memory view of one group's next records in one partition, with the scan position and the
+//! holder of each lease. It uses neither a clock, the log nor the store, so its rules are tested without them.
 //!
-//! 1. The leader scans records in log order ([`Table::learn`]). Each one is ready, delayed, blocked by an earlier
-//!    record of its key, or doubtful because an earlier leader may have delivered it without replicating the lease.
-//! 2. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
-//! 3. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
+//! 1. Records enter from the log or from the store ([`Table::learn`]), as `sources` requests them. Each one is ready,
+//!    delayed, blocked by an earlier record of its key, or doubtful because an earlier leader may have delivered it without
+//!    replicating the lease.
+//! 2. Those that would wait for long leave again, to be parked (`window`).
+//! 3. Ready records are leased to workers ([`Table::pick`]), in log order or by priority and tenant (`order`).
+//! 4. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod breakers;
+mod keys;
 mod leases;
+mod legacy;
+mod lines;
 mod order;
 mod pick;
 mod ranking;
-mod spill;
+mod sources;
 mod split;
 mod tenants;
+mod window;
 
+pub(super) use lines::FirstParked;
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 pub(super) use ranking::Class;
+pub(super) use sources::{LineRead, Source};
+pub(super) use window::Outgoing;
 
-use super::types::request::{Side, StreamOptions};
-use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
+use super::types::request::{PRIORITY_MAX, Side, StreamOptions};
+use flotilla_machine::queue::parked::Fields;
+use flotilla_machine::queue::{Policy, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
+use lines::Lines;
 use split::{Lane, Split};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,33 +42,10 @@ pub(super) type Holder = u64;
 /// The holder of a lease that was restored without a stream.
 pub(super) const NO_STREAM: Holder = 0;
 
-/// The maximum number of unsettled records in the table. At the limit, the records with the longest delays are evicted
-/// and rescanned when they are due. If none can be evicted, the scan stops.
-const KNOWN_MAX: usize = 100_000;
-/// The scan stops before new records once the settled offsets form this many ranges. The remaining ranges suffice to
-/// settle the records that are in flight or ready by then.
-const PIECES_MAX: usize = RANGES_MAX - 3 * IN_FLIGHT_MAX as usize;
+/// The default of a table's window: twice the largest delivery.
+pub(super) const WINDOW: usize = 2_048;
 /// After this many crashes, a record is delivered alone, so that it cannot fail other records by crashing its worker.
 const ALONE_FROM: u32 = 3;
-
-/// The fields of a record that affect its delivery.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct RecordFields {
-    /// The hash of its key, if the group orders by key.
-    pub key: Option<u64>,
-    /// The earliest delivery time.
-    pub deliver_at: Option<TimestampMs>,
-    /// The time at which it expires.
-    pub expire_at: Option<TimestampMs>,
-    /// The span in which it was produced, if that is sampled.
-    pub trace: Option<TraceContext>,
-    /// The group's filter excludes it.
-    pub is_excluded: bool,
-    /// It is in the canary share.
-    pub is_canary: bool,
-    /// Its priority and tenant, if the group has such settings.
-    pub class: Class,
-}
 
 /// A worker's exclusive, time-limited hold on a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,17 +71,20 @@ enum State {
     Doubtful(Side),
     /// An earlier record of its key is not settled.
     Blocked,
+    /// It is ready, but about to be parked.
+    Surplus,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// A copy of the replicated state, like the next four fields.
+    /// A copy of the replicated state, like the next five fields.
     since: LogIndex,
     failures: u32,
     crashes: u32,
     returns: u32,
     ready_at: TimestampMs,
-    fields: RecordFields,
+    is_replayed: bool,
+    fields: Fields,
     /// Whether the record has been scanned and matches the filter. If not, it is removed when its lease ends.
     is_seen: bool,
     /// When it first became ready for the canary; 0 until then.
@@ -124,22 +115,14 @@ struct Stream {
     lost: Vec<(Offset, LogIndex)>,
 }
 
-/// The number of records in each state.
+/// The records that are not leased and cannot be delivered now, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
-    pub acquired: usize,
-    pub delayed: usize,
-    pub blocked: usize,
-}
-
-/// A summary of the delayed records that were evicted from the table.
-#[derive(Clone, Copy, Debug)]
-struct Evicted {
-    count: usize,
-    /// The lowest offset.
-    from: Offset,
-    /// When the first delay ends.
-    until: TimestampMs,
+    pub delayed: u64,
+    pub blocked: u64,
+    pub expired: u64,
+    /// The earliest due time of any record.
+    pub first_due: Option<TimestampMs>,
 }
 
 #[derive(Debug)]
@@ -147,10 +130,13 @@ pub(super) struct Table {
     policy: Policy,
     settings: Settings,
     takeover: Takeover,
-    /// Its share of the node's memory, in records. At most [`KNOWN_MAX`].
-    records_max: usize,
+    /// The number of waiting records that it aims to keep: of the ready ones of each priority, of the blocked ones, and of
+    /// the delayed ones.
+    window: usize,
     /// All records below this offset have been scanned.
     cursor: Offset,
+    /// The cursor, or the highest offset if no open record follows it.
+    unread_from: Offset,
     /// The lowest offset that was reopened since the current scan started.
     reopened: Option<Offset>,
     /// No leader has scanned this offset or any later one.
@@ -160,17 +146,18 @@ pub(super) struct Table {
     entries: BTreeMap<Offset, Entry>,
     lanes: [Lane; 2],
     split: Split,
-    delayed: BTreeSet<(TimestampMs, Offset)>,
-    evicted: Option<Evicted>,
+    /// Those that can be parked, and the replayed ones.
+    delayed: [BTreeSet<(TimestampMs, Offset)>; 2],
+    /// No record expires before this time.
+    expires_from: TimestampMs,
     doubtful: BTreeSet<Offset>,
-    blocked: usize,
     leases: BTreeSet<(Monotonic, Offset)>,
     held: BTreeMap<Holder, BTreeSet<Offset>>,
     /// The leased records that are delivered alone.
     held_alone: BTreeSet<(Holder, Offset)>,
     /// The holders that have had several leases at once since they last had none.
     crowded: BTreeSet<Holder>,
-    /// Records that are not settled, by key.
+    /// The records of each key, if the group orders by key.
     keys: BTreeMap<u64, BTreeSet<Offset>>,
     /// The leased record of each key.
     out: BTreeMap<u64, Offset>,
@@ -181,14 +168,26 @@ pub(super) struct Table {
     probes: usize,
     /// How often workers have released each unsettled record.
     releases: BTreeMap<Offset, u32>,
-    /// For each class with records that the scan has skipped, the offset from which the table lacks them.
-    spilled: BTreeMap<Class, Offset>,
+    /// The records to park.
+    outgoing: BTreeSet<Offset>,
+    /// Where the parked ready jobs of each priority are.
+    lines: [Lines; PRIORITY_MAX as usize + 1],
+    /// No parked job is due before this time.
+    next_timer: Option<TimestampMs>,
+    /// Whether more parked jobs were due than the last step could take.
+    is_overdue: bool,
+    /// The first parked job of each key that has records in the table, or whose first parked job is blocked.
+    parked_keys: BTreeMap<u64, FirstParked>,
+    /// The keys whose first parked job is blocked, although nothing precedes it anymore.
+    waiting_keys: BTreeSet<u64>,
     /// The number of leases of each tenant, if the table is ranked.
     tenant_leases: BTreeMap<u64, u32>,
     /// Near the limit on settled ranges, the only records that each side may receive.
     in_order: Option<[Vec<Offset>; 2]>,
-    /// Whether the previous scan ended before the end of the log.
-    pub is_behind: bool,
+    /// While they are, the offset from which parked jobs are taken.
+    in_order_from: Option<Offset>,
+    /// Whether the previous request ended before it had taken the parked jobs that it needed.
+    pub is_refilling: bool,
 }
 
 impl Table {
@@ -197,18 +196,18 @@ impl Table {
             policy,
             settings: Settings::default(),
             takeover,
-            records_max: KNOWN_MAX,
+            window: WINDOW,
             cursor: start,
+            unread_from: Offset(u64::MAX),
             reopened: None,
             furthest: takeover.reach,
             claimed_to: Offset(0),
             entries: BTreeMap::new(),
             lanes: Default::default(),
             split: Split::default(),
-            delayed: BTreeSet::new(),
-            evicted: None,
+            delayed: Default::default(),
+            expires_from: TimestampMs::MAX,
             doubtful: BTreeSet::new(),
-            blocked: 0,
             leases: BTreeSet::new(),
             held: BTreeMap::new(),
             held_alone: BTreeSet::new(),
@@ -219,10 +218,16 @@ impl Table {
             closed_breakers: VecDeque::new(),
             probes: 0,
             releases: BTreeMap::new(),
-            spilled: BTreeMap::new(),
+            outgoing: BTreeSet::new(),
+            lines: Default::default(),
+            next_timer: None,
+            is_overdue: false,
+            parked_keys: BTreeMap::new(),
+            waiting_keys: BTreeSet::new(),
             tenant_leases: BTreeMap::new(),
             in_order: None,
-            is_behind: false,
+            in_order_from: None,
+            is_refilling: false,
         }
     }
 
@@ -232,6 +237,10 @@ impl Table {
 
     pub fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    pub fn with_window(self, window: usize) -> Self {
+        Self { window, ..self }
     }
 
     /// Sets the settings of a table that has not scanned any record.
@@ -247,17 +256,16 @@ impl Table {
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
         let mut table = Self::new(policy, self.takeover, start);
-        table.furthest = self.furthest;
+        (table.furthest, table.window) = (self.furthest, self.window);
         table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
             let Some(entry) = self.entries.get(offset) else { continue };
             table.claimed_to = table.claimed_to.max(offset.next());
-            table.blocked += 1;
             table.entries.insert(
                 *offset,
                 Entry {
-                    fields: RecordFields::default(),
+                    fields: Fields::default(),
                     is_seen: false,
                     offered_at: 0,
                     state: State::Blocked,
@@ -275,35 +283,20 @@ impl Table {
         self.cursor
     }
 
-    /// The number of records in the table.
-    pub fn records(&self) -> usize {
-        self.entries.len()
+    /// The number of records from `from` on.
+    pub fn records_from(&self, from: Offset) -> usize {
+        self.entries.range(from..).count()
     }
 
-    /// Sets the maximum number of records, and evicts delayed ones above it. Twice `max_in_flight` always fits.
-    pub fn set_records_max(&mut self, records: usize) {
-        self.records_max = records.max(2 * self.policy.max_in_flight as usize).min(KNOWN_MAX);
-        self.shed();
-        while self.entries.len() >= self.records_max && !self.policy.order_by_key && !self.delayed.is_empty()
-        {
-            self.evict();
-        }
+    /// The fields of a record, if the table has them.
+    pub fn fields(&self, offset: Offset) -> Option<&Fields> {
+        self.entries.get(&offset).filter(|entry| entry.is_seen).map(|entry| &entry.fields)
     }
 
-    /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached. A ranked
-    /// table scans the whole log, because its last record may be the next one to deliver.
-    pub fn scan_from(&mut self, side: Side, wanted: usize) -> Option<Offset> {
-        self.reopened = None;
-        let is_needed = self.is_ranked()
-            || self.has_unknown_keys()
-            || (self.has_room() && self.needs_records(side, wanted));
-        (is_needed && self.entries.len() < self.records_max).then_some(self.cursor)
-    }
-
-    /// Whether the scan may continue at `from`, given that the settled offsets form `pieces` ranges. Delayed records
-    /// split the ranges, and settling each newly scanned record could add one more.
-    pub fn may_scan(&self, from: Offset, pieces: usize) -> bool {
-        pieces < PIECES_MAX || from < self.furthest
+    /// The records of a range whose fields the table has.
+    pub fn fields_between(&self, (from, to): (Offset, Offset)) -> impl Iterator<Item = (Offset, &Fields)> {
+        let entries = self.entries.range(from..to.max(from));
+        entries.filter(|(_, entry)| entry.is_seen).map(|(offset, entry)| (*offset, &entry.fields))
     }
 
     /// Advances the cursor to `offset`, but not past a record that was reopened during the scan.
@@ -319,66 +312,56 @@ impl Table {
         self.reopened = Some(self.reopened.map_or(offset, |reopened| reopened.min(offset)));
     }
 
-    /// Whether the scan has passed an unsettled record that is not in the table, which means that a result was missed.
+    /// Whether the scan has passed an open record that is not in the table, which means that a result was missed.
     pub fn misses(&self, open: Offset) -> bool {
-        let is_evicted = self.evicted.is_some_and(|all| all.from <= open);
-        let is_spilled = self.spilled.values().any(|from| *from <= open);
-        open < self.cursor && !is_evicted && !is_spilled && !self.entries.contains_key(&open)
+        open < self.cursor && !self.entries.contains_key(&open)
     }
 
-    /// Adds an unsettled record, with its replicated state.
-    pub fn learn(&mut self, offset: Offset, fields: RecordFields, record: &Record, now: TimestampMs) {
-        // An excluded record that is still leased blocks its key until the lease ends.
-        if fields.is_excluded && self.lease(offset).is_none() {
-            return;
+    /// Adds an unsettled record, with its replicated state in cluster time.
+    pub fn learn(&mut self, offset: Offset, mut fields: Fields, record: &Record, now: TimestampMs) {
+        if record.is_replayed {
+            (fields.deliver_at, fields.expire_at) = (None, None);
         }
-        if !self.entries.contains_key(&offset) && self.spill(offset, &fields) {
-            return;
-        }
-        if let Some(key) = fields.key {
+        fields.deliver_at = due_of(record).or(fields.deliver_at);
+        self.expires_from = self.expires_from.min(fields.expire_at.unwrap_or(TimestampMs::MAX));
+        let key = self.key_of(&fields);
+        if let Some(key) = key {
             self.keys.entry(key).or_default().insert(offset);
         }
         if let Some(entry) = self.entries.get_mut(&offset) {
             // The entry may stem from a worker's claim that preceded the scan.
-            let counted_for = entry.fields.class.tenant;
-            (entry.fields, entry.is_seen) = (fields, !fields.is_excluded);
+            let counted_for = entry.fields.tenant;
+            (entry.fields, entry.is_seen) = (fields, true);
             if matches!(entry.state, State::Leased(_)) {
-                self.out.extend(fields.key.map(|key| (key, offset)));
-                if counted_for != fields.class.tenant {
+                self.out.extend(key.map(|key| (key, offset)));
+                if counted_for != fields.tenant {
                     self.count_lease(counted_for, -1);
-                    self.count_lease(fields.class.tenant, 1);
+                    self.count_lease(fields.tenant, 1);
                 }
                 // It blocks an earlier record of its key that was replayed.
                 self.unblock(offset, now);
             }
-            return;
+        } else {
+            self.enter(offset, Some(fields), record);
+            self.place(offset, now);
         }
-        self.enter(offset, Some(fields), record);
-        self.place(offset, now);
-        // If this record was reopened, it blocks the next record of its key again.
-        let of_key = fields.key.and_then(|key| self.keys.get(&key));
+        // The next record of its key is known already if it was parked, or if this one was reopened.
+        let of_key = key.and_then(|key| self.keys.get(&key));
         if let Some(next) = of_key.and_then(|of_key| of_key.range(offset.next()..).next().copied()) {
             self.place_unless_out(next, now);
         }
-        if self.entries.len() >= self.records_max && !self.policy.order_by_key {
-            self.evict();
+    }
+
+    /// Like `learn`, for a record that the group's filter excludes. If it is leased, it blocks its key until the lease ends.
+    pub fn learn_excluded(&mut self, offset: Offset, fields: Fields, record: &Record, now: TimestampMs) {
+        if record.is_replayed || self.lease(offset).is_some() {
+            self.learn(offset, fields, record, now);
+            self.entries.entry(offset).and_modify(|entry| entry.is_seen = record.is_replayed);
         }
     }
 
-    /// Evicts the record with the longest delay until it is due.
-    fn evict(&mut self) {
-        let Some((until, offset)) = self.delayed.last().copied() else { return };
-        self.set(offset, State::Blocked);
-        self.entries.remove(&offset);
-        self.blocked -= 1;
-        let all = self.evicted.unwrap_or(Evicted { count: 0, from: offset, until });
-        let (from, until) = (all.from.min(offset), all.until.min(until));
-        self.evicted = Some(Evicted { count: all.count + 1, from, until });
-    }
-
-    fn enter(&mut self, offset: Offset, fields: Option<RecordFields>, record: &Record) {
-        let Record { since, failures, returns, ready_at, .. } = *record;
-        self.blocked += 1;
+    fn enter(&mut self, offset: Offset, fields: Option<Fields>, record: &Record) {
+        let Record { since, failures, returns, ready_at, is_replayed, .. } = *record;
         let (is_seen, fields, state) = (fields.is_some(), fields.unwrap_or_default(), State::Blocked);
         let entry = Entry {
             since,
@@ -386,6 +369,7 @@ impl Table {
             crashes: record.crashes(),
             returns,
             ready_at,
+            is_replayed,
             fields,
             is_seen,
             offered_at: 0,
@@ -397,13 +381,13 @@ impl Table {
     /// Recomputes the state of a record that is not leased.
     fn place(&mut self, offset: Offset, now: TimestampMs) {
         let Some(entry) = self.entries.get(&offset) else { return };
-        let until = entry.ready_at.max(entry.fields.deliver_at.unwrap_or(entry.ready_at));
-        // A record is dead-lettered when it expires, even if its delay lasts longer.
-        let until = until.min(entry.fields.expire_at.unwrap_or(until));
+        let until = entry.delayed_until();
         let state = if self.is_blocked(offset, entry) {
             State::Blocked
         } else if until > now {
             State::Delayed(until)
+        } else if entry.state == State::Surplus {
+            State::Surplus
         } else if offset < self.takeover.reach && entry.since <= self.takeover.at {
             State::Doubtful(self.side_of(entry))
         } else {
@@ -417,18 +401,15 @@ impl Table {
         self.set(offset, state);
     }
 
-    /// Whether another record with the same key precedes it or is leased.
-    fn is_blocked(&self, offset: Offset, entry: &Entry) -> bool {
-        let Some(key) = entry.fields.key else { return false };
-        let first = self.keys.get(&key).and_then(|of_key| of_key.first());
-        first.is_some_and(|first| *first < offset) || self.out.get(&key).is_some_and(|out| *out != offset)
-    }
-
     fn set(&mut self, offset: Offset, state: State) {
         let Some(entry) = self.entries.get_mut(&offset) else { return };
         let goes_alone = entry.goes_alone(self.policy.max_deliveries);
-        let (key, offer) = (entry.fields.key, (entry.offered_at, offset));
-        let (class, previous) = (entry.fields.class, std::mem::replace(&mut entry.state, state));
+        let key = entry.fields.key.filter(|_| self.policy.order_by_key);
+        let (offer, delays) = ((entry.offered_at, offset), usize::from(entry.is_replayed));
+        let (class, previous) = (entry.class(), std::mem::replace(&mut entry.state, state));
+        if matches!(state, State::Ready(_) | State::Doubtful(_) | State::Leased(_)) {
+            self.outgoing.remove(&offset);
+        }
         if self.is_ranked() {
             self.rank(offset, class, (previous, state));
         }
@@ -454,9 +435,9 @@ impl Table {
                     self.out.remove(&key);
                 }
             }
-            State::Delayed(until) => _ = self.delayed.remove(&(until, offset)),
+            State::Delayed(until) => _ = self.delayed[delays].remove(&(until, offset)),
             State::Doubtful(_) => _ = self.doubtful.remove(&offset),
-            State::Blocked => self.blocked -= 1,
+            State::Blocked | State::Surplus => {}
         }
         match state {
             State::Ready(side) => {
@@ -474,9 +455,9 @@ impl Table {
                 self.held_alone.extend(goes_alone.then_some((lease.holder, offset)));
                 self.out.extend(key.map(|key| (key, offset)));
             }
-            State::Delayed(until) => _ = self.delayed.insert((until, offset)),
+            State::Delayed(until) => _ = self.delayed[delays].insert((until, offset)),
             State::Doubtful(_) => _ = self.doubtful.insert(offset),
-            State::Blocked => self.blocked += 1,
+            State::Blocked | State::Surplus => {}
         }
     }
 
@@ -495,20 +476,21 @@ impl Table {
             let leases = self.leases_of(class.tenant);
             self.lanes[side as usize].ranking.insert(class, offset, leases);
         }
+        self.check_line(class);
     }
 
     /// Marks records whose delay has ended as ready. Returns whether there were any.
     pub fn advance_time(&mut self, now: TimestampMs) -> bool {
         let mut is_over = false;
-        while let Some((_, offset)) = self.delayed.first().copied().filter(|(until, _)| *until <= now) {
+        while let Some((_, offset)) = self.first_delayed().filter(|(until, _)| *until <= now) {
             self.place(offset, now);
             is_over = true;
         }
-        if let Some(due) = self.evicted.take_if(|all| all.until <= now) {
-            self.rescan(due.from);
-            is_over = true;
-        }
         is_over
+    }
+
+    fn first_delayed(&self) -> Option<(TimestampMs, Offset)> {
+        self.delayed.iter().filter_map(BTreeSet::first).min().copied()
     }
 
     /// Removes the records below the group's first unsettled offset, except for leased ones. Returns whether there
@@ -528,7 +510,8 @@ impl Table {
 
     /// Whether a record can be delivered now, or might be after scanning up to `end`.
     pub fn may_have_records(&self, end: Offset) -> bool {
-        self.has_room() && (self.cursor < end || self.has_spilled() || !self.lanes.iter().all(Lane::is_empty))
+        self.has_room()
+            && (self.cursor < end || self.has_parked_ready() || !self.lanes.iter().all(Lane::is_empty))
     }
 
     fn has_unknown_keys(&self) -> bool {
@@ -566,7 +549,7 @@ impl Table {
         let Record { since, failures, returns, ready_at, .. } = *record;
         (entry.since, entry.failures, entry.returns, entry.ready_at) = (since, failures, returns, ready_at);
         entry.crashes = record.crashes();
-        entry.fields.deliver_at.take_if(|_| record.due().is_some());
+        entry.fields.deliver_at = due_of(record).or(entry.fields.deliver_at);
         // End the lease first, so that the record no longer counts as the leased one of its key.
         self.set(offset, State::Blocked);
         self.place(offset, now);
@@ -576,29 +559,14 @@ impl Table {
     /// Removes a record that is settled or is about to be dead-lettered.
     pub fn settled(&mut self, offset: Offset, now: TimestampMs) {
         self.releases.remove(&offset);
+        self.remove(offset, now);
+    }
+
+    fn remove(&mut self, offset: Offset, now: TimestampMs) {
         self.set(offset, State::Blocked);
-        if let Some(entry) = self.entries.remove(&offset) {
-            self.blocked -= 1;
-            self.forget_key(offset, entry.fields.key, now);
-        }
-    }
-
-    fn forget_key(&mut self, offset: Offset, key: Option<u64>, now: TimestampMs) {
-        let Some(key) = key else { return };
-        let Some(of_key) = self.keys.get_mut(&key) else { return };
-        of_key.remove(&offset);
-        match of_key.first().copied() {
-            Some(next) => self.place_unless_out(next, now),
-            None => _ = self.keys.remove(&key),
-        }
-    }
-
-    /// Recomputes the state of the first record with the same key, which this one may block or unblock.
-    fn unblock(&mut self, offset: Offset, now: TimestampMs) {
-        let key = self.entries.get(&offset).and_then(|entry| entry.fields.key);
-        let first = key.and_then(|key| self.keys.get(&key)?.first().copied());
-        if let Some(first) = first.filter(|first| *first != offset) {
-            self.place_unless_out(first, now);
+        self.outgoing.remove(&offset);
+        if let Some(key) = self.entries.remove(&offset).and_then(|entry| self.key_of(&entry.fields)) {
+            self.forget_key(offset, key, now);
         }
     }
 
@@ -608,9 +576,44 @@ impl Table {
         }
     }
 
-    pub fn counts(&self) -> Counts {
-        let delayed = self.delayed.len() + self.evicted.map_or(0, |all| all.count);
-        Counts { acquired: self.leases.len(), delayed, blocked: self.blocked }
+    /// The number of leases.
+    pub fn acquired(&self) -> usize {
+        self.leases.len()
+    }
+
+    /// Visits every record.
+    pub fn counts(&self, now: TimestampMs) -> Counts {
+        let mut counts = Counts::default();
+        for entry in self.entries.values().filter(|entry| entry.is_seen) {
+            match entry.state {
+                State::Leased(_) => {}
+                _ if entry.is_expired(now) => counts.expired += 1,
+                State::Delayed(_) => counts.delayed += 1,
+                State::Blocked => counts.blocked += 1,
+                State::Ready(_) | State::Doubtful(_) | State::Surplus => {}
+            }
+            let due = entry.fields.due();
+            counts.first_due = Some(counts.first_due.map_or(due, |first| first.min(due)));
+        }
+        counts
+    }
+
+    /// Whether [`Table::expired`] may find a record.
+    pub fn may_have_expired(&self, now: TimestampMs) -> bool {
+        self.expires_from <= now
+    }
+
+    /// The expired records that no worker can hold, each with the log index of its delivery id.
+    pub fn expired(&mut self, now: TimestampMs, monotonic: Monotonic) -> Vec<(Offset, LogIndex)> {
+        if !self.may_have_expired(now) {
+            return Vec::new();
+        }
+        let times = self.entries.values().filter_map(|entry| entry.fields.expire_at);
+        self.expires_from = times.min().unwrap_or(TimestampMs::MAX);
+        let free = self.entries.iter().filter(|(offset, _)| !self.may_be_held(**offset, monotonic));
+        free.filter(|(_, entry)| entry.is_expired(now))
+            .map(|(offset, entry)| (*offset, entry.since))
+            .collect()
     }
 
     /// When the first lease expires or, if deliveries wait for doubtful records, the grace period ends.
@@ -624,14 +627,33 @@ impl Table {
         self.leases.first().map(|(until, _)| *until)
     }
 
-    /// When the first delay ends.
+    /// When the first delay ends, including those of parked jobs unless workers have enough to do.
     pub fn next_ready(&self) -> Option<TimestampMs> {
-        let first = self.delayed.first().map(|(until, _)| *until);
-        first.into_iter().chain(self.evicted.map(|all| all.until)).min()
+        let parked = self.next_timer.filter(|_| !self.has_full_window());
+        self.first_delayed().map(|(until, _)| until).into_iter().chain(parked).min()
     }
 }
 
+/// The time to which a record was snoozed or rescheduled. It replaces its producer's delivery time.
+fn due_of(record: &Record) -> Option<TimestampMs> {
+    record.due().map(|due| due.min(record.ready_at))
+}
+
 impl Entry {
+    const fn class(&self) -> Class {
+        Class::of(&self.fields)
+    }
+
+    /// A record is dead-lettered when it expires, even if its delay lasts longer.
+    fn delayed_until(&self) -> TimestampMs {
+        let until = self.ready_at.max(self.fields.deliver_at.unwrap_or(self.ready_at));
+        until.min(self.fields.expire_at.unwrap_or(until))
+    }
+
+    fn is_expired(&self, now: TimestampMs) -> bool {
+        self.fields.expire_at.is_some_and(|at| at <= now)
+    }
+
     /// Whether it must be delivered alone. After any crash, this includes its last attempt.
     const fn goes_alone(&self, max_deliveries: u32) -> bool {
         self.crashes >= ALONE_FROM || (self.crashes > 0 && self.failures + 1 >= max_deliveries)

@@ -8,5 +8,4 @@ pub(super) mod excluded;
 pub(super) mod names;
 pub(super) mod obstacle;
 pub(super) mod request;
-pub(super) mod survey;
-pub(super) mod timeline;
+pub(super) mod run;

@@ -3,7 +3,7 @@
 //! A scrub runs in short slices, and its [`Cursor`] is all of its state. It holds no snapshot of the store, so retention
 //! continues, and a read from a purged position starts at the first retained entry.
 
-use super::Repairer;
+use super::{Repairer, jobs};
 use crate::compaction::chunks::is_listed;
 use flotilla_store::{ReadError, Store};
 use flotilla_types::{Chunk, ChunkId, LogId, LogIndex, Monotonic, Offset, ShardId};
@@ -49,6 +49,10 @@ enum Position {
         next: LogIndex,
     },
     State,
+    /// At the first queue group whose parked jobs have this ID or a higher one.
+    Jobs {
+        next: u64,
+    },
     /// At `byte` of the first chunk that ends after `next`.
     Chunks {
         next: Offset,
@@ -127,13 +131,16 @@ impl Repairer {
         if let Position::Chunks { next, byte } = position {
             return self.scrub_chunk(next, byte, scrubbed).await;
         }
+        if let Position::Jobs { next } = position {
+            return self.scrub_jobs(next, scrubbed).await;
+        }
         let (shard, applied) = (scrubbed.shard, self.applied(scrubbed.shard));
         let read = self.with_store(move |store| read_at(store, shard, position, applied)).await;
         let bytes = if let Ok(Ok((bytes, _))) = &read { *bytes } else { 0 };
         self.charge_read(bytes);
         scrubbed.bytes += bytes as u64;
         let error = match read {
-            Ok(Ok((_, next))) => return next.or_else(|| self.chunk_position(shard, Offset(0))),
+            Ok(Ok((_, next))) => return next.or_else(|| self.jobs_position(shard, 0)),
             Ok(Err(error)) => error,
             // The pool is full.
             Err(_) => return Some(position),
@@ -152,6 +159,35 @@ impl Repairer {
         tracing::error!(%shard, %error, "cannot scrub the rest of a replica");
         scrubbed.damage = Some(error.to_string());
         None
+    }
+
+    fn jobs_position(&self, shard: ShardId, from: u64) -> Option<Position> {
+        // An older node could not read the position, but it has no replicated rows either.
+        let next = self.shard(shard).and_then(|shard| jobs::next_id(&shard, from));
+        next.map(|next| Position::Jobs { next }).or_else(|| self.chunk_position(shard, Offset(0)))
+    }
+
+    /// Verifies the parked jobs of one group, and returns the next position.
+    async fn scrub_jobs(&self, id: u64, scrubbed: &mut ScrubbedShard) -> Option<Position> {
+        let shard = scrubbed.shard;
+        let Some(result) = self.verification.verify(&self.core, shard, id).await else {
+            return Some(Position::Jobs { next: id });
+        };
+        match result {
+            Ok(bytes) => {
+                self.charge_read(bytes as usize);
+                scrubbed.bytes += bytes;
+                self.jobs_position(shard, id + 1)
+            }
+            Err(error) => {
+                if matches!(error, ReadError::Corrupt { .. }) {
+                    self.suspect(shard, &error.to_string());
+                }
+                tracing::error!(%shard, %error, "cannot scrub the rest of a replica");
+                scrubbed.damage = Some(error.to_string());
+                None
+            }
+        }
     }
 
     fn chunk_from(&self, shard: ShardId, from: Offset) -> Option<Chunk> {
@@ -255,8 +291,8 @@ fn read_at(
                 None => (0, Some(Position::State)),
             }
         }
-        // Chunks are not rows: see `scrub_chunk`.
-        Position::Chunks { .. } => (0, None),
+        // See `scrub_chunk` and `scrub_jobs`.
+        Position::Chunks { .. } | Position::Jobs { .. } => (0, None),
         Position::State => {
             // Damage in the last entry is reported by its repair.
             match store.shard_marks(shard) {

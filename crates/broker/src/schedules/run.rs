@@ -7,7 +7,7 @@
 //! A schedule therefore moves to the new partition of its key only while it is not due.
 
 use super::rule::Rule;
-use super::{ScheduleSpec, Scheduler, key_partition, record, select};
+use super::{ScheduleSpec, Scheduler, key_partition, record, with_spec};
 use crate::context::Context;
 use crate::core::control::{Error, read_state};
 use crate::produce::NewRecord;
@@ -19,25 +19,67 @@ use flotilla_types::text::abbreviate;
 use flotilla_types::{FeatureLevel, LogIndex, Permission, Principal, Resource, TimestampMs};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest interval between checks while there are schedules, and the backoff after a failed run.
+/// The interval between attempts to run a schedule that is overdue.
 const INTERVAL: Duration = Duration::from_secs(1);
+const RUNS_MAX: usize = 1_024;
 const ERROR_MAX_BYTES: usize = 512;
+
+/// The names of the schedules that wait for one of the [`RUNS_MAX`] runs.
+#[derive(Default)]
+struct Agenda {
+    /// The schedules that became due up to `visited`, in the order of their times.
+    due: VecDeque<String>,
+    /// Those that are overdue or must move. They come second, so that failing schedules do not delay others.
+    overdue: VecDeque<String>,
+    visited: Option<TimestampMs>,
+    /// When `overdue` was last filled, and the number of partitions then.
+    reviewed: Option<(TimestampMs, usize)>,
+}
+
+impl Agenda {
+    /// Adds the schedules that became due. Returns the time until the next one does.
+    fn advance(&mut self, state: &Controller, now: TimestampMs) -> Option<Duration> {
+        let from = self.visited.replace(now).unwrap_or(now).min(now) + 1;
+        let mut later = state.schedule_times().range((from, String::new())..).peekable();
+        self.due
+            .extend(std::iter::from_fn(|| later.next_if(|(at, _)| *at <= now)).map(|(_, name)| name.clone()));
+        later.next().map(|(at, _)| Duration::from_millis((at - now).unsigned_abs()))
+    }
+
+    fn until_review(&self, state: &Controller, now: TimestampMs) -> Duration {
+        let last = self.reviewed.filter(|(_, partitions)| *partitions == state.partition_count());
+        last.map_or(Duration::ZERO, |(at, _)| {
+            INTERVAL.saturating_sub(Duration::from_millis(now.abs_diff(at)))
+        })
+    }
+
+    fn review(&mut self, state: &Controller, now: TimestampMs) {
+        self.reviewed = Some((now, state.partition_count()));
+        // Otherwise, the first ones could fail forever while the last ones wait.
+        if self.overdue.is_empty() {
+            let late = state.schedule_times().iter().take_while(|(at, _)| *at <= now).map(|(_, name)| name);
+            let moved = state.schedules().iter().filter(|(name, of)| must_move(state, name, of, now));
+            self.overdue.extend(late.chain(moved.map(|(name, _)| name)).cloned());
+        }
+    }
+
+    fn next(&mut self) -> Option<String> {
+        self.due.pop_front().or_else(|| self.overdue.pop_front())
+    }
+}
 
 impl Scheduler {
     pub async fn run(self: Arc<Self>) {
         let (mut routes, mut runs) = (self.core.watch_routes(), FuturesUnordered::new());
-        let mut running: BTreeSet<LogIndex> = BTreeSet::new();
+        let (mut agenda, mut running) = (Agenda::default(), BTreeSet::new());
         loop {
             routes.mark_unchanged();
-            let (due, wait) = self.find_due(&running);
-            for (spec, schedule) in due {
-                running.insert(schedule.created);
-                runs.push(self.run_once(spec, schedule));
-            }
+            let (due, wait) = self.find_due(&mut agenda, &mut running);
+            runs.extend(due.into_iter().map(|(spec, schedule)| self.run_once(spec, schedule)));
             tokio::select! {
                 biased;
                 Some(created) = runs.next() => { running.remove(&created); }
@@ -47,38 +89,52 @@ impl Scheduler {
         }
     }
 
-    /// Returns the idle schedules that are due or must move, and the time until the next check if there are any schedules.
-    fn find_due(&self, running: &BTreeSet<LogIndex>) -> (Vec<(ScheduleSpec, Schedule)>, Option<Duration>) {
+    /// Adds the schedules that can start to `running`. Returns them, and the time until the next check if there are any schedules.
+    fn find_due(
+        &self,
+        agenda: &mut Agenda,
+        running: &mut BTreeSet<LogIndex>,
+    ) -> (Vec<(ScheduleSpec, Schedule)>, Option<Duration>) {
         let core = &self.core;
         let now = core.cluster_clock.verified().filter(|_| core.controller().is_ok());
-        let has_options = core.has_level(FeatureLevel::V0_3);
         let found = core.read_controller(|state| {
-            let all = || state.schedules().values();
-            let failing = all().filter(|schedule| now.is_some() && schedule.progress.error.is_some()).count();
-            core.metrics.schedules_failing.set(failing as i64);
-            let Some(now) = now else { return (Vec::new(), all().next().map(|_| INTERVAL)) };
-            let is_due = |name: &str, schedule: &Schedule| {
-                let must_move = has_options && follow_key(state, name, schedule, now).is_some();
-                (must_move || schedule.progress.next.is_some_and(|next| next <= now))
-                    && !running.contains(&schedule.created)
+            let all = state.schedules();
+            let Some(now) = now.filter(|_| !all.is_empty()) else {
+                *agenda = Agenda::default();
+                core.metrics.schedules_failing.set(0);
+                return (Vec::new(), (!all.is_empty()).then_some(INTERVAL));
             };
-            let next = all().filter_map(|schedule| schedule.progress.next).filter(|next| *next > now).min();
-            let wait = next.map_or(INTERVAL, |next| Duration::from_millis((next - now).unsigned_abs()));
-            (select(state, is_due), all().next().map(|_| wait.min(INTERVAL)))
+            let next = agenda.advance(state, now);
+            if agenda.until_review(state, now).is_zero() {
+                agenda.review(state, now);
+                let failing = all.values().filter(|schedule| schedule.progress.error.is_some());
+                core.metrics.schedules_failing.set(failing.count() as i64);
+            }
+            let mut due = Vec::new();
+            while running.len() < RUNS_MAX
+                && let Some(name) = agenda.next()
+            {
+                let is_due = |schedule: &&Schedule| {
+                    schedule.progress.next.is_some_and(|next| next <= now)
+                        || must_move(state, &name, schedule, now)
+                };
+                let found =
+                    all.get(&name).filter(is_due).and_then(|schedule| with_spec(state, &name, schedule));
+                due.extend(found.filter(|(_, schedule)| running.insert(schedule.created)));
+            }
+            let review = agenda.until_review(state, now);
+            (due, Some(next.map_or(review, |next| next.min(review))))
         });
         found.unwrap_or((Vec::new(), Some(INTERVAL)))
     }
 
-    /// Returns the entry that created the schedule.
+    /// Returns the entry that created the schedule. A run that fails leaves the schedule overdue.
     async fn run_once(&self, spec: ScheduleSpec, schedule: Schedule) -> LogIndex {
-        if !matches!(self.try_run(&spec, &schedule).await, Ok(true)) {
-            tokio::time::sleep(INTERVAL).await;
-        }
+        _ = self.try_run(&spec, &schedule).await;
         schedule.created
     }
 
-    /// Returns whether the record was produced or the schedule was moved.
-    async fn try_run(&self, spec: &ScheduleSpec, schedule: &Schedule) -> Result<bool, Error> {
+    async fn try_run(&self, spec: &ScheduleSpec, schedule: &Schedule) -> Result<(), Error> {
         let core = &self.core;
         // A deposed leader may not know that the schedule was paused.
         let controller = core.confirmed_controller().await?;
@@ -87,12 +143,12 @@ impl Scheduler {
         let now = core.clock.wall();
         let moved = read_state(&controller, |state| follow_key(state, &spec.name, schedule, now))?;
         if let Some(put) = moved.filter(|_| is_current && core.has_level(FeatureLevel::V0_3)) {
-            return core.command(Command::PutSchedule(put)).await.map(|_| true);
+            return core.command(Command::PutSchedule(put)).await.map(drop);
         }
         let is_restoring = core.routes().topics.get(&spec.topic).is_some_and(|topic| topic.is_restoring);
         let Some(due) = schedule.progress.next.filter(|due| *due <= now && is_current && !is_restoring)
         else {
-            return Ok(false);
+            return Ok(());
         };
         let progress = match self.produce(spec, schedule, due, now).await {
             Ok(next) => ScheduleProgress { next, last_run: Some(now), error: None },
@@ -104,12 +160,11 @@ impl Scheduler {
                 ScheduleProgress { error: Some(error), ..schedule.progress.clone() }
             }
         };
-        let is_produced = progress.error.is_none();
         if progress != schedule.progress {
             let (name, created) = (spec.name.clone(), schedule.created);
             core.command(Command::SetScheduleProgress { name, created, next: Some(due), progress }).await?;
         }
-        Ok(is_produced)
+        Ok(())
     }
 
     /// Produces one record for `due` and all later times up to `now`, and returns the next time.
@@ -134,6 +189,10 @@ impl Scheduler {
         self.core.metrics.schedule_runs.inc_by(u64::from(!sent?.is_duplicate));
         Ok(next)
     }
+}
+
+fn must_move(state: &Controller, name: &str, schedule: &Schedule, now: TimestampMs) -> bool {
+    state.level() >= FeatureLevel::V0_3 && follow_key(state, name, schedule, now).is_some()
 }
 
 /// The change that keeps a schedule in the partition of its key, if one is needed and safe at `now`.

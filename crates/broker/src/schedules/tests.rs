@@ -135,7 +135,10 @@ async fn records_are_produced_on_time_until_a_pause_or_a_deletion() {
     broker.change_schedule(&context(), "tick", ScheduleChange::Delete).await.unwrap();
     sleep(60 * SECOND).await;
     assert_eq!(
-        (produced(broker, "b").await.len(), broker.list_schedules(&context()).await.unwrap()),
+        (
+            produced(broker, "b").await.len(),
+            broker.list_schedules(&context(), Default::default()).await.unwrap()
+        ),
         (5, vec![])
     );
 }
@@ -232,7 +235,8 @@ async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times
     let created = broker.create_schedule(&creator, &spec(10), false).await.unwrap();
     broker.revoke(&administrator(), acl).await.unwrap();
     sleep(55 * SECOND).await;
-    let error = broker.list_schedules(&administrator()).await.unwrap().remove(0).error.unwrap();
+    let error =
+        broker.list_schedules(&administrator(), Default::default()).await.unwrap().remove(0).error.unwrap();
     assert!(error.contains("creator") && error.contains("write"), "{error}");
     let findings = broker.explain_group(&administrator(), GroupId::new("workers").unwrap()).await.unwrap();
     assert!(findings.iter().any(|finding| finding.cause == cause::SCHEDULE_FAILING), "{findings:?}");
@@ -247,7 +251,7 @@ async fn a_failing_schedule_is_reported_and_one_record_replaces_the_missed_times
         produced(broker, "workers").await.iter().map(|(due, _)| *due).collect::<Vec<_>>(),
         created.upcoming[..1]
     );
-    let recovered = broker.list_schedules(&administrator()).await.unwrap().remove(0);
+    let recovered = broker.list_schedules(&administrator(), Default::default()).await.unwrap().remove(0);
     assert_eq!((recovered.error, recovered.upcoming[0]), (None, created.upcoming[0] + 50_000));
     assert_eq!(health(broker, &context()).await.status, Status::Healthy);
 }
@@ -267,7 +271,7 @@ async fn permissions_depend_on_the_topic_and_the_creator() {
     ] {
         let (caller, _) = grant(&node, principal, operations).await;
         let actual = [
-            broker.list_schedules(&caller).await.unwrap()[0].spec.value.is_some(),
+            broker.list_schedules(&caller, Default::default()).await.unwrap()[0].spec.value.is_some(),
             broker.change_schedule(&caller, "tick", ScheduleChange::Pause).await.is_ok(),
             broker.run_schedule(&caller, "tick").await.is_ok(),
         ];
@@ -277,7 +281,7 @@ async fn permissions_depend_on_the_topic_and_the_creator() {
     let (owner, _) = grant(&node, "owner", "write").await;
     assert_eq!(broker.replace_schedule(&owner, &spec(60), false).await.unwrap().creator, "owner");
     let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
-    assert_eq!(broker.list_schedules(&stranger).await.unwrap(), []);
+    assert_eq!(broker.list_schedules(&stranger, Default::default()).await.unwrap(), []);
     assert_eq!(broker.run_schedule(&stranger, "tick").await.unwrap_err().describe().reason, Reason::NotFound);
 }
 
@@ -308,7 +312,7 @@ async fn invalid_schedules_are_refused_and_a_deleted_topic_has_none() {
     }
     node.broker.delete_topic(&context(), &spec(1).topic, None).await.unwrap();
     node.broker.create_topic(&context(), create("jobs")).await.unwrap();
-    assert_eq!(node.broker.list_schedules(&context()).await.unwrap(), []);
+    assert_eq!(node.broker.list_schedules(&context(), Default::default()).await.unwrap(), []);
     node.broker.create_schedule(&context(), &spec(60), false).await.unwrap();
 }
 
@@ -335,4 +339,34 @@ async fn no_time_is_produced_twice_through_twenty_leader_restarts() {
     let times: Vec<_> =
         produced(cluster.broker(NodeId(1)), "a").await.into_iter().map(|(due, _)| due).collect();
     assert!(times.len() >= 20 && times.is_sorted_by(|a, b| a < b), "{times:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_schedules_than_can_run_at_once_all_run_in_time_beside_failing_ones() {
+    const COUNT: usize = 1_100;
+    let node = start().await;
+    let (broker, other) = (&node.broker, node.topic("other", 1, Default::default()).await);
+    let (owner, acl) = grant(&node, "owner", "write").await;
+    for number in 0..COUNT {
+        let failing = ScheduleSpec { name: format!("failing-{number}"), ..spec(10) };
+        broker.create_schedule(&owner, &failing, false).await.unwrap();
+    }
+    broker.revoke(&administrator(), acl).await.unwrap();
+    until("the failures", async || broker.metrics().schedules_failing.get() == COUNT as i64).await;
+    for number in 0..COUNT {
+        let healthy = ScheduleSpec { name: format!("healthy-{number}"), topic: other.clone(), ..spec(3) };
+        broker.create_schedule(&administrator(), &healthy, false).await.unwrap();
+    }
+    let page = SchedulePage { topic: Some(&other), ..SchedulePage::default() };
+    let before = broker.list_schedules(&administrator(), page).await.unwrap();
+    sleep(4 * SECOND).await;
+    let after = broker.list_schedules(&administrator(), page).await.unwrap();
+    assert_eq!((before.len(), after.len()), (COUNT, COUNT));
+    for (before, after) in before.iter().zip(&after) {
+        let late = after.last_run.map(|at| (at - before.upcoming[0]).rem_euclid(3_000));
+        assert!(late.is_some_and(|late| late < 500), "{after:?} is late by {late:?} ms");
+    }
+    let page = SchedulePage { topic: None, after: "failing-999", limit: Some(2) };
+    let found = broker.list_schedules(&administrator(), page).await.unwrap();
+    assert_eq!(found.iter().map(|of| of.spec.name.as_str()).collect::<Vec<_>>(), ["healthy-0", "healthy-1"]);
 }

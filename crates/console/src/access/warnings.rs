@@ -64,7 +64,8 @@ pub(super) async fn revoked_token(
     before: &AccessState,
     revoked: &TokenInfo,
 ) -> Vec<String> {
-    let schedules = request.broker.list_schedules(&request.context).await.unwrap_or_default();
+    let schedules =
+        request.broker.list_schedules(&request.context, Default::default()).await.unwrap_or_default();
     let before = remaining::Credentials {
         tokens: tokens(before),
         passwords: passwords(request).await,

@@ -8,21 +8,24 @@ pub(super) use create::Create;
 
 use crate::action::Action;
 use crate::error::Error;
+use crate::listing::{Listing, SortKey};
 use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, SCHEDULES};
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::schedules::ScheduleInfo;
+use flotilla_broker::schedules::{ScheduleInfo, SchedulePage};
 use flotilla_types::format::rfc3339;
 use flotilla_types::{Permission, TopicName, duration, shell};
 use maud::{Markup, html};
 
 /// The parameter with the schedule's name.
 const SCHEDULE: &str = "schedule";
+const KEYS: [SortKey<ScheduleInfo>; 1] = [("name", |a, b| a.spec.name.cmp(&b.spec.name))];
 
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let topic = topic_page::load(request)?;
-    let schedules = of_topic(request, &topic.name).await?;
+    let all = of_topic(request, &topic.name).await?;
+    let (schedules, pagination) = Listing::new(request, &KEYS)?.page(all.iter().collect());
     let may_change = [Permission::Write, Permission::Alter]
         .into_iter()
         .any(|permission| topic_page::may(request, permission, &topic.name));
@@ -45,13 +48,15 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         }
     };
     let command = shell::command("schedule list", &[], &[("--topic", Some(topic.name.as_str()))]);
-    let panel = ui::panel("Schedules", content).actions(create).footer(ui::command(&command));
+    let panel = ui::panel("Schedules", content)
+        .actions(create)
+        .footer(html! { (ui::command(&command)) (pagination) });
     Ok(topic_page::page(request, &topic, SCHEDULES, ui::live("schedules", html! { (panel) })).into())
 }
 
 async fn of_topic(request: &Request, topic: &TopicName) -> Result<Vec<ScheduleInfo>, Error> {
-    let all = request.broker.list_schedules(&request.context).await?;
-    Ok(all.into_iter().filter(|found| found.spec.topic == *topic).collect())
+    let page = SchedulePage { topic: Some(topic), ..SchedulePage::default() };
+    Ok(request.broker.list_schedules(&request.context, page).await?)
 }
 
 fn row(request: &Request, schedule: &ScheduleInfo, may_change: bool) -> Markup {

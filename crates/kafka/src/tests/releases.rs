@@ -53,7 +53,7 @@ const ROWS: &[(&str, Program, [&str; 2])] = rows! {
     dead_letters_of_an_existing_group => ["copies [true], readable true"; 2],
     stored_describe_configs => ["metadata 0"; 2],
     added_partitions => ["partitions 4, stored 40"; 2],
-    full_table => ["created 1000, neighbor true"; 2],
+    full_table => ["created 1250, neighbor true"; 2],
     producer_before_its_grant => ["init 0, produce 29, then 0"; 2],
     two_racks => ["Healthy, warned true"; 2],
 };
@@ -366,6 +366,7 @@ async fn added_partitions(site: &mut Site) -> String {
     format!("partitions {}, stored {}", site.broker.routes().topics[TOPIC].partitions.len(), positions.len())
 }
 
+/// The releases promise 1,000 schedules of any size.
 async fn full_table(site: &mut Site) -> String {
     let create = async |name: String| {
         let spec = ScheduleSpec {
@@ -374,7 +375,7 @@ async fn full_table(site: &mut Site) -> String {
             partition: None,
             recurrence: Recurrence::Every(86_400 * SECOND),
             key: None,
-            value: Some(vec![1]),
+            value: Some(vec![1; 16 << 10]),
             headers: Vec::new(),
             expire_after: None,
         };

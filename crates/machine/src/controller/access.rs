@@ -13,7 +13,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, TimestampMs, TokenHash, TokenId, principal};
+use flotilla_types::{TimestampMs, TokenHash, TokenId, WriteSet, principal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl Access {
     pub(super) fn create_token(
         &mut self,
         new: &NewToken<'_>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let NewToken { id, principal, hash, expires_at, replaces, now } = *new;
         if let Some(known) = self.tokens.get(&id) {
@@ -141,7 +141,7 @@ impl Access {
         &mut self,
         id: TokenId,
         now: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let token = self.tokens.get(&id).ok_or(Refusal::TokenUnknown { id })?;
         if token.revoked_at.is_none_or(|end| end > now) {
@@ -151,7 +151,7 @@ impl Access {
         Ok(Outcome::TokenRevoked { id })
     }
 
-    fn put_token(&mut self, id: TokenId, token: Token, changes: &mut ChangeSet) {
+    fn put_token(&mut self, id: TokenId, token: Token, changes: &mut WriteSet) {
         row::put(changes, RowKind::Token, &id.0.to_be_bytes(), &token);
         self.tokens.insert(id, token);
     }

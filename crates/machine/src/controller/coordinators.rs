@@ -6,7 +6,7 @@ use super::placement::{Replica, check, places};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogIndex, NodeId, ShardId};
+use flotilla_types::{LogIndex, NodeId, ShardId, WriteSet};
 
 /// A coordinator and the places of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Coordinators {
         at: LogIndex,
         placement: &[Vec<NodeId>],
         nodes: &Nodes,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if self.0.is_empty() {
             let most = ShardId::FIRST_PARTITION.get() as usize - 1;
@@ -58,13 +58,7 @@ impl Coordinators {
     }
 
     /// Changes the nodes of one coordinator. The caller has checked them.
-    pub fn place_replicas(
-        &mut self,
-        at: LogIndex,
-        shard: ShardId,
-        nodes: &[NodeId],
-        changes: &mut ChangeSet,
-    ) {
+    pub fn place_replicas(&mut self, at: LogIndex, shard: ShardId, nodes: &[NodeId], changes: &mut WriteSet) {
         if let Some(placed) = self.0.iter_mut().find(|placed| placed.shard == shard) {
             placed.replicas = places(&placed.replicas, nodes, at);
             row::put(changes, RowKind::PlacedCoordinator, &shard.get().to_be_bytes(), &placed.replicas);

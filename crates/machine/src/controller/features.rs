@@ -6,7 +6,7 @@ use super::settings::check_name;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::ChangeSet;
+use flotilla_types::WriteSet;
 use std::collections::BTreeMap;
 
 /// The name under which the feature level of the cluster is stored.
@@ -27,7 +27,7 @@ impl Features {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    pub fn set(&mut self, name: &str, level: u32, changes: &mut ChangeSet) -> Result<Outcome, Refusal> {
+    pub fn set(&mut self, name: &str, level: u32, changes: &mut WriteSet) -> Result<Outcome, Refusal> {
         check_name("feature", name)?;
         let current = self.level(name);
         if level < current {

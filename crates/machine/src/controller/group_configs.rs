@@ -5,7 +5,7 @@ use crate::level::shared_limit;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupId};
+use flotilla_types::{FeatureLevel, GroupId, WriteSet};
 use std::collections::BTreeMap;
 
 /// The maximum number of groups that have configs.
@@ -24,7 +24,7 @@ impl GroupConfigs {
         group: &GroupId,
         values: &BTreeMap<String, Option<String>>,
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let limit = shared_limit(CONFIGURED_GROUPS_MAX, level);
         let mut configs = self.0.get(group).cloned().unwrap_or_default();

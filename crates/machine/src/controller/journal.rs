@@ -3,7 +3,7 @@
 //! The journal is only in memory. It is not part of the replicated state, and differs between replicas.
 
 use crate::row::RowKind;
-use flotilla_types::{ChangeSet, LogIndex, ShardId, TopicId};
+use flotilla_types::{LogIndex, ShardId, TopicId, WriteSet};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Enough for a few topics of the largest size.
@@ -73,7 +73,7 @@ impl PartialEq for Journal {
 
 impl Journal {
     /// Records the rows of the command that led from version `from` to version `to`.
-    pub fn record(&mut self, (from, to): (LogIndex, LogIndex), changes: &ChangeSet) {
+    pub fn record(&mut self, (from, to): (LogIndex, LogIndex), changes: &WriteSet) {
         // The state was loaded, recovered or restored in between.
         if self.end != from {
             *self = Self { start: from, ..Self::default() };
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
     use crate::row;
 
-    fn placing(shards: std::ops::Range<u32>) -> ChangeSet {
-        let mut changes = ChangeSet::default();
+    fn placing(shards: std::ops::Range<u32>) -> WriteSet {
+        let mut changes = WriteSet::default();
         for shard in shards {
             row::delete(&mut changes, RowKind::PlacedPartition, &shard.to_be_bytes());
         }

@@ -6,14 +6,14 @@ use super::outcome::{Outcome, Refusal};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, NodeId};
+use flotilla_types::{NodeId, WriteSet};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct KafkaAddresses(BTreeMap<NodeId, String>);
 
 impl KafkaAddresses {
-    fn insert(&mut self, node: NodeId, address: &str, changes: &mut ChangeSet) {
+    fn insert(&mut self, node: NodeId, address: &str, changes: &mut WriteSet) {
         let address = address.to_owned();
         if self.0.get(&node) != Some(&address) {
             row::put(changes, RowKind::KafkaAddress, &node.get().to_be_bytes(), &address);
@@ -22,7 +22,7 @@ impl KafkaAddresses {
     }
 
     /// Writes nothing if the node has no address, so its removal has the same hash in builds without these rows.
-    pub fn remove(&mut self, node: NodeId, changes: &mut ChangeSet) {
+    pub fn remove(&mut self, node: NodeId, changes: &mut WriteSet) {
         if self.0.remove(&node).is_some() {
             row::delete(changes, RowKind::KafkaAddress, &node.get().to_be_bytes());
         }
@@ -50,7 +50,7 @@ impl Controller {
         &mut self,
         node: NodeId,
         address: Option<&str>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         self.nodes.check_usable(node)?;
         match address {

@@ -5,7 +5,7 @@ use crate::encoding::{Variants, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, NodeId, ShardId, TimestampMs};
+use flotilla_types::{NodeId, ShardId, TimestampMs, WriteSet};
 use std::collections::BTreeMap;
 
 /// Why a shard moves.
@@ -110,33 +110,33 @@ impl MoveRecords {
     }
 
     /// Records a move that has changed the shard's target replicas.
-    pub fn start(&mut self, planned: &PlannedMove, now: TimestampMs, changes: &mut ChangeSet) {
+    pub fn start(&mut self, planned: &PlannedMove, now: TimestampMs, changes: &mut WriteSet) {
         self.update(planned.shard, changes, |record| {
             let origin = record.running.take().map_or_else(|| planned.from.clone(), |earlier| earlier.origin);
             record.running = Some(Move { origin, reason: planned.reason, started_at: now });
         });
     }
 
-    pub fn finish(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+    pub fn finish(&mut self, shard: ShardId, changes: &mut WriteSet) {
         self.update(shard, changes, |record| record.running = None);
     }
 
-    pub fn pin(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+    pub fn pin(&mut self, shard: ShardId, changes: &mut WriteSet) {
         self.update(shard, changes, |record| record.is_pinned = true);
     }
 
-    pub fn unpin(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+    pub fn unpin(&mut self, shard: ShardId, changes: &mut WriteSet) {
         self.update(shard, changes, |record| record.is_pinned = false);
     }
 
-    pub fn delete(&mut self, shards: &[ShardId], changes: &mut ChangeSet) {
+    pub fn delete(&mut self, shards: &[ShardId], changes: &mut WriteSet) {
         for shard in shards {
             self.update(*shard, changes, |record| *record = Record::default());
         }
     }
 
     /// A record without content has no row.
-    fn update(&mut self, shard: ShardId, changes: &mut ChangeSet, change: impl FnOnce(&mut Record)) {
+    fn update(&mut self, shard: ShardId, changes: &mut WriteSet, change: impl FnOnce(&mut Record)) {
         let before = self.0.get(&shard).cloned().unwrap_or_default();
         let mut record = before.clone();
         change(&mut record);

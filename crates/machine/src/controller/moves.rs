@@ -5,7 +5,7 @@ use super::move_records::{Move, MoveReason, PlannedMove};
 use super::outcome::{Outcome, Refusal};
 use super::placement::{self, Replica};
 use super::replica_set::{Member, MemberState, ReplicaSet};
-use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, NodeId, ReplicaId, ShardId, TimestampMs};
+use flotilla_types::{FeatureLevel, LogIndex, NodeId, ReplicaId, ShardId, TimestampMs, WriteSet};
 use std::collections::BTreeMap;
 
 impl Controller {
@@ -38,7 +38,7 @@ impl Controller {
         at: LogIndex,
         shard: ShardId,
         (from, to): (&[NodeId], &[NodeId]),
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if !self.check_move(shard, from, to)? {
             return Ok(Outcome::ReplicasPlaced { shard });
@@ -67,7 +67,7 @@ impl Controller {
         at: LogIndex,
         moves: &[PlannedMove],
         now: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let mut is_new = BTreeMap::new();
         for PlannedMove { shard, from, to, .. } in moves {
@@ -97,7 +97,7 @@ impl Controller {
         at: LogIndex,
         shard: ShardId,
         replica: ReplicaId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let refuse = |why| Err(Refusal::NotRebuildable { shard, why });
         if shard == ShardId::CONTROLLER {

@@ -7,7 +7,7 @@ use super::nodes::{NODES_MAX, check_id};
 use super::outcome::{Outcome, Refusal};
 use super::placement;
 use super::replica_set::{MemberState, ReplicaSet};
-use flotilla_types::{ChangeSet, LogIndex, Mutant, NodeId, ShardId, StoreId, planted};
+use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, StoreId, WriteSet, planted};
 use std::collections::BTreeMap;
 
 impl Controller {
@@ -50,7 +50,7 @@ impl Controller {
         at: LogIndex,
         spec: &NodeSpec,
         store: StoreId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let node = spec.id;
         let is_retry = self.nodes.check_usable(node).is_ok_and(|known| known.store == Some(store));
@@ -69,7 +69,7 @@ impl Controller {
         &mut self,
         nodes: &[NodeId],
         state: NodeState,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let stays_active =
             |id: &NodeId| !nodes.contains(id) && self.node_state(*id) == Some(NodeState::Active);
@@ -102,7 +102,7 @@ impl Controller {
         &mut self,
         at: LogIndex,
         node: NodeId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         match self.node_state(node) {
             None => return Err(Refusal::NodeUnknown { node }),
@@ -136,7 +136,7 @@ impl Controller {
         &mut self,
         at: LogIndex,
         voters: &[NodeId],
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         placement::check(&self.nodes, voters)?;
         let (shard, set) = (ShardId::CONTROLLER, self.controller_set());

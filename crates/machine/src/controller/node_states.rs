@@ -4,7 +4,7 @@ use crate::encoding::{Variants, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogIndex, NodeId};
+use flotilla_types::{LogIndex, NodeId, WriteSet};
 use std::collections::BTreeMap;
 
 /// A node's relation to the cluster.
@@ -46,7 +46,7 @@ impl NodeStates {
     }
 
     /// Changes a node's record, and writes its row if it differs.
-    pub fn update(&mut self, node: NodeId, changes: &mut ChangeSet, change: impl FnOnce(&mut NodeRecord)) {
+    pub fn update(&mut self, node: NodeId, changes: &mut WriteSet, change: impl FnOnce(&mut NodeRecord)) {
         let before = self.0.get(&node).copied().unwrap_or_default();
         let mut record = before;
         change(&mut record);

@@ -7,7 +7,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, NodeId, StoreId};
+use flotilla_types::{NodeId, StoreId, WriteSet};
 use std::collections::BTreeMap;
 
 /// Most nodes ever, retired ones included.
@@ -57,7 +57,7 @@ impl Nodes {
     }
 
     /// Adds the initial nodes.
-    pub fn bootstrap(&mut self, specs: &[NodeSpec], changes: &mut ChangeSet) -> Result<(), Refusal> {
+    pub fn bootstrap(&mut self, specs: &[NodeSpec], changes: &mut WriteSet) -> Result<(), Refusal> {
         let expected = "expected at least one node and no duplicates";
         let ids: std::collections::BTreeSet<_> = specs.iter().map(|spec| spec.id).collect();
         if specs.is_empty() || ids.len() != specs.len() {
@@ -75,7 +75,7 @@ impl Nodes {
         &mut self,
         spec: &NodeSpec,
         store: StoreId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         check_spec(spec)?;
         let node = spec.id;
@@ -95,7 +95,7 @@ impl Nodes {
     }
 
     /// Adds a node that is not a member.
-    pub fn join(&mut self, spec: &NodeSpec, store: StoreId, changes: &mut ChangeSet) -> Result<(), Refusal> {
+    pub fn join(&mut self, spec: &NodeSpec, store: StoreId, changes: &mut WriteSet) -> Result<(), Refusal> {
         check_spec(spec)?;
         let node = spec.id;
         match self.0.get(&node) {
@@ -117,7 +117,7 @@ impl Nodes {
         &mut self,
         node: NodeId,
         store: StoreId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<(), Refusal> {
         self.check_store_unused(node, store)?;
         let known = self.check_usable(node)?.clone();
@@ -130,7 +130,7 @@ impl Nodes {
         owner.map_or(Ok(()), |(owner, _)| Err(Refusal::StoreTaken { store, owner: *owner, given: node }))
     }
 
-    pub fn update(&mut self, spec: &NodeSpec, changes: &mut ChangeSet) -> Result<Outcome, Refusal> {
+    pub fn update(&mut self, spec: &NodeSpec, changes: &mut WriteSet) -> Result<Outcome, Refusal> {
         check_spec(spec)?;
         let store = self.check_usable(spec.id)?.store;
         self.put(spec.id, Node::new(spec, store), changes);
@@ -141,7 +141,7 @@ impl Nodes {
         &mut self,
         node: NodeId,
         replicas: usize,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let known = self.0.get(&node).ok_or(Refusal::NodeUnknown { node })?;
         if replicas > 0 {
@@ -152,7 +152,7 @@ impl Nodes {
     }
 
     /// Writes a node's row if it has changed.
-    fn put(&mut self, id: NodeId, node: Node, changes: &mut ChangeSet) {
+    fn put(&mut self, id: NodeId, node: Node, changes: &mut WriteSet) {
         if self.0.get(&id) != Some(&node) {
             row::put(changes, RowKind::Node, &id.get().to_be_bytes(), &node);
             self.0.insert(id, node);

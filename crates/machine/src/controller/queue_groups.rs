@@ -7,7 +7,7 @@ use crate::outcome::Broken;
 use crate::queue::{Definition, GROUPS_MAX};
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupId, LogIndex, TimestampMs, TopicId};
+use flotilla_types::{FeatureLevel, GroupId, LogIndex, TimestampMs, TopicId, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of queue groups in a cluster.
@@ -55,7 +55,7 @@ impl QueueGroups {
         (group, record): (&GroupId, &GroupRecord),
         exists: impl Fn(TopicId) -> bool,
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let stored = self.records.get(group).map(|stored| stored.revision);
         if stored.unwrap_or_default() != record.revision {
@@ -85,7 +85,7 @@ impl QueueGroups {
         Ok(Outcome::SettingSet)
     }
 
-    pub(super) fn delete_topic(&mut self, at: LogIndex, topic: TopicId, changes: &mut ChangeSet) {
+    pub(super) fn delete_topic(&mut self, at: LogIndex, topic: TopicId, changes: &mut WriteSet) {
         for group in self.by_topic.remove(&topic).unwrap_or_default() {
             let mut record = self.remove(&group);
             record.topics.remove(&topic);
@@ -94,7 +94,7 @@ impl QueueGroups {
         }
     }
 
-    fn store(&mut self, group: GroupId, record: GroupRecord, changes: &mut ChangeSet) {
+    fn store(&mut self, group: GroupId, record: GroupRecord, changes: &mut WriteSet) {
         if record.all_topics().next().is_none() {
             return row::delete(changes, RowKind::QueueDefinition, group.as_str().as_bytes());
         }

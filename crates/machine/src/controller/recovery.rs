@@ -8,7 +8,7 @@ use super::features::CLUSTER_FEATURE;
 use super::node_states::NodeState;
 use super::outcome::Refusal;
 use flotilla_types::{
-    ChangeSet, FeatureLevel, Generation, LogIndex, Mutant, NodeId, ProducerId, ReplicaId, ShardId, StoreId,
+    FeatureLevel, Generation, LogIndex, Mutant, NodeId, ProducerId, ReplicaId, ShardId, StoreId, WriteSet,
     planted,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ impl Controller {
             return Err(Refusal::NotBootstrapped);
         }
         // The caller stores the whole state as a snapshot.
-        let changes = &mut ChangeSet::default();
+        let changes = &mut WriteSet::default();
         let level = self.level().max(FeatureLevel::GENERATIONS);
         self.features.set(CLUSTER_FEATURE, level.get(), changes)?;
         if !planted(Mutant::RecoveryReusesIds) {
@@ -75,7 +75,7 @@ impl Controller {
         Ok(())
     }
 
-    pub(super) fn skip_ids(&mut self, at: LogIndex, changes: &mut ChangeSet) {
+    pub(super) fn skip_ids(&mut self, at: LogIndex, changes: &mut WriteSet) {
         self.head.next_shard = ShardId(self.head.next_shard.get().saturating_add(SKIPPED_SHARDS));
         self.head.next_producer = ProducerId(self.head.next_producer.get().saturating_add(SKIPPED_PRODUCERS));
         let placed =

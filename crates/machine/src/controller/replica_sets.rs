@@ -4,7 +4,7 @@ use super::replica_set::{MembershipReport, ReplicaSet};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogIndex, NodeId, ShardId};
+use flotilla_types::{LogIndex, NodeId, ShardId, WriteSet};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,7 +24,7 @@ impl ReplicaSets {
         &mut self,
         at: LogIndex,
         (shard, nodes): (ShardId, &[NodeId]),
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
         change: impl FnOnce(&mut ReplicaSet),
     ) {
         let before = self.0.get(&shard).cloned().unwrap_or_else(|| ReplicaSet::new(nodes.to_vec()));
@@ -38,7 +38,7 @@ impl ReplicaSets {
     }
 
     /// Applies the reports that refer to the current version of their set.
-    pub fn record(&mut self, at: LogIndex, reports: &[MembershipReport], changes: &mut ChangeSet) {
+    pub fn record(&mut self, at: LogIndex, reports: &[MembershipReport], changes: &mut WriteSet) {
         for MembershipReport { shard, version, voters, learners } in reports {
             if self.0.get(shard).is_some_and(|set| set.version == *version) {
                 self.update(at, (*shard, &[]), changes, |set| set.record(voters, learners));
@@ -46,7 +46,7 @@ impl ReplicaSets {
         }
     }
 
-    pub fn delete(&mut self, shards: &[ShardId], changes: &mut ChangeSet) {
+    pub fn delete(&mut self, shards: &[ShardId], changes: &mut WriteSet) {
         for shard in shards {
             if self.0.remove(shard).is_some() {
                 row::delete(changes, RowKind::ReplicaSet, &shard.get().to_be_bytes());

@@ -4,7 +4,7 @@ use super::Controller;
 use super::command::NodeSpec;
 use super::outcome::{Outcome, Refusal};
 use super::topics::NewTopic;
-use flotilla_types::{ChangeSet, ClusterId, LogIndex, ShardId, StoreId, TopicId};
+use flotilla_types::{ClusterId, LogIndex, ShardId, StoreId, TopicId, WriteSet};
 use std::collections::BTreeMap;
 
 /// Followed by the id of a topic whose restore is not finished. The setting is deleted with the topic.
@@ -32,7 +32,7 @@ impl Controller {
         at: LogIndex,
         new: &NewTopic<'_>,
         source: &str,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let (id, setting) = (TopicId(at.get()), topic_restore_setting(TopicId(at.get())));
         self.settings.check_capacity(&setting, source)?;
@@ -46,7 +46,7 @@ impl Controller {
     /// Replaces all nodes by one, which gets the first replica of every shard.
     pub(crate) fn restore(&mut self, at: LogIndex, cluster: &RestoredCluster) -> Result<(), Refusal> {
         // The caller stores the whole state as a snapshot.
-        let changes = &mut ChangeSet::default();
+        let changes = &mut WriteSet::default();
         self.skip_ids(at, changes);
         let Self {
             head,

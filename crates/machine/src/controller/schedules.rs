@@ -8,12 +8,20 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::schedule::{Recurrence, ScheduleOptions};
-use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId};
-use std::collections::BTreeMap;
+use flotilla_types::{FeatureLevel, LogIndex, PartitionId, TimestampMs, TopicId, WriteSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The maximum number of schedules in a cluster.
-pub const SCHEDULES_MAX: usize = 1_000;
+const SCHEDULES_MAX: usize = 20_000;
+/// The limit below feature level 17, where the size of a schedule does not count.
+const LEGACY_SCHEDULES_MAX: usize = 1_000;
+/// A schedule counts toward the limit once for each such part of its record.
+const UNIT_BYTES: usize = 1024;
+
+/// The limit for the sum of [`ScheduleDefinition::weight`] in a cluster.
+pub const fn schedules_max(level: FeatureLevel) -> usize {
+    if level.get() >= FeatureLevel::V0_4.get() { SCHEDULES_MAX } else { LEGACY_SCHEDULES_MAX }
+}
 
 /// What a schedule produces, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +38,19 @@ pub struct ScheduleDefinition {
 }
 
 fields!(ScheduleDefinition { topic, partition, key, value, headers, recurrence, creator });
+
+impl ScheduleDefinition {
+    /// The number of schedules that this one counts as.
+    pub fn weight(&self, level: FeatureLevel) -> usize {
+        if level >= FeatureLevel::V0_4 { self.units() } else { 1 }
+    }
+
+    fn units(&self) -> usize {
+        let content = self.key.iter().chain(&self.value).map(Vec::len);
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.len());
+        content.chain(headers).sum::<usize>().div_ceil(UNIT_BYTES).max(1)
+    }
+}
 
 fields!(ScheduleOptions { expire_after, follows_key, is_debian_cron });
 
@@ -98,11 +119,48 @@ impl Schedule {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Schedules(BTreeMap<String, Schedule>);
+pub(super) struct Schedules {
+    all: BTreeMap<String, Schedule>,
+    /// The next time of each schedule that is not paused.
+    times: BTreeSet<(TimestampMs, String)>,
+    units: usize,
+}
 
 impl Schedules {
     pub fn all(&self) -> &BTreeMap<String, Schedule> {
-        &self.0
+        &self.all
+    }
+
+    pub fn times(&self) -> &BTreeSet<(TimestampMs, String)> {
+        &self.times
+    }
+
+    pub fn weight(&self, level: FeatureLevel) -> usize {
+        if level >= FeatureLevel::V0_4 { self.units } else { self.all.len() }
+    }
+
+    fn check_room(&self, added: usize, level: FeatureLevel) -> Result<(), Refusal> {
+        let limit = shared_limit(schedules_max(level), level);
+        if added > 0 && self.weight(level) + added > limit {
+            return Err(Refusal::LimitReached { what: "schedules", limit: limit as u64 });
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, name: &str, schedule: Schedule) {
+        self.remove(name);
+        self.units += schedule.definition.units();
+        self.times.extend(schedule.progress.next.map(|next| (next, name.to_owned())));
+        self.all.insert(name.to_owned(), schedule);
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Schedule> {
+        let (name, schedule) = self.all.remove_entry(name)?;
+        self.units -= schedule.definition.units();
+        if let Some(next) = schedule.progress.next {
+            self.times.remove(&(next, name));
+        }
+        Some(schedule)
     }
 
     /// The caller has checked that the topic exists.
@@ -113,24 +171,20 @@ impl Schedules {
         definition: &Arc<ScheduleDefinition>,
         next: Option<TimestampMs>,
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         check_name("name", name)?;
-        let limit = shared_limit(SCHEDULES_MAX, level);
-        match self.0.get(name) {
+        match self.all.get(name) {
             Some(existing) if existing.request == request => return Ok(Outcome::ScheduleSet),
             Some(_) => return Err(Refusal::ScheduleExists { name: name.to_owned() }),
-            None if self.0.len() >= limit => {
-                return Err(Refusal::LimitReached { what: "schedules", limit: limit as u64 });
-            }
-            None => {}
+            None => self.check_room(definition.weight(level), level)?,
         }
         let progress = ScheduleProgress { next, ..ScheduleProgress::default() };
         let schedule =
             Schedule { definition: Arc::clone(definition), created, request, options: None, progress };
         row::put(changes, RowKind::Schedule, name.as_bytes(), &schedule.fixed_part());
         row::put(changes, RowKind::ScheduleProgress, name.as_bytes(), &schedule.progress);
-        self.0.insert(name.to_owned(), schedule);
+        self.insert(name, schedule);
         Ok(Outcome::ScheduleSet)
     }
 
@@ -140,11 +194,11 @@ impl Schedules {
         at: LogIndex,
         put: &PutSchedule,
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let PutSchedule { name, definition, options, next, request, replaces } = put;
         let changed = || Refusal::ScheduleChanged { name: name.clone() };
-        let stored = self.0.get(name).map(|existing| existing.request);
+        let stored = self.all.get(name).map(|existing| existing.request);
         if stored != *replaces {
             return match replaces {
                 _ if stored == Some(*request) => Ok(Outcome::ScheduleSet),
@@ -153,14 +207,16 @@ impl Schedules {
             };
         }
         if stored.is_none() {
-            self.create((at, *request), name, definition, *next, level, &mut ChangeSet::default())?;
+            self.create((at, *request), name, definition, *next, level, &mut WriteSet::default())?;
         }
-        let schedule = self.0.get_mut(name).ok_or_else(changed)?;
+        let mut schedule = self.all.get(name).ok_or_else(changed)?.clone();
+        self.check_room(definition.weight(level).saturating_sub(schedule.definition.weight(level)), level)?;
         schedule.replace(Arc::clone(definition), *options, *next);
         schedule.request = *request;
         row::put(changes, RowKind::Schedule, name.as_bytes(), &schedule.fixed_part());
         row::put(changes, RowKind::ScheduleProgress, name.as_bytes(), &schedule.progress);
         row::put(changes, RowKind::ScheduleOptions, name.as_bytes(), options);
+        self.insert(name, schedule);
         Ok(Outcome::ScheduleSet)
     }
 
@@ -169,37 +225,38 @@ impl Schedules {
         name: &str,
         expected: (LogIndex, Option<TimestampMs>),
         progress: &ScheduleProgress,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
-        let found = self.0.get_mut(name).filter(|found| (found.created, found.progress.next) == expected);
+        let found = self.all.get(name).filter(|found| (found.created, found.progress.next) == expected);
         let schedule = found.ok_or_else(|| Refusal::ScheduleChanged { name: name.to_owned() })?;
         row::put(changes, RowKind::ScheduleProgress, name.as_bytes(), progress);
-        schedule.progress = progress.clone();
+        self.insert(name, Schedule { progress: progress.clone(), ..schedule.clone() });
         Ok(Outcome::ScheduleSet)
     }
 
-    pub fn delete(&mut self, is_deleted: impl Fn(&Schedule) -> bool, changes: &mut ChangeSet) {
-        for (name, deleted) in self.0.extract_if(.., |_, schedule| is_deleted(schedule)) {
+    pub fn delete(&mut self, is_deleted: impl Fn(&Schedule) -> bool, changes: &mut WriteSet) {
+        let deleted = self.all.iter().filter(|(_, schedule)| is_deleted(schedule));
+        for name in deleted.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             row::delete(changes, RowKind::Schedule, name.as_bytes());
             row::delete(changes, RowKind::ScheduleProgress, name.as_bytes());
-            if deleted.options.is_some() {
+            if self.remove(&name).is_some_and(|deleted| deleted.options.is_some()) {
                 row::delete(changes, RowKind::ScheduleOptions, name.as_bytes());
             }
         }
     }
 
     pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        for (name, schedule) in &self.0 {
+        for (name, schedule) in &self.all {
             out.push(row::row(RowKind::Schedule, name.as_bytes(), &schedule.fixed_part()));
         }
-        for (name, schedule) in &self.0 {
+        for (name, schedule) in &self.all {
             out.push(row::row(RowKind::ScheduleProgress, name.as_bytes(), &schedule.progress));
         }
     }
 
     /// Separate from `rows`, because all rows are listed in the order of their keys.
     pub fn option_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        for (name, schedule) in &self.0 {
+        for (name, schedule) in &self.all {
             out.extend(
                 schedule.options.map(|options| row::row(RowKind::ScheduleOptions, name.as_bytes(), &options)),
             );
@@ -208,27 +265,20 @@ impl Schedules {
 
     pub fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         let name = row.id_text()?;
-        if row.kind == RowKind::Schedule {
+        let schedule = if row.kind == RowKind::Schedule {
             let (definition, (created, request)) = row.value()?;
-            self.0.insert(
-                name,
-                Schedule {
-                    definition,
-                    created,
-                    request,
-                    options: None,
-                    progress: ScheduleProgress::default(),
-                },
-            );
+            Schedule { definition, created, request, options: None, progress: ScheduleProgress::default() }
         } else {
             let unknown = || Broken::new(format!("state row refers to unknown schedule {name}"));
-            let schedule = self.0.get_mut(&name).ok_or_else(unknown)?;
+            let mut schedule = self.all.get(&name).ok_or_else(unknown)?.clone();
             if row.kind == RowKind::ScheduleOptions {
                 schedule.options = Some(row.value()?);
             } else {
                 schedule.progress = row.value()?;
             }
-        }
+            schedule
+        };
+        self.insert(&name, schedule);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use super::outcome::{Outcome, Refusal};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::ChangeSet;
+use flotilla_types::WriteSet;
 use std::collections::BTreeMap;
 
 const SETTINGS_MAX: usize = 1024;
@@ -24,7 +24,7 @@ impl Settings {
         &mut self,
         name: &str,
         value: Option<&str>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         check_name("setting", name)?;
         let before = self.0.get(name).map(String::as_str);
@@ -42,7 +42,7 @@ impl Settings {
         Ok(Outcome::SettingSet)
     }
 
-    pub fn remove(&mut self, name: &str, changes: &mut ChangeSet) {
+    pub fn remove(&mut self, name: &str, changes: &mut WriteSet) {
         if self.0.remove(name).is_some() {
             row::delete(changes, RowKind::Setting, name.as_bytes());
         }

@@ -7,7 +7,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, Generation, LogIndex, Mutant, NodeId, ShardId, StoreId, planted};
+use flotilla_types::{Generation, LogIndex, Mutant, NodeId, ShardId, StoreId, WriteSet, planted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The history of each node whose store was replaced.
@@ -24,11 +24,11 @@ fields!(StoreHistory { epoch, former });
 
 impl StoreHistories {
     /// Starts the history of a node that has joined.
-    pub fn start(&mut self, at: LogIndex, node: NodeId, changes: &mut ChangeSet) {
+    pub fn start(&mut self, at: LogIndex, node: NodeId, changes: &mut WriteSet) {
         self.put(node, StoreHistory { epoch: at, former: BTreeMap::new() }, changes);
     }
 
-    fn put(&mut self, node: NodeId, history: StoreHistory, changes: &mut ChangeSet) {
+    fn put(&mut self, node: NodeId, history: StoreHistory, changes: &mut WriteSet) {
         row::put(changes, RowKind::StoreHistory, &node.get().to_be_bytes(), &history);
         self.0.insert(node, history);
     }
@@ -59,7 +59,7 @@ impl Controller {
         at: LogIndex,
         (node, store): (NodeId, StoreId),
         (last_batch, replaced_batch): (Option<u64>, u64),
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let current = self.nodes.check_usable(node)?.store;
         // A retry.

@@ -114,7 +114,7 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
 mod tests {
     use super::*;
     use crate::level;
-    use flotilla_types::{ChangeSet, StateWrite};
+    use flotilla_types::{StateWrite, WriteSet};
 
     const NEXT: FeatureLevel = FeatureLevel::LATEST.next();
     /// The table of a later build: the five base settings and an additional size.
@@ -152,7 +152,7 @@ mod tests {
         [
             level::of_command(&after(b"\x01\x24\x01\0\0\0t")),
             level::of_command(&after(b"\x01\x25\x02\0\0\0\0\0\0\0")),
-            level::of_changes(&ChangeSet { state: [row].into_iter().collect(), ..ChangeSet::default() }),
+            level::of_changes(&WriteSet { state: [row].into_iter().collect(), ..WriteSet::default() }),
         ]
     }
 

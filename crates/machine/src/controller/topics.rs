@@ -10,7 +10,7 @@ use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{ChangeSet, LogIndex, NodeId, PartitionId, ShardId, TimestampMs, TopicId, TopicName};
+use flotilla_types::{LogIndex, NodeId, PartitionId, ShardId, TimestampMs, TopicId, TopicName, WriteSet};
 use std::collections::BTreeMap;
 
 /// Most partitions in all topics together.
@@ -138,7 +138,7 @@ impl Topics {
         new: &NewTopic<'_>,
         nodes: &Nodes,
         next_shard: &mut ShardId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if let Some(topic) = self.by_name.get(new.name) {
             if topic.request != 0 && topic.request == new.request {
@@ -174,7 +174,7 @@ impl Topics {
         id: TopicId,
         config: &TopicSettings,
         labels: &BTreeMap<String, String>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let unknown = Refusal::TopicUnknown { topic: id };
         let Some(name) = self.names.get(&id) else { return Err(unknown) };
@@ -196,7 +196,7 @@ impl Topics {
         placement: &[Vec<NodeId>],
         nodes: &Nodes,
         next_shard: &mut ShardId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let (_, topic) = self.by_id(id).ok_or(Refusal::TopicUnknown { topic: id })?;
         let actual = topic.partitions.len();
@@ -220,7 +220,7 @@ impl Topics {
         id: TopicId,
         earlier: (u32, TimestampMs),
         now: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         let Some(Topic { earlier_counts, .. }) = self.by_id_mut(id) else { return };
         earlier_counts.retain(|(count, until)| *count != earlier.0 && *until > now);
@@ -228,7 +228,7 @@ impl Topics {
         row::put(changes, RowKind::TopicGrowth, &id.get().to_be_bytes(), earlier_counts);
     }
 
-    pub fn delete(&mut self, at: LogIndex, id: TopicId, changes: &mut ChangeSet) -> Result<Outcome, Refusal> {
+    pub fn delete(&mut self, at: LogIndex, id: TopicId, changes: &mut WriteSet) -> Result<Outcome, Refusal> {
         if id.get() >= at.get() {
             return Err(Refusal::TopicUnknown { topic: id });
         }
@@ -255,7 +255,7 @@ impl Topics {
         from: Option<&[NodeId]>,
         replicas: &[NodeId],
         nodes: &Nodes,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let unknown = Refusal::ShardUnknown { shard };
         let Some((_, _, placed)) = self.by_shard(shard) else { return Err(unknown) };
@@ -320,7 +320,7 @@ impl Topics {
         at: LogIndex,
         placement: &[Vec<NodeId>],
         next_shard: &mut ShardId,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Vec<ShardId> {
         let Some(topic) = self.names.get(&id).and_then(|name| self.by_name.get_mut(name)) else {
             return Vec::new();
@@ -409,7 +409,7 @@ impl Topics {
     }
 }
 
-fn put_topic(name: &TopicName, topic: &Topic, changes: &mut ChangeSet) {
+fn put_topic(name: &TopicName, topic: &Topic, changes: &mut WriteSet) {
     row::put(changes, RowKind::Topic, &topic.id.get().to_be_bytes(), &stored(name, topic));
 }
 

@@ -12,7 +12,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupEpoch, GroupId, InstanceId, MemberId, TimestampMs, TopicName};
+use flotilla_types::{GroupEpoch, GroupId, InstanceId, MemberId, TimestampMs, TopicName, WriteSet};
 use std::collections::BTreeSet;
 
 /// The state that only a Kafka member has.
@@ -58,7 +58,7 @@ impl Group {
         self.classic.is_none() && (self.had_kafka_members || !self.members.is_empty())
     }
 
-    pub(super) fn mark_kafka(&mut self, id: &GroupId, changes: &mut ChangeSet) {
+    pub(super) fn mark_kafka(&mut self, id: &GroupId, changes: &mut WriteSet) {
         if !std::mem::replace(&mut self.had_kafka_members, true) {
             row::put(changes, RowKind::KafkaGroup, id.as_str().as_bytes(), &());
         }

@@ -21,8 +21,8 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, GroupEpoch, GroupId, LogIndex, Mutant, PartitionId, ProducerEpoch, ProducerId, TimestampMs,
-    TopicId, TransactionalId, planted,
+    GroupEpoch, GroupId, LogIndex, Mutant, PartitionId, ProducerEpoch, ProducerId, TimestampMs, TopicId,
+    TransactionalId, WriteSet, planted,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -327,7 +327,7 @@ impl Pending {
         }
     }
 
-    fn put_head(&mut self, changes: &mut ChangeSet, key: &Key, head: Head) {
+    fn put_head(&mut self, changes: &mut WriteSet, key: &Key, head: Head) {
         row::put(changes, RowKind::GroupTransaction, &head_key(key), &head);
         let mut offsets = BTreeMap::new();
         if let Some(before) = self.all.remove(key) {
@@ -384,7 +384,7 @@ impl Pending {
 
     fn drop_place(
         &mut self,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
         id: &GroupId,
         place: TopicPartition,
         goes: impl Fn(&Offset) -> bool,

@@ -17,7 +17,7 @@ use super::outcome::{Cause, Change, Moved};
 use super::topics::Topics;
 use crate::row::{self, RowKind};
 use flotilla_types::{
-    ChangeSet, GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TopicId, planted,
+    GroupEpoch, GroupId, LogIndex, MemberId, Mutant, PartitionId, TopicId, WriteSet, planted,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -267,7 +267,7 @@ impl Group {
         id: &GroupId,
         cause: Cause,
         touched: Touched,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Option<Change> {
         let Touched { at: _, head, identities, holdings, revised, removed, moved } = touched;
         if head {

@@ -9,7 +9,7 @@ use crate::encoding::fields;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
-use flotilla_types::{ChangeSet, GroupId, LogIndex, MemberId, TopicId, TopicName};
+use flotilla_types::{GroupId, LogIndex, MemberId, TopicId, TopicName, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most topics that a pattern matches. Beyond it, the first in order of names count.
@@ -127,7 +127,7 @@ impl Topics {
     }
 
     /// Removes a member's subscription, and topics without a subscriber.
-    pub fn unwant(&mut self, group: &GroupId, subscription: &Subscription, changes: &mut ChangeSet) {
+    pub fn unwant(&mut self, group: &GroupId, subscription: &Subscription, changes: &mut WriteSet) {
         for name in &subscription.topics {
             if release(&mut self.by_name, name, group) {
                 self.forget(name, changes);
@@ -142,7 +142,7 @@ impl Topics {
         }
     }
 
-    fn unmatch(&mut self, name: &TopicName, changes: &mut ChangeSet) {
+    fn unmatch(&mut self, name: &TopicName, changes: &mut WriteSet) {
         if let Some(patterns) = self.matched.get_mut(name) {
             *patterns = patterns.saturating_sub(1);
             if *patterns == 0 {
@@ -152,7 +152,7 @@ impl Topics {
         }
     }
 
-    fn forget(&mut self, name: &TopicName, changes: &mut ChangeSet) {
+    fn forget(&mut self, name: &TopicName, changes: &mut WriteSet) {
         if self.wanted(name) {
             return;
         }
@@ -165,7 +165,7 @@ impl Topics {
     }
 
     /// Takes over metadata that is not older than what is known.
-    pub fn update(&mut self, metadata: &TopicMetadata, changes: &mut ChangeSet) -> Updated {
+    pub fn update(&mut self, metadata: &TopicMetadata, changes: &mut WriteSet) -> Updated {
         let mut updated = Updated::default();
         // Once before the patterns, so that the end of a topic is noticed before it is forgotten with the
         // pattern that matched it; and once after them, for topics that match only now.
@@ -180,7 +180,7 @@ impl Topics {
         updated
     }
 
-    fn update_topics(&mut self, metadata: &TopicMetadata, updated: &mut Updated, changes: &mut ChangeSet) {
+    fn update_topics(&mut self, metadata: &TopicMetadata, updated: &mut Updated, changes: &mut WriteSet) {
         for (name, info) in &metadata.topics {
             self.update_topic(metadata.as_of, name, info.as_ref(), updated, changes);
         }
@@ -192,7 +192,7 @@ impl Topics {
         pattern: &str,
         topics: &BTreeSet<TopicName>,
         updated: &mut Updated,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         let Some(groups) = self.by_pattern.get(pattern) else { return };
         let before = self.patterns.get(pattern);
@@ -221,7 +221,7 @@ impl Topics {
         name: &TopicName,
         info: Option<&TopicInfo>,
         updated: &mut Updated,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         if !self.wanted(name) || info.is_some_and(|info| self.is_other(name, info.id)) {
             return;

@@ -11,7 +11,7 @@ use super::{Groups, Step, named, offset_key};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, PartitionId, TimestampMs, TopicId};
+use flotilla_types::{GroupId, PartitionId, TimestampMs, TopicId, WriteSet};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -232,7 +232,7 @@ impl Group {
         id: &GroupId,
         topic: TopicId,
         places: &[TopicPartition],
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         for place in places {
             self.offsets.remove(place);
@@ -243,14 +243,14 @@ impl Group {
         }
     }
 
-    fn clear_note(&mut self, id: &GroupId, topic: TopicId, changes: &mut ChangeSet) {
+    fn clear_note(&mut self, id: &GroupId, topic: TopicId, changes: &mut WriteSet) {
         if self.unsubscribed.remove(&topic).is_some() {
             row::delete(changes, RowKind::UnsubscribedTopic, &key(id, topic));
         }
     }
 
     /// Deletes the notes of a group that is being deleted.
-    pub(super) fn clear_notes(&self, id: &GroupId, changes: &mut ChangeSet) {
+    pub(super) fn clear_notes(&self, id: &GroupId, changes: &mut WriteSet) {
         for topic in self.unsubscribed.keys() {
             row::delete(changes, RowKind::UnsubscribedTopic, &key(id, *topic));
         }

@@ -2,13 +2,13 @@
 //!
 //! A checkpoint at entry `i` includes everything up to and including `i`. Once `entries_start` has passed its
 //! offset, no record is read from below it, so the log may be purged up to `i`; a new replica gets that checkpoint
-//! and then the rest of the log. Checkpoints that are no longer listed are not needed any more.
+//! and then the rest of the log. A purge also waits for the rows of [parked](crate::queue::parked) jobs to be written again.
 
 use crate::encoding::fields;
 use crate::outcome::{Broken, PurgeTo};
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogIndex, Offset, TimestampMs};
+use flotilla_types::{LogIndex, Offset, TimestampMs, WriteSet};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -65,10 +65,10 @@ impl Checkpoints {
         bytes_logged.saturating_sub(last) >= every.max(1)
     }
 
-    /// Adds a checkpoint. It replaces the previous one if both have the same offset. If the log was purged to
+    /// Adds a checkpoint. It `replaces` the previous one only if both have the same offset. If the log was purged to
     /// that one, [`Checkpoints::purge_below`], which is called next, moves on to the new one.
-    pub fn add(&mut self, checkpoint: Checkpoint, changes: &mut ChangeSet) {
-        let last = self.by_index.last_key_value().map(|(_, last)| *last);
+    pub fn add(&mut self, checkpoint: Checkpoint, replaces: bool, changes: &mut WriteSet) {
+        let last = self.by_index.last_key_value().map(|(_, last)| *last).filter(|_| replaces);
         if let Some(last) = last
             && last.next_offset == checkpoint.next_offset
         {
@@ -78,12 +78,22 @@ impl Checkpoints {
         self.put(&checkpoint, changes);
     }
 
-    /// Chooses the newest one at or below `entries_start`; `None` if the log is purged to it already.
-    pub fn purge_below(&mut self, entries_start: Offset, changes: &mut ChangeSet) -> Option<PurgeTo> {
+    /// The newest one at or below `offset`, and not after the entry `last`.
+    pub fn newest(&self, offset: Offset, last: Option<LogIndex>) -> Option<&Checkpoint> {
+        self.iter().rfind(|of| of.next_offset <= offset && last.is_none_or(|last| of.index <= last))
+    }
+
+    /// Chooses the [`Checkpoints::newest`] one; `None` if the log is purged to it already.
+    pub fn purge_below(
+        &mut self,
+        entries_start: Offset,
+        last: impl FnOnce() -> Option<LogIndex>,
+        changes: &mut WriteSet,
+    ) -> Option<PurgeTo> {
         // Offsets grow with indices: usually the first one after the purge point ends the search.
         let after = (self.purged.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let below = |checkpoint: &&Checkpoint| checkpoint.next_offset <= entries_start;
-        let newest = self.by_index.range(after).map(|(_, c)| c).take_while(below).last().copied()?;
+        self.by_index.range(after).next().filter(|(_, next)| next.next_offset <= entries_start)?;
+        let newest = self.newest(entries_start, last()).copied().filter(|of| Some(of.index) > self.purged)?;
         self.purged = Some(newest.index);
         while let Some((index, _)) = self.by_index.first_key_value()
             && *index < newest.index
@@ -96,7 +106,7 @@ impl Checkpoints {
     }
 
     /// Moves times that are later than `now` back to it.
-    pub fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+    pub fn reset_time(&mut self, now: TimestampMs, changes: &mut WriteSet) {
         let later: Vec<Checkpoint> =
             self.iter().filter(|checkpoint| checkpoint.time > now).copied().collect();
         for checkpoint in later {
@@ -106,12 +116,12 @@ impl Checkpoints {
         }
     }
 
-    fn put(&self, checkpoint: &Checkpoint, changes: &mut ChangeSet) {
+    fn put(&self, checkpoint: &Checkpoint, changes: &mut WriteSet) {
         let (key, stored) = self.stored(checkpoint);
         row::put(changes, RowKind::Checkpoint, &key, &stored);
     }
 
-    fn remove(&mut self, index: LogIndex, changes: &mut ChangeSet) {
+    fn remove(&mut self, index: LogIndex, changes: &mut WriteSet) {
         self.by_index.remove(&index);
         row::delete(changes, RowKind::Checkpoint, &index.get().to_be_bytes());
     }

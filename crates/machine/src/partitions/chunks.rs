@@ -10,7 +10,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, Chunk, ChunkId, Offset};
+use flotilla_types::{Chunk, ChunkId, Offset, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -139,7 +139,7 @@ impl Chunks {
         self.position.last_id
     }
 
-    pub(super) fn add(&mut self, chunk: &Chunk, tier: Tier, changes: &mut ChangeSet) {
+    pub(super) fn add(&mut self, chunk: &Chunk, tier: Tier, changes: &mut WriteSet) {
         row::put(changes, tier.row_kind(), &chunk.end.get().to_be_bytes(), chunk);
         self.insert(chunk, tier);
     }
@@ -154,7 +154,7 @@ impl Chunks {
         self.bytes = self.bytes.saturating_add(u128::from(chunk.bytes));
     }
 
-    pub(super) fn remove(&mut self, id: ChunkId, changes: &mut ChangeSet) {
+    pub(super) fn remove(&mut self, id: ChunkId, changes: &mut WriteSet) {
         if let Some(chunk) = self.ends.remove(&id).and_then(|end| self.by_end.remove(&end)) {
             self.bytes = self.bytes.saturating_sub(u128::from(chunk.bytes));
             let tier = if self.local_ends.remove(&chunk.end) { Tier::Local } else { Tier::Remote };
@@ -166,7 +166,7 @@ impl Chunks {
     }
 
     /// Removes the chunks whose last offset is in `from..to`.
-    pub(super) fn remove_range(&mut self, from: Offset, to: Offset, changes: &mut ChangeSet) {
+    pub(super) fn remove_range(&mut self, from: Offset, to: Offset, changes: &mut WriteSet) {
         let ids: Vec<ChunkId> =
             self.iter_from(from).take_while(|chunk| chunk.end <= to).map(|chunk| chunk.id).collect();
         for id in ids {
@@ -175,7 +175,7 @@ impl Chunks {
     }
 
     /// Raises each field of the position to at least that of `to`.
-    pub(super) fn advance(&mut self, to: Position, changes: &mut ChangeSet) {
+    pub(super) fn advance(&mut self, to: Position, changes: &mut WriteSet) {
         let position = Position {
             entries_start: self.position.entries_start.max(to.entries_start),
             sealed_to: self.position.sealed_to.max(to.sealed_to),

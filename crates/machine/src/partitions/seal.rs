@@ -95,9 +95,9 @@ impl Partition {
         first_remote.map_or(self.sealed_to(), |chunk| chunk.start.max(self.head.log_start))
     }
 
-    /// The newest checkpoint from which the log and the chunks together have all records.
+    /// The newest checkpoint from which the log and the chunks together have all records, and the log has all parked jobs.
     pub fn base_checkpoint(&self) -> Option<&super::Checkpoint> {
-        self.checkpoints.iter().rfind(|checkpoint| checkpoint.next_offset <= self.sealed_to())
+        self.checkpoints.newest(self.sealed_to(), self.queues.written_after())
     }
 
     pub(super) fn seal(&mut self, term: Term, seal: &Seal, tier: Tier) -> Ruled {

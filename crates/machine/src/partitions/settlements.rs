@@ -2,7 +2,7 @@
 
 use super::{Marker, Partition, Refusal};
 use crate::queue::{Resolved, Stage};
-use flotilla_types::{ChangeSet, LogId, ProducerStamp, Sequence};
+use flotilla_types::{LogId, ProducerStamp, Sequence, WriteSet};
 
 impl Partition {
     /// Opens the transaction without a first offset, so that it does not hold back the last stable offset. Fails if its
@@ -10,7 +10,7 @@ impl Partition {
     pub(super) fn open_for_settlements(
         &mut self,
         stage: &Stage,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<(), Refusal> {
         let (producer, epoch, now) = (stage.producer, stage.epoch, self.head.log_time);
         let known = self.producers.get(producer).map(|known| known.epoch);
@@ -37,7 +37,7 @@ impl Partition {
         &mut self,
         at: LogId,
         marker: &Marker,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Vec<Resolved> {
         let mut step = self.queue_step(at, changes);
         self.queues.resolve(&mut step, marker.producer, marker.commit)

@@ -35,6 +35,16 @@ impl Partition {
         bytes_since(newest) >= interval.max(INTERVAL_MIN_BYTES)
     }
 
+    /// The newest checkpoint at or below `offset`, and the approximate size of the entries that precede it but follow the
+    /// last checkpoint up to the entry `after`.
+    pub fn checkpoint_gain(&self, offset: Offset, after: LogIndex) -> Option<(Checkpoint, u64)> {
+        let newest = *self.checkpoints.newest(offset, None)?;
+        let (index, bytes) =
+            self.checkpoints.newest(offset, Some(after)).map_or((0, 0), |at| (at.index.get(), at.bytes));
+        let entries = newest.index.get().saturating_sub(index).saturating_mul(ENTRY_BYTES);
+        Some((newest, newest.bytes.saturating_sub(bytes).saturating_add(entries)))
+    }
+
     /// The size of the retained records. Between the two checkpoints around the start, all records count as equally large.
     pub fn retained_bytes(&self) -> u64 {
         let in_log = self.head.bytes_logged.saturating_sub(self.bytes_logged_below(self.entries_start()));

@@ -6,7 +6,7 @@
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, Offset, TimestampMs};
+use flotilla_types::{Offset, TimestampMs, WriteSet};
 
 /// The end of the log and the new log time at each reset, both ascending.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl TimeResets {
     }
 
     /// Records a reset, and removes earlier ones that no longer affect any record from `log_start` on.
-    pub(super) fn add(&mut self, log_start: Offset, end: Offset, now: TimestampMs, changes: &mut ChangeSet) {
+    pub(super) fn add(&mut self, log_start: Offset, end: Offset, now: TimestampMs, changes: &mut WriteSet) {
         self.0.retain(|(earlier_end, time)| *earlier_end > log_start && *time < now);
         self.0.push((end, now));
         row::put(changes, RowKind::TimeResets, &[], &self.0);

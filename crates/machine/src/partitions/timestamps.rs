@@ -7,7 +7,7 @@ use crate::command::Append;
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, TimestampMs};
+use flotilla_types::{TimestampMs, WriteSet};
 
 /// `None` until the first append with a timestamp, so that earlier commands write the same rows in every build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl MaxTimestamp {
         append: &Append,
         now: TimestampMs,
         previous_append_time: Option<TimestampMs>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Option<TimestampMs> {
         let is_relative = append.batch.base_timestamp == 0;
         let of_batch = match append.max_timestamp {

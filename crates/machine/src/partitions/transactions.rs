@@ -14,7 +14,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::{
-    ChangeSet, Offset, ProducerEpoch, ProducerId, ProducerStamp, TimestampMs, TransactionalId,
+    Offset, ProducerEpoch, ProducerId, ProducerStamp, TimestampMs, TransactionalId, WriteSet,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -179,7 +179,7 @@ impl Transactions {
         joins: Option<&TransactionalId>,
         offset: Option<Offset>,
         now: TimestampMs,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         let open = match (self.open.get(&stamp.id), joins) {
             (Some(open), _) if open.first_offset.is_some() || offset.is_none() => return,
@@ -207,7 +207,7 @@ impl Transactions {
         &mut self,
         marker: &Marker,
         (log_start, end): (Offset, Offset),
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> bool {
         let producer = marker.producer;
         let Some(open) = self.open.remove(&producer) else { return false };
@@ -225,7 +225,7 @@ impl Transactions {
     }
 
     /// Forgets at most `rows` aborted transactions that have no record left in the log. Chunks omit their records.
-    pub(super) fn expire(&mut self, entries_start: Offset, rows: usize, changes: &mut ChangeSet) {
+    pub(super) fn expire(&mut self, entries_start: Offset, rows: usize, changes: &mut WriteSet) {
         for _ in 0..rows {
             let Some(first) = self.aborted.first_entry() else { return };
             let (end, producer) = *first.key();

@@ -1,6 +1,7 @@
 //! What a partition is told about its queue groups. A command that is proposed again does no harm: a settlement
 //! names the hand-out that it ends, and each hand-out ends once.
 
+use super::parked::Park;
 use super::policy::Policy;
 use super::record::Cause;
 use super::settings::{Setting, Settings};
@@ -29,6 +30,9 @@ pub enum Command {
     /// Stores settlements that take effect when their transaction commits.
     #[kind(122, SETTLEMENTS)]
     Stage(Box<Stage>),
+    /// Moves jobs between memory and the store.
+    #[kind(127, V0_4)]
+    Park(Box<Park>),
     /// Makes a group that is not there, which begins with the first record that is kept.
     #[kind(113, BASE)]
     Configure {
@@ -261,6 +265,7 @@ impl Command {
             | Self::Define { now, .. }
             | Self::Skip { now, .. } => *now,
             Self::Stage(stage) => stage.now,
+            Self::Park(park) => park.now,
         }
     }
 }

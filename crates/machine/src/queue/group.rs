@@ -1,5 +1,6 @@
 //! One queue group in one partition: what is settled, and what is known of records that came back.
 
+mod park;
 mod pending;
 mod room;
 mod seek;
@@ -12,6 +13,7 @@ pub use tracked::{ERROR_MAX_BYTES, FATES_MAX};
 
 use super::command::{End, Settlement};
 use super::outcome::{Refusal, Settled};
+use super::parked::{Key, Parking, Resident, Writes};
 use super::policy::Policy;
 use super::ranges::Ranges;
 use super::record::{Cause, Death, Record};
@@ -24,7 +26,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, TimestampMs};
+use flotilla_types::{GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -35,13 +37,14 @@ pub const DEAD_MAX: usize = 10_000;
 /// The limit on the ranges of settled records, below feature level 17.
 pub const RANGES_MAX: usize = 250_000;
 
-/// A queue group's state in a partition.
+/// A queue group's state in a partition. A job is *open* while it is unsettled and in memory, and *closed* while it is parked
+/// and once it is settled.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queue {
     pub(super) head: Head,
     pub(super) policy: Policy,
     pub(super) settings: Settings,
-    /// Settled offsets above the start. Where retention has moved the start, some below it wait to be removed.
+    /// Closed offsets above the start. Where retention has moved the start, some below it wait to be removed.
     pub(super) settled: Ranges,
     /// Records that came back, or are dead.
     pub(super) returned: BTreeMap<Offset, Record>,
@@ -56,6 +59,8 @@ pub struct Queue {
     pub(super) tracking: Option<Tracking>,
     pub(super) leases: Runs<Arc<Lease>>,
     pub(super) fates: Runs<Fate>,
+    pub(super) parking: Parking,
+    pub(super) residents: BTreeMap<Offset, Resident>,
 }
 
 /// What most commands change.
@@ -63,7 +68,7 @@ pub struct Queue {
 pub(super) struct Head {
     /// The entry that created the group or last rewound it. Delivery ids contain it.
     pub created: LogIndex,
-    /// Everything below is settled, and this one is not.
+    /// The first open offset.
     pub start: Offset,
     /// No record at or above this offset was ever handed out.
     pub reach: Offset,
@@ -82,6 +87,9 @@ pub(super) struct Touched {
     leases: BTreeSet<Offset>,
     fates: BTreeSet<Offset>,
     tracking: bool,
+    parking: Writes,
+    residents: BTreeSet<Offset>,
+    dropped: bool,
 }
 
 impl Queue {
@@ -101,6 +109,8 @@ impl Queue {
             tracking: None,
             leases: Runs::new(),
             fates: Runs::new(),
+            parking: Parking::default(),
+            residents: BTreeMap::new(),
         }
     }
 
@@ -111,7 +121,7 @@ impl Queue {
 
     /// The first offset that is not settled.
     pub fn start(&self) -> Offset {
-        self.head.start
+        self.parking.first_valid().map_or(self.head.start, |parked| parked.min(self.head.start))
     }
 
     /// No record at or above this offset was ever handed out.
@@ -141,9 +151,11 @@ impl Queue {
     /// The first offset that retention by time must keep. Every group keeps the records that it owes a dead letter.
     pub fn retained_from(&self) -> Option<Offset> {
         if self.settings.holds_retention() {
-            return Some(self.head.start);
+            return Some(self.start());
         }
-        self.dead().take(1).chain(self.replayed(Offset(u64::MAX)).take(1)).map(|(offset, _)| offset).min()
+        let open =
+            self.dead().take(1).chain(self.replayed(Offset(u64::MAX)).take(1)).map(|(offset, _)| offset);
+        open.chain(self.parking.first_valid().filter(|_| self.parking.totals().dead > 0)).min()
     }
 
     /// Records of the partition that became dead letters.
@@ -168,23 +180,23 @@ impl Queue {
         replayed.map(|(offset, record)| (*offset, record))
     }
 
-    /// Whether nothing is left to do with a record.
-    pub fn is_settled(&self, offset: Offset) -> bool {
+    /// Whether a record is settled or parked. Only the rows of the parked jobs distinguish the two.
+    pub fn is_closed(&self, offset: Offset) -> bool {
         offset < self.head.start || self.settled.end_of(offset).is_some()
     }
 
-    /// The first offset from `from` on that is not settled. It may be one that is not written yet.
+    /// The first open offset from `from` on. It may be one that is not written yet.
     pub fn next_open(&self, from: Offset) -> Offset {
         let from = from.max(self.head.start);
         self.settled.end_of(from).unwrap_or(from)
     }
 
-    /// Number of separate ranges of settled records above the start.
+    /// The number of separate ranges of closed records after the first open one.
     pub fn pieces(&self) -> usize {
         self.settled.len()
     }
 
-    /// What is known of a record that is not settled; `None` if it never came back.
+    /// What is known of an open record; `None` if it never came back.
     pub fn record(&self, offset: Offset) -> Option<&Record> {
         self.returned.get(&offset).filter(|_| offset >= self.head.start)
     }
@@ -210,12 +222,12 @@ impl Queue {
         self.dead.len() < DEAD_MAX
     }
 
-    /// How many records below `end` are not settled.
+    /// The number of open records below `end`.
     pub fn open(&self, end: Offset) -> u64 {
         self.open_between(self.head.start, end)
     }
 
-    /// The number of unsettled records from `from` up to `to`, exclusive.
+    /// The number of open records from `from` up to `to`, exclusive.
     pub fn open_between(&self, from: Offset, to: Offset) -> u64 {
         let from = from.max(self.head.start);
         to.get().saturating_sub(from.get()).saturating_sub(self.settled.count_between(from, to))
@@ -225,12 +237,6 @@ impl Queue {
     pub fn records_between(&self, from: Offset, to: Offset) -> impl Iterator<Item = &Record> {
         let records = self.returned.range(from.max(self.head.start)..);
         records.take_while(move |(offset, _)| **offset < to).map(|(_, record)| record)
-    }
-
-    /// The number of records from `from` on that wait for the end of a backoff.
-    pub fn delayed(&self, from: Offset, now: TimestampMs) -> usize {
-        let waits = |record: &&Record| record.dead.is_none() && record.ready_at > now;
-        self.records_between(from, Offset(u64::MAX)).filter(waits).count()
     }
 
     pub(super) fn settle(
@@ -269,7 +275,7 @@ impl Queue {
         if offset >= step.next_offset {
             return Err(Refusal::NotThere { offset });
         }
-        if self.is_settled(offset) {
+        if self.is_closed(offset) {
             return Err(Refusal::Settled { offset });
         }
         if self.dead.contains(&offset) {
@@ -284,7 +290,7 @@ impl Queue {
 
     /// The record, if this names its latest hand-out.
     fn held(&self, offset: Offset, since: LogIndex) -> Result<Record, Refusal> {
-        if self.is_settled(offset) {
+        if self.is_closed(offset) {
             return Err(Refusal::Settled { offset });
         }
         let record = self.returned.get(&offset).cloned().unwrap_or_default();
@@ -395,7 +401,7 @@ impl Queue {
         if offset < step.log_start || offset >= step.next_offset {
             return Err(Refusal::NotThere { offset });
         }
-        if !self.is_settled(offset) {
+        if !self.is_closed(offset) {
             // Once its dead letter is noted as stored, it is settled: it cannot be opened before.
             let is_dead = self.dead.contains(&offset);
             return Err(if is_dead { Refusal::Dead { offset } } else { Refusal::Open { offset } });
@@ -404,6 +410,16 @@ impl Queue {
             let what = "returned records of the group in the partition";
             return Err(Refusal::Full { what, limit: RETURNED_MAX });
         }
+        self.open_again(offset, touched);
+        self.head.reach = self.head.reach.max(offset.next());
+        self.fates.remove((offset, offset.next()), &mut touched.fates);
+        let record = Record { since: step.at, ready_at: step.now, is_replayed: true, ..Record::default() };
+        touched.records.insert(offset);
+        self.returned.insert(offset, record.clone());
+        Ok(Settled::Available(record))
+    }
+
+    fn open_again(&mut self, offset: Offset, touched: &mut Touched) {
         let start = self.head.start;
         if offset < start {
             self.head.start = offset;
@@ -413,17 +429,12 @@ impl Queue {
         } else {
             self.settled.remove(offset, &mut touched.ranges);
         }
-        self.head.reach = self.head.reach.max(offset.next());
-        self.fates.remove((offset, offset.next()), &mut touched.fates);
-        let record = Record { since: step.at, ready_at: step.now, is_replayed: true, ..Record::default() };
-        touched.records.insert(offset);
-        self.returned.insert(offset, record.clone());
-        Ok(Settled::Available(record))
     }
 
-    /// Nothing is left to do from the first offset up to the second one, which is above it.
+    /// Closes the records from the first offset up to the second one, which is above it.
     fn close(&mut self, (from, to): (Offset, Offset), touched: &mut Touched) {
         self.discard_pending(from..to, touched);
+        self.forget_residents(from..to, touched);
         self.leases.remove((from, to), &mut touched.leases);
         let gone: Vec<Offset> = self.returned.range(from..to).map(|(offset, _)| *offset).collect();
         for offset in gone {
@@ -451,11 +462,13 @@ impl Queue {
     /// The partition does not have records below its log start any more. At most `rows` rows of what is below the start
     /// are removed.
     pub(super) fn trim(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
-        self.trim_tracked(log_start, rows, touched);
-        if self.head.start < log_start {
-            self.discard_pending(..log_start, touched);
-            self.head.start = log_start;
-            self.move_start(log_start, touched);
+        let floor = self.floor(log_start);
+        self.leases.remove((Offset(0), floor), &mut touched.leases);
+        self.trim_fates(log_start, rows, touched);
+        if self.head.start < floor {
+            self.discard_pending(..floor, touched);
+            self.head.start = floor;
+            self.move_start(floor, touched);
         }
         for _ in 0..rows {
             let Some(from) = self.settled.first().filter(|from| *from < self.head.start) else { break };
@@ -469,7 +482,7 @@ impl Queue {
     }
 
     /// Writes the rows that differ from what they were.
-    pub(super) fn write(&self, id: &GroupId, before: &Head, touched: &Touched, changes: &mut ChangeSet) {
+    pub(super) fn write(&self, id: &GroupId, before: &Head, touched: Touched, changes: &mut WriteSet) {
         if self.head != *before {
             row::put(changes, RowKind::Queue, id.as_str().as_bytes(), &self.head);
         }
@@ -499,10 +512,39 @@ impl Queue {
                 None => row::delete(changes, RowKind::QueuePending, &key),
             }
         }
+        if touched.dropped {
+            row::put(changes, RowKind::QueueDropped, id.as_str().as_bytes(), &self.dropped);
+        }
+        for offset in &touched.residents {
+            let key = offset_key(id, *offset);
+            match self.residents.get(offset) {
+                Some(job) => row::put(changes, RowKind::QueueResident, &key, job),
+                None => row::delete(changes, RowKind::QueueResident, &key),
+            }
+        }
+        self.write_parking(id, touched.parking, changes);
+    }
+
+    fn write_parking(&self, id: &GroupId, Writes { mut rows, head, keys }: Writes, changes: &mut WriteSet) {
+        if head {
+            row::put(changes, RowKind::QueueParking, id.as_str().as_bytes(), &self.parking.head);
+        }
+        for hash in keys {
+            let key = offset_key(id, Offset(hash));
+            if self.parking.keys.contains(&hash) {
+                row::put(changes, RowKind::QueueKey, &key, &());
+            } else {
+                row::delete(changes, RowKind::QueueKey, &key);
+            }
+        }
+        if !rows.is_empty() {
+            changes.jobs.append(&mut rows);
+            changes.jobs.push(self.parking.totals_write());
+        }
     }
 
     /// Deletes all rows but the group's own and its policy's.
-    pub(super) fn delete(&self, id: &GroupId, changes: &mut ChangeSet) {
+    pub(super) fn delete(&self, id: &GroupId, changes: &mut WriteSet) {
         if self.tracking.is_some() {
             row::delete(changes, RowKind::QueueTracking, id.as_str().as_bytes());
         }
@@ -516,6 +558,17 @@ impl Queue {
         }
         for offset in self.pending_offsets() {
             row::delete(changes, RowKind::QueuePending, &offset_key(id, offset));
+        }
+        for offset in self.residents.keys() {
+            row::delete(changes, RowKind::QueueResident, &offset_key(id, *offset));
+        }
+        for hash in &self.parking.keys {
+            row::delete(changes, RowKind::QueueKey, &offset_key(id, Offset(*hash)));
+        }
+        if self.parking.id() != 0 {
+            let (from, to) = Key::all(self.parking.id(), self.parking.id());
+            changes.jobs.push(JobWrite::DeleteRange(from, to));
+            row::delete(changes, RowKind::QueueParking, id.as_str().as_bytes());
         }
     }
 
@@ -544,7 +597,8 @@ impl Queue {
             && self.settled.is_sound(end)
             && self.leases.is_sound(end)
             && self.fates.is_sound(end)
-            && self.pending_offsets().all(|offset| offset < end && !self.is_settled(offset))
+            && self.pending_offsets().all(|offset| offset < end && !self.is_closed(offset))
+            && self.residents.keys().all(|offset| *offset < end && !self.is_closed(*offset))
             && self.settled.touching(self.head.start).is_none()
             && self.returned.last_key_value().is_none_or(|(offset, _)| *offset < end);
         if is_sound {

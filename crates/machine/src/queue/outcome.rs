@@ -35,6 +35,8 @@ pub enum Outcome {
         /// Their number.
         records: u64,
     },
+    /// The changes to parked jobs were applied.
+    Parked,
     /// Nothing was done.
     Refused(Refusal),
 }
@@ -105,6 +107,9 @@ pub enum Refusal {
         /// The limit.
         limit: usize,
     },
+    /// Another command has changed the rows since the leader read them.
+    #[error("the group's parked jobs have changed since they were read")]
+    RowsChanged,
     /// Queue groups require consecutive offsets.
     #[error("the partition has compacted records, which queue groups cannot read; use a consumer group")]
     Compacted,
@@ -126,6 +131,7 @@ impl Describe for Refusal {
             }
             Self::NotThere { .. } => Reason::OffsetOutOfRange,
             Self::Full { .. } => Reason::QuotaExceeded,
+            Self::RowsChanged => Reason::LeaderNotAvailable,
             Self::Transaction(refusal) => refusal.describe().reason,
             Self::Compacted | Self::Policy(_) => Reason::InvalidArgument,
         };
@@ -139,7 +145,7 @@ impl Describe for Refusal {
             Self::Pending { offset } => failure.with("offset", offset).with("state", "TX_PENDING"),
             Self::Transaction(refusal) => refusal.describe(),
             Self::Full { limit, .. } => failure.with("limit", limit).retry_after(ROOM_RETRY),
-            Self::Compacted => failure,
+            Self::Compacted | Self::RowsChanged => failure,
             Self::Policy(invalid) => failure.with("field", format!("queue_policy.{}", invalid.field)),
         }
     }

@@ -46,6 +46,14 @@ impl Record {
         self.details.as_ref().is_some_and(|details| details.is_cancelled)
     }
 
+    /// Follows a reset of the log time. Delays keep their remaining length.
+    pub(super) fn shift_back(&mut self, shift: i64) {
+        self.ready_at = self.ready_at.saturating_sub(shift);
+        if let Some(due) = self.due().filter(|_| shift != 0) {
+            self.details_mut().due = Some(due.saturating_sub(shift));
+        }
+    }
+
     pub(super) fn details_mut(&mut self) -> &mut Details {
         Arc::make_mut(self.details.get_or_insert_default())
     }

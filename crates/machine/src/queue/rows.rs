@@ -53,6 +53,23 @@ impl Queues {
         self.0.iter().for_each(|(group, queue)| queue.fates.rows(RowKind::QueueFate, group, out));
     }
 
+    pub(crate) fn parking_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        let used = || self.0.iter().filter(|(_, queue)| queue.parking.id() != 0);
+        for (group, queue) in used() {
+            out.push(row::row(RowKind::QueueParking, group.as_str().as_bytes(), &queue.parking.head));
+        }
+        for (group, queue) in used() {
+            let jobs = queue.residents.iter();
+            out.extend(
+                jobs.map(|(offset, job)| row::row(RowKind::QueueResident, &offset_key(group, *offset), job)),
+            );
+        }
+        for (group, queue) in used() {
+            let keys = queue.parking.keys.iter();
+            out.extend(keys.map(|hash| row::row(RowKind::QueueKey, &offset_key(group, Offset(*hash)), &())));
+        }
+    }
+
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Queue => {
@@ -94,6 +111,16 @@ impl Queues {
             RowKind::QueueFate => {
                 let (group, end) = record_id(&row)?;
                 self.loaded(&group)?.fates.load(end, row.value()?);
+            }
+            RowKind::QueueParking => self.loaded(&group_id(&row, row.id)?)?.parking.head = row.value()?,
+            RowKind::QueueResident => {
+                let (group, offset) = record_id(&row)?;
+                self.loaded(&group)?.residents.insert(offset, row.value()?);
+            }
+            RowKind::QueueKey => {
+                let (group, hash) = record_id(&row)?;
+                row.value::<()>()?;
+                self.loaded(&group)?.parking.keys.insert(hash.get());
             }
             _ => return Err(row.misplaced()),
         }

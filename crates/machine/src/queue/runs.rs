@@ -4,7 +4,7 @@ use super::offset_key;
 use crate::encoding::Field;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, Offset};
+use flotilla_types::{GroupId, Offset, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -66,7 +66,7 @@ impl<V: Clone + PartialEq + Field> Runs<V> {
         }
     }
 
-    pub fn write(&self, kind: RowKind, group: &GroupId, touched: &BTreeSet<Offset>, changes: &mut ChangeSet) {
+    pub fn write(&self, kind: RowKind, group: &GroupId, touched: &BTreeSet<Offset>, changes: &mut WriteSet) {
         for end in touched {
             match self.0.get(end) {
                 Some(run) => row::put(changes, kind, &offset_key(group, *end), run),
@@ -75,7 +75,7 @@ impl<V: Clone + PartialEq + Field> Runs<V> {
         }
     }
 
-    pub fn delete(&self, kind: RowKind, group: &GroupId, changes: &mut ChangeSet) {
+    pub fn delete(&self, kind: RowKind, group: &GroupId, changes: &mut WriteSet) {
         self.0.keys().for_each(|end| row::delete(changes, kind, &offset_key(group, *end)));
     }
 

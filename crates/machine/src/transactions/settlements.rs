@@ -11,7 +11,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::limits::TRANSACTION_GROUPS_MAX;
-use flotilla_types::{ChangeSet, GroupId, ProducerEpoch, ProducerId, TimestampMs, TransactionalId};
+use flotilla_types::{GroupId, ProducerEpoch, ProducerId, TimestampMs, TransactionalId, WriteSet};
 use std::collections::BTreeSet;
 
 /// The maximum number of requests with settlements in one transaction.
@@ -127,7 +127,7 @@ impl Transaction {
         Ok(())
     }
 
-    pub(super) fn clear_settlements(&mut self, id: &TransactionalId, changes: &mut ChangeSet) {
+    pub(super) fn clear_settlements(&mut self, id: &TransactionalId, changes: &mut WriteSet) {
         for digest in std::mem::take(&mut self.settlements).into_keys() {
             row::delete(changes, RowKind::SettlementRequest, &key(id, digest));
         }

@@ -7,8 +7,8 @@ pub mod script;
 use bytes::Bytes;
 use flotilla_machine::{Append, Applied, Broken, Command, Kind, Shard};
 use flotilla_types::{
-    BatchHeader, ChangeSet, LogId, LogIndex, NodeId, ProducerEpoch, ProducerId, ProducerStamp, ReplicaId,
-    Sequence, StoreId, Term,
+    BatchHeader, LogId, LogIndex, NodeId, ProducerEpoch, ProducerId, ProducerStamp, ReplicaId, Sequence,
+    StoreId, Term, WriteSet,
 };
 use std::collections::BTreeMap;
 
@@ -73,6 +73,7 @@ impl Checked {
             let newest = partition.checkpoints().next_back().map(|checkpoint| checkpoint.index);
             let useful = |checkpoint: &&flotilla_machine::partitions::Checkpoint| {
                 checkpoint.next_offset <= partition.entries_start()
+                    && partition.queues().written_after().is_none_or(|after| checkpoint.index <= after)
             };
             let purgeable = partition.checkpoints().rfind(useful).map(|c| c.purge_to());
             assert_eq!(now, purgeable, "the log is purged as far as it can be");
@@ -99,7 +100,7 @@ impl Checked {
 }
 
 /// What a store does with a change set.
-pub fn write(rows: &mut BTreeMap<Bytes, Bytes>, changes: &ChangeSet) {
+pub fn write(rows: &mut BTreeMap<Bytes, Bytes>, changes: &WriteSet) {
     for write in &changes.state {
         match &write.value {
             Some(value) => rows.insert(write.key.clone(), value.clone()),

@@ -122,7 +122,8 @@ fn from_level_17_no_limit_refuses_the_result_of_a_worker() {
     else {
         panic!("the group exists")
     };
-    assert!(results.iter().all(|result| is_full(result.as_ref().err())), "{results:?}");
+    // A rescheduled job can be parked, unlike a replayed one.
+    assert!(is_full(results[0].as_ref().err()) && results[1].is_ok(), "{results:?}");
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn the_last_failure_makes_a_dead_letter_that_stays_until_it_is_stored() {
         assert_eq!((record.failures, record.ready_at), (failures, world.time + PAUSE as i64));
         name = record.since;
     }
-    assert_eq!(world.queue().delayed(Offset(0), world.time), 1);
+    assert!(world.queue().record(Offset(0)).unwrap().ready_at > world.time);
     world.time += 70;
     assert_eq!(world.end(0, name, failed("last")), Ok(Settled::Dead));
     let (offset, record) = world.queue().dead().next().unwrap();

@@ -88,7 +88,7 @@ fn only_open_records_have_leases_and_a_cancelled_one_never_returns() {
             }
             let queue = world.queue();
             for offset in (0..RECORDS).map(Offset) {
-                let is_open = !queue.is_settled(offset)
+                let is_open = !queue.is_closed(offset)
                     && queue.record(offset).is_none_or(|record| record.dead.is_none());
                 let is_leased = queue.lease(offset).is_some();
                 assert!(is_open || !is_leased, "seed {seed}");

@@ -70,7 +70,7 @@ fn the_marker_decides_every_outcome_once() {
             let record = world.queue().record(Offset(1));
             let found = record.map(|record| (record.failures, record.ready_at, record.dead.is_some()));
             assert_eq!(found, expected, "{how:?}, commit: {commit}");
-            assert_eq!(world.queue().is_settled(Offset(1)), expected.is_none());
+            assert_eq!(world.queue().is_closed(Offset(1)), expected.is_none());
         }
     }
 }

@@ -74,7 +74,7 @@ impl World {
     /// Offsets that are not settled.
     pub fn open(&self) -> Vec<u64> {
         let end = self.partition.shard.partition().unwrap().next_offset().get();
-        (0..end).filter(|offset| !self.queue().is_settled(Offset(*offset))).collect()
+        (0..end).filter(|offset| !self.queue().is_closed(Offset(*offset))).collect()
     }
 }
 

@@ -196,8 +196,9 @@ impl Queue for Api {
     ) -> Result<Response<v1::ListSchedulesResponse>, Status> {
         let (context, (topic, after)) = self.calls.accept("ListSchedules", request, schedules::listing)?;
         let work = async {
-            let all = self.broker.list_schedules(&context).await?;
-            Ok::<_, admin::Error>(schedules::page(all, topic.as_ref(), &after))
+            let found =
+                self.broker.list_schedules(&context, schedules::selection(topic.as_ref(), &after)).await?;
+            Ok::<_, admin::Error>(schedules::page(found))
         };
         self.calls.unary("ListSchedules", &context, Changes::Nothing, work).await
     }

@@ -57,7 +57,6 @@ pub(super) fn divide(config: &mut Config, limit: u64) {
         (&mut broker.read_bytes, default.broker.read_bytes, 8, 32),
         (&mut broker.produce_in_flight_bytes, default.broker.produce_in_flight_bytes, 16, 16),
         (&mut broker.compaction.map_bytes, default.broker.compaction.map_bytes, 32, 4),
-        (&mut broker.queues.table_bytes, default.broker.queues.table_bytes, 16, 4),
         (&mut broker.groups.offsets_bytes, default.broker.groups.offsets_bytes, 32, 4),
         (&mut limits.kafka_buffer_bytes, default.limits.kafka_buffer_bytes, 16, 32),
         (&mut limits.web_buffer_bytes, default.limits.web_buffer_bytes, 32, 64),

@@ -1,13 +1,13 @@
 //! The rows of the store in memory: one small map per shard and kind.
 
 use super::Damage;
-use crate::interface::{Applied, Purged, ReplicaRecord, ShardMarks};
+use crate::interface::{Applied, Purged, ReplicaRecord, ShardMarks, VisitRow};
 use crate::tails::{Tail, Tails};
 use crate::write::{LogRow, Write};
 use bytes::Bytes;
-use flotilla_types::{IndexRow, LogId, LogIndex, Offset, ShardId, TimestampMs};
+use flotilla_types::{IndexRow, JobWrite, LogId, LogIndex, Offset, ShardId, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tables(BTreeMap<ShardId, Shard>);
@@ -17,6 +17,7 @@ struct Shard {
     log: BTreeMap<LogIndex, LogRow>,
     index: BTreeMap<Offset, IndexRow>,
     state: BTreeMap<Bytes, Bytes>,
+    jobs: BTreeMap<Bytes, Bytes>,
     checkpoints: BTreeMap<LogIndex, Bytes>,
     vote: Option<Bytes>,
     purged: Option<Purged>,
@@ -37,6 +38,16 @@ impl Shard {
     /// Drops the damage of entries that the log does not contain.
     fn prune_damage(&mut self) {
         self.damage.retain(|damage| !matches!(damage, Damage::Entry(index) if !self.log.contains_key(index)));
+    }
+
+    fn write_jobs(&mut self, writes: &[JobWrite]) {
+        for write in writes {
+            match write {
+                JobWrite::Put { key, value } => _ = self.jobs.insert(key.clone(), value.clone()),
+                JobWrite::Delete(key) => _ = self.jobs.remove(key),
+                JobWrite::DeleteRange(from, to) => self.jobs.retain(|key, _| !(from..to).contains(&key)),
+            }
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -77,17 +88,20 @@ impl Tables {
                         None => shard.state.remove(&row.key),
                     };
                 }
+                shard.write_jobs(&changes.jobs);
                 shard.checkpoints.extend(checkpoint.iter().cloned());
                 shard.applied = Some(Applied { id: *applied, membership: membership.clone() });
             }
             Write::Install { applied, membership, mark, rows, checkpoint, .. } => {
                 shard.log = shard.log.split_off(&applied.index.next());
                 shard.index.clear();
+                shard.jobs.clear();
                 shard.state = rows.iter().cloned().collect();
                 shard.checkpoints = BTreeMap::from([(applied.index, checkpoint.clone())]);
                 shard.purged = Some(Purged { upto: applied.index, mark: mark.clone() });
                 shard.applied = Some(Applied { id: *applied, membership: membership.clone() });
             }
+            Write::LocalJobs { writes, .. } => shard.write_jobs(writes),
             Write::Relocate { .. } => {}
             Write::Repair { row, precondition, .. } => {
                 let id_at = |index: LogIndex| shard.log.get(&index).map(|found| found.id);
@@ -185,6 +199,17 @@ impl Tables {
         self.0.get(&shard).into_iter().flat_map(|s| s.checkpoints.keys()).copied().collect()
     }
 
+    pub fn job_row(&self, shard: ShardId, key: &[u8]) -> Option<Bytes> {
+        self.0.get(&shard)?.jobs.get(key).cloned()
+    }
+
+    pub fn scan_job_rows(&self, shard: ShardId, keys: Range<&[u8]>, visit: VisitRow<'_>) {
+        if let Some(shard) = self.0.get(&shard).filter(|_| keys.start < keys.end) {
+            let bounds = (Bound::Included(keys.start), Bound::Excluded(keys.end));
+            shard.jobs.range::<[u8], _>(bounds).all(|(key, value)| visit(key, value));
+        }
+    }
+
     pub fn shards(&self) -> Vec<ShardId> {
         self.0.keys().copied().collect()
     }
@@ -192,7 +217,8 @@ impl Tables {
     pub fn weight(&self) -> u64 {
         let of = |shard: &Shard| {
             let log: usize = shard.log.values().map(LogRow::weight).sum();
-            let state: usize = shard.state.iter().map(|(key, value)| key.len() + value.len()).sum();
+            let state: usize =
+                shard.state.iter().chain(&shard.jobs).map(|(key, value)| key.len() + value.len()).sum();
             let checkpoints: usize = shard.checkpoints.values().map(Bytes::len).sum();
             (log + state + checkpoints) as u64
         };

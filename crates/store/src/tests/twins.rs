@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Identity, MemoryStore};
+use flotilla_types::JobWrite;
 use proptest::prelude::*;
 
 /// What one step does. It becomes a valid write for the present state of the log.
@@ -107,9 +108,18 @@ fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
                 key: bytes((number + u64::from(key)) % 7, usize::from(key)),
                 value: (key % 3 != 2).then(|| bytes(number, usize::from(share))),
             };
-            let changes = ChangeSet {
+            let job = |key: u8| {
+                let (kind, key) = (number + u64::from(key), (number % 11) as u8 ^ key);
+                match (kind % 5, Bytes::from(vec![key])) {
+                    (0, from) => JobWrite::DeleteRange(from, vec![key.saturating_add(3)].into()),
+                    (1, key) => JobWrite::Delete(key),
+                    (_, key) => JobWrite::Put { key, value: bytes(number, usize::from(share)) },
+                }
+            };
+            let changes = WriteSet {
                 index: (start + 1..=at).flat_map(entry_rows).collect(),
                 state: (0..keys).map(state).collect(),
+                jobs: (0..keys).map(job).collect(),
             };
             let checkpoint = checkpoint.then(|| (LogIndex(at), bytes(number, 300)));
             Some(Write::Apply { shard, changes, applied: id(1, at), membership: bytes(at, 9), checkpoint })
@@ -144,6 +154,16 @@ fn same(rocks: &RocksStore, memory: &MemoryStore) -> Result<(), TestCaseError> {
         prop_assert_eq!(rocks.shard_marks(shard), marks.clone());
         prop_assert_eq!(rocks.log(shard, all.clone(), usize::MAX), memory.log(shard, all, usize::MAX));
         prop_assert_eq!(rocks.state(shard), memory.state(shard));
+        let jobs = |store: &dyn Store| {
+            let mut rows = Vec::new();
+            let mut visit = |key: &[u8], value: &[u8]| {
+                rows.push((key.to_vec(), value.to_vec()));
+                rows.len() < 8
+            };
+            store.scan_job_rows(shard, &[1][..]..&[14][..], &mut visit).map(|()| rows)
+        };
+        prop_assert_eq!(jobs(rocks), jobs(memory));
+        prop_assert_eq!(rocks.job_row(shard, &[2]), memory.job_row(shard, &[2]));
         prop_assert_eq!(
             rocks.index_range(shard, Offset(0), usize::MAX),
             memory.index_range(shard, Offset(0), usize::MAX)

@@ -207,7 +207,7 @@ async fn every_copy_has_the_rules_of_its_source() {
 
     for (principal, is_reader) in [("owner", true), ("team", false)] {
         let (caller, group, topic) = (&caller(principal), &workers(), &orders());
-        let schedule = broker.list_schedules(caller).await.unwrap().remove(0);
+        let schedule = broker.list_schedules(caller, Default::default()).await.unwrap().remove(0);
         let events = broker.watch_events(caller, BTreeSet::new(), 100).unwrap();
         let events: Vec<_> = events.take_until(tokio::time::sleep(SECOND)).collect().await;
         let letters = broker.list_dead_letters(caller, group, topic, ListLetters::default()).await;

@@ -82,11 +82,11 @@ async fn assert_restored(site: &Site, committed: &[u64]) {
     let queue = broker.get_queue_group(&context(), &workers()).await.unwrap().unwrap();
     assert_eq!(queue.findings(0)[0].cause, cause::RESTORING);
     assert_eq!(queue.settings, Settings::default().with(&[priorities()]));
-    let schedules = broker.list_schedules(&context()).await.unwrap();
+    let schedules = broker.list_schedules(&context(), Default::default()).await.unwrap();
     assert_eq!(schedules.iter().map(|found| found.spec.name.as_str()).collect::<Vec<_>>(), ["daily"]);
 }
 
-async fn finish(site: &Site, topic: Option<&TopicName>) {
+pub(super) async fn finish(site: &Site, topic: Option<&TopicName>) {
     let is_finished = async || {
         site.broker()
             .finish_restore(&context(), topic, false, false)
@@ -96,7 +96,7 @@ async fn finish(site: &Site, topic: Option<&TopicName>) {
     until("the replicas", is_finished).await;
 }
 
-async fn restore(bucket: MemoryBucket, from: u128) -> Site {
+pub(super) async fn restore(bucket: MemoryBucket, from: u128) -> Site {
     let request = RestoreCluster { cluster: Some(ClusterId::from_number(from)), ..RestoreCluster::default() };
     let (_, store) = restore_store(&bucket, request, from + 1).await.unwrap();
     // The source was configured with more coordinators.

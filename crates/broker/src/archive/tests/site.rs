@@ -151,7 +151,13 @@ impl Site {
             ..ArchiveConfig::default()
         };
         change(&mut archive);
-        let mut config = Config { archive, retention_interval: SECOND, balance_moves: 0, ..config() };
+        let mut config = Config {
+            archive,
+            retention_interval: SECOND,
+            balance_moves: 0,
+            rebuild_damaged: true,
+            ..config()
+        };
         config.groups.coordinators = coordinators;
         let cluster = Cluster::start_archiving(config, stores, Arc::new(bucket.clone())).await;
         let has_level = |broker: &Arc<Broker>| broker.has_level(FeatureLevel::V0_2);

@@ -6,7 +6,7 @@ use crate::broker::audit::{Audit, values};
 use crate::broker::needs::{Need, manage_topic, topic};
 use crate::context::Context;
 use crate::produce::Sent;
-use crate::schedules::{ScheduleChange, ScheduleInfo, ScheduleSpec, not_found};
+use crate::schedules::{ScheduleChange, ScheduleInfo, SchedulePage, ScheduleSpec, not_found};
 use flotilla_machine::controller::Refusal;
 use flotilla_types::{Permission, Resource};
 
@@ -65,14 +65,16 @@ impl Broker {
 
     /// The schedules of the topics that the caller may describe, by name.
     #[gate(list)]
-    pub async fn list_schedules(&self, context: &Context) -> Result<Vec<ScheduleInfo>, Error> {
-        Ok(self
-            .scheduler
-            .list()
-            .await?
-            .into_iter()
-            .filter_map(|found| self.visible_schedule(context, found))
-            .collect())
+    pub async fn list_schedules(
+        &self,
+        context: &Context,
+        page: SchedulePage<'_>,
+    ) -> Result<Vec<ScheduleInfo>, Error> {
+        let may_describe = |name: &flotilla_types::TopicName| {
+            self.core.may(context, Permission::Describe, &Resource::topic(name.as_str()))
+        };
+        let found = self.scheduler.list(page, may_describe).await?;
+        Ok(found.into_iter().filter_map(|found| self.visible_schedule(context, found)).collect())
     }
 
     /// Pauses, resumes or deletes a schedule. Its creator needs `write` on the topic, and other principals need `alter`.

@@ -2,6 +2,7 @@
 
 mod change;
 mod list;
+mod parked;
 mod selection;
 mod state;
 

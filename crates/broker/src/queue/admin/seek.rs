@@ -115,9 +115,12 @@ impl QueueManager {
         // A trim that is planned before a rewind and applied after it would delete the reopened records.
         let _suspended = self.suspend_trims(shard);
         // No delivery starts, and the instance is not replaced, until the command is applied.
-        let _delivering = queue.delivery_lock.lock().await;
-        queue.check_led()?;
-        let rewind = redeliver && queue.read_state(|state| state.has_settled_from(to))?;
+        let _delivering = queue.lock_backlog().await?;
+        let progress = queue.shard.progress();
+        let rewind =
+            redeliver && queue.read_state(|state| state.may_have_settled(to, progress.high_watermark))?;
+        // A move to the start of the log must keep the jobs that retention has passed.
+        let to = if redeliver && to <= progress.log_start { Offset(0) } else { to };
         if rewind {
             // A settlement does not contain the incarnation, so one that followed the command in the log could settle
             // a reopened record.

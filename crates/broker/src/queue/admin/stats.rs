@@ -236,7 +236,7 @@ impl QueueManager {
                 is_restoring: self.check_writable(*id).is_err(),
                 obstacle: served
                     .as_ref()
-                    .and_then(|queue| queue.table.lock().obstacle(end))
+                    .and_then(|queue| queue.table.lock().obstacle())
                     .filter(|found| self.has_level(found.level())),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),

@@ -54,7 +54,6 @@ impl QueueManager {
                         self.background.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
-                self.local.share_memory(self.config.queues.table_bytes.get());
                 self.update_queue_metrics().await;
                 self.update_canary_series(&mut canaries);
                 self.local.counters.remove_unused(&self.metrics);
@@ -166,7 +165,13 @@ impl QueuePartition {
     /// a worker may still hold it.
     async fn recover_missed(self: Arc<Self>, missed: (Offset, LogIndex)) {
         tracing::debug!(group = %self.group, offset = %missed.0, "an unsettled record was skipped");
-        if self.settle_all(vec![released(missed)]).await.is_ok() {
+        if self.settle_all(vec![released(missed)]).await.is_err() {
+            return;
+        }
+        if missed.0 < self.shard.progress().log_start {
+            // Retention has passed it, so no scan would find it.
+            self.adopt().await.ok();
+        } else {
             self.table.lock().rescan(missed.0);
             self.notify();
         }

@@ -1,4 +1,5 @@
-//! Retention in a partition with queue groups. Retention by time waits for the first unsettled record of every group.
+//! Retention in a partition with queue groups. Retention by time waits for the first unsettled record of every group, unless
+//! that has a copy.
 //! Retention by size, `max_retention_delay` and an operator's trim do not, but first return replayed records to the dead letters.
 
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
@@ -67,6 +68,16 @@ impl QueueManager {
             }
         });
         true
+    }
+
+    /// Like `propose_trim`, if the log start can pass unsettled jobs because their records were copied.
+    pub(crate) fn propose_passing_trim(&self, shard: &Shard, if_settled: Offset, now: TimestampMs) -> bool {
+        let first = |of: fn(&Queue) -> Option<Offset>| {
+            of_queues(shard, of).into_iter().map(|(_, at)| at).fold(if_settled, Offset::min)
+        };
+        let log_start = first(Queue::logged_from);
+        log_start > first(Queue::retained_from).max(shard.progress().log_start)
+            && self.propose_keeping_jobs(shard, log_start, now)
     }
 
     /// Finds the groups that keep expired records although no job has been due for as long as the retention.

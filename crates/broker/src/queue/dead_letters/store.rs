@@ -58,6 +58,8 @@ impl QueueManager {
                 Err(error) => Err(error),
             };
             match stored {
+                // Parked dead jobs are taken in steps.
+                Ok(0) if queue.take_dead().await == Ok(true) => {}
                 Ok(0) => return,
                 Ok(_) => backoff = BACKOFF_MIN,
                 Err(error) => {
@@ -98,7 +100,7 @@ impl QueueManager {
             if bytes >= BATCH_BYTES {
                 break;
             }
-            let original = self.log.original(&queue.shard, *offset).await?;
+            let original = queue.original(*offset).await?;
             let source = queue.source(*offset);
             let fits =
                 original.as_ref().is_none_or(|original| original.record.len() + HEADERS_BYTES <= max_bytes);

@@ -1,4 +1,4 @@
-//! Applies a queue group's filter. The scan and the survey evaluate it on the thread pool, and the excluded records are
+//! Applies a queue group's filter. Scans evaluate it on the thread pool, and the excluded records are
 //! settled in ranges.
 //!
 //! | Excluded record | Result |
@@ -11,10 +11,10 @@
 
 use crate::core::of_queues;
 use crate::queue::QueueManager;
-use crate::queue::partition::{QueuePartition, configure, read_queue};
+use crate::queue::partition::{QueuePartition, configure};
 use crate::queue::types::error::Error;
 use crate::queue::types::excluded::Excluded;
-use crate::queue::types::timeline::{RUNS_MAX, Run};
+use crate::queue::types::run::{RUNS_MAX, Run};
 use flotilla_filter::Filter;
 use flotilla_machine::queue::{Command, Outcome, Settings};
 use flotilla_raft::Shard;
@@ -53,27 +53,13 @@ impl QueueManager {
         });
         let skip_all = async {
             for (group, ()) in groups {
-                let (_, shard) = self.led_place(shard.id())?;
-                loop {
-                    let has_more = self.is_unread_below(&shard, &group, end)
-                        && self.read_backlog(&shard, &group, false, &mut None).await;
-                    self.settle_due(&shard, &group).await?;
-                    if !has_more {
-                        break;
-                    }
-                }
+                let queue = self.serve(shard.id(), &group, false).await?;
+                while queue.advance().await? && (queue.examined_to() < end || queue.must_refile()?) {}
             }
             Ok::<(), Error>(())
         };
         let timed_out = |_| Error::Unavailable("its backlog was not read in time".to_owned());
         tokio::time::timeout(TRIM_TIMEOUT, skip_all).await.map_err(timed_out)?
-    }
-
-    fn is_unread_below(&self, shard: &Shard, group: &GroupId, end: Offset) -> bool {
-        let Some(cursor) = self.survey_of(shard, group).map(|survey| survey.lock().cursor) else {
-            return false;
-        };
-        read_queue(shard, group, |queue| queue.next_open(cursor) < end).unwrap_or(false)
     }
 }
 

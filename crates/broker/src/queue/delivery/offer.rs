@@ -179,7 +179,7 @@ impl Offer {
         let now = self.queue.now();
         let is_outdated = self.queue.read_state(|state| {
             let has_changed = |unsent: &Assignment| {
-                state.is_settled(unsent.offset)
+                state.is_closed(unsent.offset)
                     || state
                         .record(unsent.offset)
                         .is_some_and(|record| record.since != unsent.since || record.is_cancelled())

@@ -40,22 +40,41 @@ declare_request! {
     }
 }
 
-impl Priorities {
-    /// Sorts the best of these partitions first.
-    pub fn rank(&self, shards: &[ShardId]) -> Reverse<Option<u8>> {
-        Reverse(shards.iter().filter_map(|shard| self.0.get(shard)).copied().max())
-    }
+/// A partition, or a node with several, that a worker asks for jobs.
+pub(super) struct Turn<T> {
+    pub source: T,
+    /// The lowest priority that it may deliver, given the partitions that have not had their turn.
+    pub min_priority: u8,
+    /// Its next job has a lower one.
+    pub is_outranked: bool,
+}
 
+impl Priorities {
     pub fn best(&self) -> Option<u8> {
         self.0.values().copied().max()
     }
 
-    /// Removes these partitions, and returns the lowest priority that they may deliver.
-    pub fn visit(&mut self, shards: &[ShardId]) -> u8 {
-        for shard in shards {
-            self.0.remove(shard);
-        }
-        self.best().unwrap_or(0)
+    /// The order in which streams, pulls and share sessions ask for their next job: by priority, then an isolated job for
+    /// which the worker is free, then in rotation from `first` on.
+    pub(super) fn turns<T, S: AsRef<[ShardId]>>(
+        mut self,
+        mut sources: Vec<T>,
+        first: usize,
+        shards: impl Fn(&T) -> S,
+        has_isolated: impl Fn(&T) -> bool,
+    ) -> Vec<Turn<T>> {
+        let first = first % sources.len().max(1);
+        sources.rotate_left(first);
+        let best_of = |all: &Self, shards: S| {
+            shards.as_ref().iter().filter_map(|shard| all.0.get(shard)).copied().max()
+        };
+        sources.sort_by_cached_key(|source| (Reverse(best_of(&self, shards(source))), !has_isolated(source)));
+        let turn = |source| {
+            let own = shards(&source).as_ref().iter().filter_map(|shard| self.0.remove(shard)).max();
+            let min_priority = self.best().unwrap_or(0);
+            Turn { source, min_priority, is_outranked: own.is_some_and(|own| own < min_priority) }
+        };
+        sources.into_iter().map(turn).collect()
     }
 }
 

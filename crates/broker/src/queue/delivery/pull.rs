@@ -6,7 +6,7 @@
 
 use super::AcquireRequest;
 use super::offer::{Offer, Worker};
-use super::priorities::Priorities;
+use super::priorities::{Priorities, Turn};
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
@@ -162,25 +162,24 @@ impl QueueManager {
         pull: &Pull,
         records: usize,
     ) -> Result<Vec<Delivery>, Error> {
-        let mut nodes: Vec<_> = leaders.iter().collect();
-        let first = self.random.below(nodes.len() as u64) as usize;
-        nodes.rotate_left(first);
         let mut priorities = Priorities::default();
-        if nodes.len() > 1 && self.queue_record(&pull.group).definition.settings.priority_by.is_some() {
+        if leaders.len() > 1 && self.queue_record(&pull.group).definition.settings.priority_by.is_some() {
             priorities = self.priorities(&pull.group, leaders.clone(), pull.side, None).await;
-            nodes.sort_by_cached_key(|(_, shards)| priorities.rank(shards));
         }
+        let (nodes, first) =
+            (leaders.keys().copied().collect(), self.random.below(leaders.len() as u64) as usize);
+        let turns = priorities.turns(nodes, first, |node| &leaders[node], |_| false);
 
         let mut answer = Err(Error::Unavailable("no partition of the topic has a leader now".to_owned()));
         let mut overloaded = None;
-        for (node, shards) in nodes {
-            let mut shards = shards.clone();
+        for Turn { source: node, min_priority, .. } in turns {
+            let mut shards = leaders[&node].clone();
             let first = self.random.below(shards.len() as u64) as usize;
             shards.rotate_left(first);
             let take = Take {
                 holder: Some(self.random.bits()),
                 worker: context.client.to_string(),
-                min_priority: priorities.visit(&shards),
+                min_priority,
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
@@ -190,8 +189,8 @@ impl QueueManager {
             };
             let mut unanswered = Unanswered { manager: self, request: Some(take.clone()) };
             let deadline = self.clock.monotonic().plus(self.peers.timeout);
-            let taken = self.send(*node, take).await.map_err(|error| match self.too_busy(*node, deadline) {
-                Some(busy) if *node != self.info.id => {
+            let taken = self.send(node, take).await.map_err(|error| match self.too_busy(node, deadline) {
+                Some(busy) if node != self.info.id => {
                     Error::remote(Failure { outcome_unknown: true, ..busy })
                 }
                 _ => error,
@@ -201,7 +200,7 @@ impl QueueManager {
                 .take_if(|_| !taken.as_ref().is_err_and(|error| error.describe().outcome_unknown));
             match taken {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
-                Ok(deliveries) if *node == self.info.id => return Ok(deliveries),
+                Ok(deliveries) if node == self.info.id => return Ok(deliveries),
                 Ok(deliveries) => return self.adopt_deliveries(&pull.group, deliveries).await,
                 Err(error) if error.describe().reason == Reason::Overloaded => overloaded = Some(error),
                 Err(error) if answer.is_err() => answer = Err(error),
@@ -289,11 +288,14 @@ impl QueueManager {
             priorities = self
                 .priorities(group, Leaders::from([(self.info.id, take.shards.clone())]), side, None)
                 .await;
-            take.shards.sort_by_cached_key(|shard| priorities.rank(&[*shard]));
         }
+        let has_isolated = |shard: &ShardId| {
+            self.local.current(*shard, group).is_some_and(|queue| queue.table.lock().has_isolated(side))
+        };
+        let turns = priorities.turns(take.shards.clone(), 0, |shard| [*shard], has_isolated);
         let (mut offers, mut served, mut failed) = (Vec::<Offer>::new(), Vec::new(), None);
         let (mut count, mut size) = (0, 0);
-        for shard in &take.shards {
+        for Turn { source: shard, min_priority, .. } in turns {
             // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
             // left for a later request.
             if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
@@ -307,11 +309,11 @@ impl QueueManager {
                 is_idle: count == 0,
                 stream: None,
                 lease: take.lease,
-                min_priority: take.min_priority.max(priorities.visit(&[*shard])),
+                min_priority: take.min_priority.max(min_priority),
                 options: StreamOptions { side, ..StreamOptions::default() },
             };
             let offered = async {
-                let queue = self.queue_partition(*shard, group, true).await?;
+                let queue = self.queue_partition(shard, group, true).await?;
                 Ok::<_, Error>((self.offer(&queue, &request).await?, queue))
             };
             match offered.await {

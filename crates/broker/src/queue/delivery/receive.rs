@@ -338,10 +338,7 @@ impl Receiver {
     /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
     /// count, because a steady flow of excluded records would keep the stream from ever being idle.
     fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
-        let is_refilling = |queue: &Arc<QueuePartition>| {
-            queue.table.lock().next_refill().is_some_and(|refill| refill.is_empty)
-        };
-        self.queues.iter().any(is_refilling)
+        self.queues.iter().any(|queue| queue.table.lock().is_refilling)
             || self
                 .scan_positions()
                 .iter()

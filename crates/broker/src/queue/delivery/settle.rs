@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
+use crate::queue::backlog::Rows;
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::delivery_id::DeliveryId;
@@ -10,10 +11,11 @@ use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
 use crate::queue::types::request::{Outcome, Settlement};
 use crate::telemetry::metrics;
+use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{Cause, DELAY_MAX_MS, End, Refusal, Settlement as Decision, is_crash};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{Failure, GroupId, Monotonic, ShardId, TransactionalId};
+use flotilla_types::{Failure, GroupId, Monotonic, Offset, ShardId, TransactionalId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -120,7 +122,7 @@ impl QueueManager {
         let mut counts = BTreeMap::new();
         let mut answers = Vec::with_capacity(settlements.len());
         for ((prepared, (id, said)), trace) in prepared.into_iter().zip(settlements).zip(traces) {
-            let answer = match prepared {
+            answers.push(match prepared {
                 Err(error) => confirmed.clone().and(Err(error)),
                 Ok(None) => confirmed.clone(),
                 Ok(Some(_)) => {
@@ -135,14 +137,16 @@ impl QueueManager {
                     }
                     settled.map(|_| ())
                 }
-            };
-            let explain = |error| queue.history.lock().explain((id.offset, id.since), said.outcome, error);
-            // The id may be of a deleted group of the same name, or from before a forced recovery.
-            answers.push(if id.incarnation == queue.incarnation() {
-                answer.map_err(explain)
-            } else {
-                answer
             });
+        }
+        queue.correct_refusals(&mut answers).await;
+        for (answer, (id, said)) in answers.iter_mut().zip(settlements) {
+            // The id may be of a deleted group of the same name, or from before a forced recovery.
+            if let Err(error) = answer
+                && id.incarnation == queue.incarnation()
+            {
+                *error = queue.history.lock().explain((id.offset, id.since), said.outcome, error.clone());
+            }
         }
         for (outcome, count) in counts {
             queue.count(outcome, count);
@@ -196,6 +200,48 @@ impl QueuePartition {
             },
         };
         Ok(Some(Decision::End { offset, since, how }))
+    }
+
+    /// The partition refuses a settlement for a parked job as if the job were settled. It is stale, or dead.
+    pub(super) async fn correct_refusals<T>(&self, results: &mut [Result<T, Error>]) {
+        let settled = |result: &Result<T, Error>| match result {
+            Err(Error::Rules(refusal)) => match **refusal {
+                Refusal::Settled { offset } => Some(offset),
+                _ => None,
+            },
+            _ => None,
+        };
+        let offsets: Vec<Offset> = results.iter().filter_map(settled).collect();
+        if offsets.is_empty() || self.read_state(|state| state.parking().id() == 0).unwrap_or(true) {
+            return;
+        }
+        let parked = self.parked_at(offsets).await;
+        for result in results {
+            let Some(offset) = settled(result) else { continue };
+            match parked.as_ref().map(|parked| parked.get(&offset)) {
+                Ok(Some(Some(Place::Dead))) => *result = Err(Refusal::Dead { offset }.into()),
+                Ok(Some(_)) => *result = Err(Refusal::Stale { offset }.into()),
+                Ok(None) => {}
+                Err(error) => *result = Err(error.clone()),
+            }
+        }
+    }
+
+    /// Those of the jobs that are not settled, each with its place if it is parked.
+    #[crate::boxed]
+    async fn parked_at(&self, offsets: Vec<Offset>) -> Result<BTreeMap<Offset, Option<Place>>, Error> {
+        let _delivering = self.lock_backlog().await?;
+        let read =
+            move |rows: &Rows| offsets.into_iter().map(|offset| Ok((offset, rows.job(offset)?))).collect();
+        let jobs: Vec<_> = self.read_rows(read).await?;
+        self.read_state(|state| {
+            let find = |(offset, job): (Offset, Option<Job>)| match job {
+                Some(job) if state.parking().void_of(offset).is_none() => Some((offset, Some(job.place))),
+                _ => (!state.is_closed(offset) && state.residents().contains_key(&offset))
+                    .then_some((offset, None)),
+            };
+            jobs.into_iter().filter_map(find).collect()
+        })
     }
 
     /// The pause after one more failure of a record.

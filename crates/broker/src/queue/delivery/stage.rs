@@ -87,6 +87,7 @@ impl QueueManager {
             queue.trace_settlement((id, settlement.outcome), &result, trace, Some(&holder.id));
             results.push(result);
         }
+        queue.correct_refusals(&mut results).await;
         let added = results.iter().filter(|result| matches!(result, Ok(true))).count();
         self.metrics.transaction_settlements("added", added);
         Ok(results)

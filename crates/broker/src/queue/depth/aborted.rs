@@ -5,8 +5,7 @@ use crate::core::of_queues;
 use crate::queue::QueueManager;
 use crate::queue::log::LogReader;
 use crate::queue::types::error::Error;
-use crate::queue::types::survey::AHEAD_PIECES_MAX;
-use crate::queue::types::timeline::Run;
+use crate::queue::types::run::{AHEAD_PIECES_MAX, Run};
 use flotilla_machine::partitions::Fate;
 use flotilla_machine::queue::Settlement;
 use flotilla_raft::Shard;
@@ -32,7 +31,7 @@ impl QueueManager {
         shard: &Shard,
         end: Offset,
     ) -> Result<(), Error> {
-        let starts = of_queues(shard, |queue| Some(queue.start()));
+        let starts = of_queues(shard, |queue| Some(queue.next_open(Offset(0))));
         let Some(start) = starts.into_iter().map(|(_, start)| start).min() else { return Ok(()) };
         let runs = self.log.find_aborted(shard, (start, end), usize::MAX).await.runs;
         let by_group = of_queues(shard, |queue| {

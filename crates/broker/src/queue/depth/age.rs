@@ -1,85 +1,99 @@
 //! The age of a group's oldest job. It starts when the job is due, so that a delay is not reported as lateness.
+//!
+//! The oldest job is in the table, first in the index of ages or of timers, or the first open record that the table lacks.
+//! No record is read.
 
-use crate::memory::IfFull;
 use crate::queue::QueueManager;
-use crate::queue::partition::read_queue;
-use crate::queue::types::timeline::Run;
-use flotilla_machine::queue::{Queue, Record};
+use crate::queue::partition::{QueuePartition, read_queue};
+use crate::queue::types::error::Error;
+use crate::queue::types::run::Run;
+use flotilla_machine::queue::Queue;
+use flotilla_machine::queue::parked::{Index, Key, Parking};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Offset, TimestampMs, record};
-use std::collections::BTreeMap;
+use flotilla_types::{GroupId, Offset, TimestampMs};
 use std::time::Duration;
 
-/// The size of one read, and the number of reads after which the age is unknown unless a due job was found.
-const READ_BYTES: usize = 64 << 10;
-const READS_MAX: usize = 16;
-
 impl QueueManager {
-    /// The range starts at the first unsettled record. Without delays, no record is read.
-    #[crate::boxed]
-    pub(in crate::queue) async fn oldest_age(
+    /// `in_table` is the earliest due time in the table of the `served` group. `None` if the age is unknown.
+    pub(super) async fn oldest_age(
         &self,
-        shard: &Shard,
-        group: &GroupId,
-        range: Run,
+        (shard, group): (&Shard, &GroupId),
+        served: Option<&QueuePartition>,
+        in_table: Option<TimestampMs>,
+        aborted: &[Run],
     ) -> Option<Duration> {
-        let ((mut from, end), now, mut skipped) = (range, self.clock.wall(), BTreeMap::new());
-        let is_moved = read_queue(shard, group, |state| state.record(from).and_then(Record::due).is_some())?;
-        let survey = (from < end).then(|| self.survey_of(shard, group)).flatten();
-        let Some(survey) = survey.filter(|survey| is_moved || survey.lock().has_delays) else {
-            return self.log.age_of(shard, from, end).await;
+        let (first, parked) = match served.filter(|queue| queue.backlog.lock().is_loaded) {
+            Some(queue) => (queue.first_unknown().ok()?, queue.first_parked_due().await.ok()?),
+            // Only the rows have the due times of parked jobs.
+            None => (
+                read_queue(shard, group, |queue| {
+                    queue.parking().first().is_none().then(|| first_unkept(queue))
+                })??,
+                None,
+            ),
         };
-        skipped.extend(survey.lock().delays(now));
-        skipped.extend(survey.lock().gaps());
-        let moved =
-            read_queue(shard, group, |state| state.records_between(from, end).filter_map(Record::due).min())?;
-        let mut oldest = moved.map_or(now, |due| due.min(now));
-        let age = |due: TimestampMs| Some(Duration::from_millis(now.abs_diff(due)));
-        for _ in 0..READS_MAX {
-            from = read_queue(shard, group, |state| next_candidate(state, &skipped, from))?;
-            if from >= shard.progress().last_stable {
-                return age(oldest).max(self.log.age_of(shard, from, end).await);
-            }
-            let (batches, next) =
-                self.log.reader.read_records(shard, from, READ_BYTES, IfFull::Wait.after(true)).await.ok()?;
-            for batch in batches {
-                // No later record can be due before it was appended.
-                if batch.append_time >= oldest {
-                    return age(oldest);
+        let first = read_queue(shard, group, |queue| {
+            aborted.iter().fold(
+                first,
+                |first, (from, to)| if *from <= first { queue.next_open(first.max(*to)) } else { first },
+            )
+        })?;
+        let (now, end) = (self.clock.wall(), shard.progress().high_watermark);
+        let by_due = in_table.into_iter().chain(parked).min().map_or(0, |due| now.saturating_sub(due).max(0));
+        let by_due = Duration::from_millis(by_due.unsigned_abs());
+        if first < end { Some(self.log.age_of(shard, first, end).await?.max(by_due)) } else { Some(by_due) }
+    }
+}
+
+/// The first open record that has not been parked, and thus was due when it was appended as far as anyone knows.
+fn first_unkept(queue: &Queue) -> Offset {
+    let mut offset = queue.next_open(Offset(0));
+    while queue.residents().contains_key(&offset) {
+        offset = queue.next_open(offset.next());
+    }
+    offset
+}
+
+impl QueuePartition {
+    /// The first open record whose fields the table lacks, and that is not parked on this node.
+    fn first_unknown(&self) -> Result<Offset, Error> {
+        let table = self.table.lock();
+        let first_local = self.backlog.lock().local.as_ref().and_then(Parking::first);
+        self.read_state(|state| {
+            let mut offset = state.next_open(Offset(0));
+            loop {
+                if first_local.is_some_and(|first| first <= offset) && offset < table.cursor() {
+                    offset = state.next_open(table.cursor());
+                } else if table.fields(offset).is_some() || state.residents().contains_key(&offset) {
+                    offset = state.next_open(offset.next());
+                } else {
+                    return offset;
                 }
-                read_queue(shard, group, |state| {
-                    for offset in
-                        batch.offsets(from).filter(|offset| skip(state, &skipped, *offset) == *offset)
-                    {
-                        let deliver_at = batch
-                            .record(offset)
-                            .and_then(|bytes| record::Parts::read(&bytes).ok()?.deliver_at_ms);
-                        oldest = oldest.min(batch.append_time.max(deliver_at.unwrap_or(0)));
-                    }
-                })?;
             }
-            from = next;
-        }
-        age(oldest).filter(|age| !age.is_zero())
+        })
     }
-}
 
-/// The first unsettled record whose due time only the log has.
-fn next_candidate(state: &Queue, skipped: &BTreeMap<Offset, Offset>, mut offset: Offset) -> Offset {
-    loop {
-        match skip(state, skipped, offset) {
-            next if next == offset => return offset,
-            next => offset = next,
+    /// The earliest due time of a parked job.
+    #[crate::boxed]
+    async fn first_parked_due(&self) -> Result<Option<TimestampMs>, Error> {
+        if !self.has_parked_jobs()? {
+            return Ok(None);
         }
+        let (floors, before) = {
+            let backlog = self.backlog.lock();
+            (
+                [Index::Ages, Index::Timers].map(|index| backlog.floor(index)),
+                backlog.in_flight.is_none().then_some(backlog.commands),
+            )
+        };
+        let (age, timer) = self
+            .read_rows(move |rows| Ok((rows.keys(floors[0], 1)?.pop(), rows.keys(floors[1], 1)?.pop())))
+            .await?;
+        let mut backlog = self.backlog.lock();
+        // Otherwise an earlier row may have been written since the read.
+        if backlog.in_flight.is_none() && before == Some(backlog.commands) {
+            backlog.floors.insert(Index::Ages, age.unwrap_or(Key::end(Index::Ages)));
+        }
+        Ok(age.into_iter().chain(timer).map(Key::time).min())
     }
-}
-
-/// Returns a later offset unless this one is a candidate.
-fn skip(state: &Queue, skipped: &BTreeMap<Offset, Offset>, offset: Offset) -> Offset {
-    let own = if state.record(offset).and_then(Record::due).is_some() {
-        offset.next()
-    } else {
-        state.next_open(offset)
-    };
-    skipped.range(..=offset).next_back().map_or(own, |(_, end)| own.max(*end))
 }

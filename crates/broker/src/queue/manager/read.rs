@@ -2,6 +2,7 @@
 
 use super::routing::PartitionLeader;
 use crate::forward::{Retry, Wire, declare_request};
+use crate::memory::IfFull;
 use crate::queue::QueueManager;
 use crate::queue::types::batch::LogRecord;
 use crate::queue::types::error::Error;
@@ -29,7 +30,8 @@ impl QueueManager {
 
         let mut originals = Vec::with_capacity(offsets.len());
         for offset in offsets {
-            originals.push(self.log.original(&shard, *offset).await?);
+            let batch = self.log.batch_of(&shard, *offset, IfFull::Wait).await?;
+            originals.push(self.log.original(batch, *offset).await?);
         }
         Ok(originals)
     }

@@ -104,7 +104,7 @@ impl QueuePartition {
         };
         let is_extended = self.table.lock().extend(offset, since, until);
         if !is_extended && !self.restore((offset, since), claimed)? {
-            let is_settled = self.read_state(|queue| queue.is_settled(offset))?;
+            let is_settled = self.read_state(|queue| queue.is_closed(offset))?;
             return Err(
                 if is_settled { Refusal::Settled { offset } } else { Refusal::Stale { offset } }.into()
             );
@@ -224,7 +224,7 @@ impl QueuePartition {
         let record = self.read_state(|queue| {
             let record = queue.record(offset).cloned().unwrap_or_default();
             let is_held =
-                !queue.is_settled(offset) && record.dead.is_none() && queue.may_be_leased(offset, since);
+                !queue.is_closed(offset) && record.dead.is_none() && queue.may_be_leased(offset, since);
             (is_held && record.since == since).then_some(record)
         })?;
         // It was delivered, so its backoff is over by any clock.

@@ -3,9 +3,11 @@
 use crate::fetch::{self, FetchedBatch};
 use crate::memory::IfFull;
 use crate::queue::partition::QueuePartition;
+use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Delivery;
 use flotilla_types::{BatchFormat, Offset};
+use std::sync::Arc;
 
 /// The size of a batch without records, which each record may have to itself.
 const BATCH_OVERHEAD: usize = 128;
@@ -14,13 +16,20 @@ impl QueuePartition {
     /// Returns batches with only these records, which must be in log order. Those that retention has deleted are absent.
     pub(super) async fn kafka_batches(&self, deliveries: &[Delivery]) -> Result<Vec<FetchedBatch>, Error> {
         let (mut batches, mut rest) = (Vec::new(), deliveries);
+        let mut copies =
+            self.copies_of(deliveries.iter().map(|delivery| delivery.offset), usize::MAX).await?;
         while let Some(run) = rest.chunk_by(|a, b| a.offset.next() == b.offset).next() {
-            if let Some(batch) = self.convert_part(run).await? {
+            if let Some(batch) = self.convert_part(run, copies.remove(&run[0].offset)).await? {
                 rest = &rest[batch.header.record_count as usize..];
                 batches.push(batch);
                 continue;
             }
             let from = run[0].offset.max(self.shard.progress().log_start);
+            if run[0].offset < from {
+                // The next record may have a copy.
+                rest = &rest[1..];
+                continue;
+            }
             let bytes = run.iter().map(|delivery| delivery.record.len() + BATCH_OVERHEAD).sum();
             let mut page = self
                 .env
@@ -46,8 +55,12 @@ impl QueuePartition {
         Ok(batches)
     }
 
-    /// The first of these consecutive records, if they are a part of a cached batch.
-    async fn convert_part(&self, run: &[Delivery]) -> Result<Option<FetchedBatch>, Error> {
+    /// The first of these consecutive records, if they are a part of a cached batch, or the first one from its `copy`.
+    async fn convert_part(
+        &self,
+        run: &[Delivery],
+        copy: Option<Arc<DecodedBatch>>,
+    ) -> Result<Option<FetchedBatch>, Error> {
         let (shard, at) = (self.id(), run[0].offset);
         let part = self.env.log.reader.find_cached(&self.shard, at).and_then(|batch| {
             let part = batch
@@ -57,6 +70,7 @@ impl QueuePartition {
                 run[..part.header.record_count as usize].iter().all(|of| batch.is_lossless(of.offset));
             (is_lossless && part.base_offset == at).then_some((part, batch))
         });
+        let part = part.or_else(|| copy.and_then(|copy| Some((copy.cut(at, 1, usize::MAX)?, copy))));
         let Some((part, _decoded)) = part else { return Ok(None) };
         let _scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
         let converted = self.env.log.reader.run_sized(part.body.len(), move || part.convert()).await?;

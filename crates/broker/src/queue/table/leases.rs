@@ -5,6 +5,9 @@ use crate::queue::types::request::StreamOptions;
 use flotilla_machine::queue::Record;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
+/// The number of jobs whose releases are counted, including parked ones.
+const RELEASED_MAX: usize = 100_000;
+
 impl Table {
     /// Cancels the lease of a record that was never sent.
     pub fn put_back(&mut self, offset: Offset, now: TimestampMs) {
@@ -53,6 +56,9 @@ impl Table {
     pub fn count_release(&mut self, offset: Offset, since: LogIndex) -> u32 {
         if self.entries.get(&offset).is_none_or(|entry| entry.since != since) {
             return 0;
+        }
+        if self.releases.len() >= RELEASED_MAX && !self.releases.contains_key(&offset) {
+            self.releases.pop_last();
         }
         let releases = self.releases.entry(offset).or_default();
         *releases = releases.saturating_add(1);
@@ -120,7 +126,10 @@ impl Table {
 
     /// Whether records may be waiting for a lease to end.
     pub fn may_wait_for_leases(&self) -> bool {
-        self.policy.order_by_key || !self.has_room() || !self.lanes.iter().all(|lane| lane.is_empty())
+        self.policy.order_by_key
+            || !self.has_room()
+            || self.has_parked_ready()
+            || !self.lanes.iter().all(|lane| lane.is_empty())
     }
 
     /// The leased records.

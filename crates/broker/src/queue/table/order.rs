@@ -1,12 +1,8 @@
 //! The order in which ready records are delivered: log order, or by priority and tenant.
-//!
-//! A record that overtakes others adds a range to the settled offsets. Near their limit below feature level 17, the table
-//! delivers only records that extend an existing one, in log order.
 
-use super::{PIECES_MAX, State, Table};
+use super::{State, Table};
 use crate::queue::types::obstacle::Obstacle;
 use crate::queue::types::request::Side;
-use flotilla_machine::queue::Queue;
 use flotilla_types::{LogIndex, Monotonic, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,36 +17,12 @@ impl Table {
         !self.policy.order_by_key && self.settings.has_classes()
     }
 
-    /// Enters or leaves the fallback to log order. Call it before each delivery.
-    pub fn check_ranges(&mut self, state: &Queue, is_limited: bool) {
-        let may_overtake = self.is_ranked() || self.policy.order_by_key;
-        self.in_order = None;
-        if !is_limited || !may_overtake || state.pieces() < PIECES_MAX {
-            return;
-        }
-        let mut lanes: [Vec<Offset>; 2] = Default::default();
-        for (offset, entry) in &self.entries {
-            let (State::Ready(side) | State::Doubtful(side)) = entry.state else { continue };
-            let lane = &mut lanes[side as usize];
-            let extends_range = offset.get().checked_sub(1).map(Offset).is_none_or(|previous| {
-                lane.last() == Some(&previous) || state.is_settled(previous) || self.lease(previous).is_some()
-            });
-            if extends_range && lane.len() < PICKED_MAX {
-                lane.push(*offset);
-            }
-        }
-        self.in_order = Some(lanes);
-    }
-
-    /// Why records that are available may not be delivered, given that the log ends at `end`.
-    pub fn obstacle(&self, end: Offset) -> Option<Obstacle> {
-        let is_full = self.entries.len() >= self.records_max && self.cursor < end;
+    /// Why records that are available may not be delivered.
+    pub fn obstacle(&self) -> Option<Obstacle> {
         let is_limited =
             |side: Side| !self.lane(side).is_empty() && self.ready(side, BTreeSet::new()).next().is_none();
         if self.in_order.is_some() {
             Some(Obstacle::Ranges)
-        } else if is_full && (self.is_ranked() || self.policy.order_by_key) {
-            Some(Obstacle::TableFull { records: self.records_max as u64 })
         } else if self.tenant_max().is_some()
             && Side::BOTH.into_iter().any(is_limited)
             && !self.awaits_release()
@@ -102,11 +74,18 @@ impl Table {
     pub(super) fn ready(&self, side: Side, paused: BTreeSet<u64>) -> Offsets<'_> {
         let ready = &self.lane(side).ready;
         if self.in_order.is_none() && !self.is_ranked() {
-            return Box::new(ready.iter().copied());
+            return Box::new(ready.range(..self.held_from()).copied());
         }
         Box::new(
             self.waiting(side, paused).take(super::PROBE_WINDOW).filter(move |offset| ready.contains(offset)),
         )
+    }
+
+    /// Whether a side can receive this many records without isolating one.
+    pub(super) fn has_ready_records(&self, side: Side, wanted: usize) -> bool {
+        let lane = self.lane(side);
+        let ready = self.ready(side, BTreeSet::new()).filter(|offset| !lane.alone.contains(offset));
+        lane.ready.len() >= wanted && ready.take(wanted).count() == wanted
     }
 
     /// Accepts the records of each tenant until they would exceed its limit.
@@ -117,7 +96,7 @@ impl Table {
             else {
                 return true;
             };
-            let tenant = entry.fields.class.tenant;
+            let tenant = entry.fields.tenant;
             let count = counts.entry(tenant).or_insert_with(|| self.leases_of(tenant));
             *count += 1;
             *count <= max
@@ -148,11 +127,10 @@ impl Table {
             return Box::new(lanes[side as usize].iter().copied());
         }
         let limit = self.tenant_max().unwrap_or(u32::MAX);
-        // Lower priorities wait until a spilled class has been refilled.
-        let spilled = self.spilled.iter().filter(|(class, from)| {
-            **from < self.cursor && self.leases_of(class.tenant) < limit && !paused.contains(&class.tenant)
-        });
-        let lowest = spilled.map(|(class, _)| class.priority).max().unwrap_or(0);
+        // Lower priorities wait until the parked jobs of a higher one have entered.
+        let lowest = self
+            .parked_priority(|tenant| self.leases_of(*tenant) < limit && !paused.contains(tenant))
+            .unwrap_or(0);
         let ranked = self.lane(side).ranking.walk(limit, paused);
         Box::new(ranked.take_while(move |(class, _)| class.priority >= lowest).map(|(_, offset)| offset))
     }

@@ -81,7 +81,7 @@ impl Table {
                 is_inherited: false,
             };
             self.set(offset, State::Leased(lease));
-            let Class { tenant, priority } = fields.class;
+            let Class { tenant, priority } = Class::of(&fields);
             if acquire.options.probe.is_some() || self.is_breaker_open(acquire.holder, tenant) {
                 self.probes = self.probes.wrapping_add(1);
                 self.record_probe(acquire.holder, tenant, now);
@@ -120,9 +120,14 @@ impl Table {
         // A replayed record may have the key of a later one that is leased.
         let may_overlap =
             move |entry: &Entry| self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0;
-        offsets.filter_map(move |offset| {
+        offsets.filter(|offset| self.is_scanned_to(*offset)).filter_map(move |offset| {
             Some((offset, self.entries.get(&offset).filter(|entry| !may_overlap(entry))?))
         })
+    }
+
+    /// Whether the table has the earlier records that could block one.
+    fn is_scanned_to(&self, offset: Offset) -> bool {
+        !self.policy.order_by_key || offset < self.unread_from
     }
 
     /// Expired records are selected too, but do not count toward the limits.
@@ -133,13 +138,13 @@ impl Table {
             (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
         let candidates = || {
             self.candidates(holder, side, now)
-                .take_while(move |(_, entry)| entry.fields.class.priority >= min_priority)
+                .take_while(move |(_, entry)| entry.fields.priority >= min_priority)
         };
         if let Some(probe) = probe {
             let mut window = candidates().take(if is_idle && places > 0 { PROBE_WINDOW } else { 0 });
             let fresh = window
                 .find(|(_, entry)| entry.is_fresh(now))
-                .and_then(|(_, entry)| self.probe(side, entry.fields.class, now));
+                .and_then(|(_, entry)| self.probe(side, entry.class(), now));
             if fresh.is_some() || probe == Probe::FreshOnly {
                 return fresh.into_iter().collect();
             }
@@ -151,7 +156,7 @@ impl Table {
         let (mut selected, mut leased) = (Vec::new(), 0);
         let (mut probed, mut is_within_limit) = (BTreeSet::new(), self.tenant_filter());
         for (mut offset, entry) in candidates() {
-            let (class, is_expired) = (entry.fields.class, entry.is_expired(now));
+            let (class, is_expired) = (entry.class(), entry.is_expired(now));
             if selected.len() >= PICKED_MAX || (leased >= places && !is_expired) {
                 break;
             }
@@ -184,7 +189,9 @@ impl Table {
         let lane = self.lane(side);
         let unranked = lane.ready.iter().rev().copied().take_while(|_| !self.is_ranked());
         let is_fresh = |offset: &Offset| {
-            lane.ready.contains(offset) && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
+            lane.ready.contains(offset)
+                && self.is_scanned_to(*offset)
+                && self.entries.get(offset).is_some_and(|of| of.is_fresh(now))
         };
         let fresh: Vec<Offset> =
             lane.ranking.records(class).rev().chain(unranked).take(PROBE_WINDOW).filter(is_fresh).collect();
@@ -208,7 +215,7 @@ impl Table {
         let best = entries.find(|entry| {
             !entry.goes_alone(self.policy.max_deliveries) && (!is_probing || entry.is_fresh(now))
         });
-        best.filter(|_| self.has_room()).map(|entry| entry.fields.class.priority)
+        best.filter(|_| self.has_room()).map(|entry| entry.fields.priority)
     }
 
     /// Records that a worker's stream requests records.
@@ -256,10 +263,6 @@ impl Table {
 }
 
 impl Entry {
-    fn is_expired(&self, now: TimestampMs) -> bool {
-        self.fields.expire_at.is_some_and(|at| at <= now)
-    }
-
     /// Whether it can be delivered for its first attempt.
     fn is_fresh(&self, now: TimestampMs) -> bool {
         self.failures == 0 && !self.is_expired(now)

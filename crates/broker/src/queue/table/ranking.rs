@@ -1,5 +1,6 @@
 //! Orders waiting records: by priority, then by the number of leases of their tenant, then in turns.
 
+use flotilla_machine::queue::parked::Fields;
 use flotilla_types::Offset;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,9 +9,15 @@ use std::ops::Bound::{Excluded, Unbounded};
 /// The records of a class are delivered in log order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queue) struct Class {
-    /// The hash of the tenant's name, or of the key in a group that orders by key.
+    /// The hash of the tenant's name.
     pub tenant: u64,
     pub priority: u8,
+}
+
+impl Class {
+    pub const fn of(fields: &Fields) -> Self {
+        Self { tenant: fields.tenant, priority: fields.priority }
+    }
 }
 
 /// The class with the lowest rank is served first.
@@ -29,6 +36,8 @@ pub(super) struct Ranking {
     classes: BTreeMap<Class, (Rank, usize)>,
     ranks: BTreeSet<Rank>,
     turns: u64,
+    /// The number of classes of each priority.
+    by_priority: BTreeMap<u8, usize>,
 }
 
 impl Ranking {
@@ -42,6 +51,7 @@ impl Ranking {
             let rank =
                 Rank { priority: Reverse(class.priority), leases, turn: self.turns, tenant: class.tenant };
             self.ranks.insert(rank);
+            *self.by_priority.entry(class.priority).or_default() += 1;
             (rank, 0)
         });
         *count += 1;
@@ -55,6 +65,7 @@ impl Ranking {
             if *count == 0 {
                 self.ranks.remove(rank);
                 self.classes.remove(&class);
+                self.by_priority.entry(class.priority).and_modify(|classes| *classes -= 1);
             }
         }
     }
@@ -74,6 +85,20 @@ impl Ranking {
 
     pub fn classes(&self) -> impl ExactSizeIterator<Item = Class> {
         self.classes.keys().copied()
+    }
+
+    pub fn classes_of(&self, priority: u8) -> usize {
+        self.by_priority.get(&priority).copied().unwrap_or(0)
+    }
+
+    /// The leases of the tenant that is served next at a priority.
+    pub fn fewest_leases(&self, priority: u8) -> Option<u32> {
+        let first = Rank { priority: Reverse(priority), leases: 0, turn: 0, tenant: 0 };
+        self.ranks
+            .range(first..)
+            .next()
+            .filter(|rank| rank.priority == first.priority)
+            .map(|rank| rank.leases)
     }
 
     pub fn count(&self, class: Class) -> usize {

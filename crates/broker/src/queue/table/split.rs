@@ -101,7 +101,8 @@ impl Table {
 
     pub(super) fn side_of(&self, entry: &Entry) -> Side {
         let [no_stable, no_canary] = self.split.is_absent;
-        let is_canary = entry.fields.is_canary && if entry.failures == 0 { !no_canary } else { no_stable };
+        let is_in_share = self.settings.canary.is_some_and(|share| share.includes(entry.fields.canary_hash));
+        let is_canary = is_in_share && if entry.failures == 0 { !no_canary } else { no_stable };
         if is_canary { Side::Canary } else { Side::Stable }
     }
 
@@ -125,6 +126,14 @@ impl Table {
                     && self.lane(Side::Stable).ready.len() < CANARY_LEAD_MAX
             }
         };
-        may_lead && self.lane(side).ready.len() - self.lane(side).alone.len() < wanted
+        let lane = self.lane(side);
+        // Records that wait for their tenant's limit would not make a longer search end.
+        let has_enough = if self.is_ranked() {
+            lane.ready.len() - lane.alone.len() >= wanted
+        } else {
+            self.has_ready_records(side, wanted)
+        };
+        // Isolated records do not count as enough.
+        may_lead && !has_enough && lane.ready.len() < STABLE_LEAD_MAX
     }
 }

@@ -42,7 +42,7 @@ impl Table {
             && let Some(stream) = self.streams.get_mut(&lease.holder)
             && let Some(options) = stream.options.tenant_breaker
         {
-            let (all, tenant) = (&mut stream.breakers.0, entry.fields.class.tenant);
+            let (all, tenant) = (&mut stream.breakers.0, entry.fields.tenant);
             if all
                 .get(&tenant)
                 .is_some_and(|breaker| breaker.is_open && lease.delivered_at <= breaker.opened_at)

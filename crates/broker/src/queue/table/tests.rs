@@ -1,9 +1,11 @@
 //! The leader's memory, step by step, and against chance.
 
+use super::legacy::PIECES_MAX;
 use super::pick::EXPIRED_BACKOFF_MS;
 use super::*;
 use crate::queue::types::request::{Probe, StreamOptions};
 use flotilla_machine::queue::Setting;
+use flotilla_machine::queue::parked::Place;
 use flotilla_types::Random;
 use flotilla_types::random::Seeded;
 use std::time::Duration;
@@ -20,8 +22,7 @@ fn table(policy: Policy) -> Table {
 
 fn plain(records: u64) -> Table {
     let mut table = table(Policy::default());
-    (0..records)
-        .for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
+    (0..records).for_each(|offset| table.learn(Offset(offset), Fields::default(), &Record::default(), NOW));
     table
 }
 
@@ -47,12 +48,13 @@ fn failed(since: u64, failures: u32, ready_at: TimestampMs) -> Record {
 #[test]
 fn records_go_out_in_order_and_delayed_ones_take_no_room() {
     let mut table = table(Policy { max_in_flight: 2, ..Policy::default() });
-    let tomorrow = RecordFields { deliver_at: Some(NOW + 50), ..RecordFields::default() };
+    let tomorrow = Fields { deliver_at: Some(NOW + 50), ..Fields::default() };
     (0..50).for_each(|offset| table.learn(Offset(offset), tomorrow, &Record::default(), NOW));
-    (50..54).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
+    (50..54).for_each(|offset| table.learn(Offset(offset), Fields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(1, 10, true)), [50, 51]);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "two are in work");
-    assert_eq!(table.scan_from(Side::Stable, 10), None);
+    table.unread_from = Offset(54);
+    assert_eq!(table.next_source((Side::Stable, 10), true), None);
     table.settled(Offset(50), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [52]);
     assert_eq!(table.next_ready(), Some(NOW + 50));
@@ -62,39 +64,49 @@ fn records_go_out_in_order_and_delayed_ones_take_no_room() {
 }
 
 #[test]
-fn records_delayed_longest_are_let_go_and_looked_at_again_in_time() {
-    let mut table = table(Policy::default());
-    let delayed =
-        |offset: u64| RecordFields { deliver_at: Some(NOW + 1 + offset as i64), ..RecordFields::default() };
-    let count = KNOWN_MAX as u64 + 5;
-    (0..count).for_each(|offset| table.learn(Offset(offset), delayed(offset), &Record::default(), NOW));
-    table.scanned_to(Offset(count));
-    table.learn(Offset(count), RecordFields::default(), &Record::default(), NOW);
-    assert_eq!(take(&mut table, acquire(1, 10, true)), [count], "they hold up no record that is ready");
-    assert!(table.entries.len() < KNOWN_MAX);
-    assert_eq!(table.counts().delayed as u64, count);
-    let due = NOW + 1 + (KNOWN_MAX as i64 - 2);
-    assert_eq!(table.scan_from(Side::Stable, usize::MAX), Some(Offset(count)));
-    table.advance_time(due);
-    assert!(table.scan_from(Side::Stable, usize::MAX).is_some_and(|from| from < Offset(KNOWN_MAX as u64)));
-    table.check();
+fn only_the_next_records_stay_in_the_table() {
+    let by_key = Policy { order_by_key: true, ..Policy::default() };
+    let ranked = Settings::default().with(&[Setting::FairBy(Some(flotilla_types::Selector::Key))]);
+    let delayed = |by: i64| Fields { deliver_at: Some(NOW + by), ..Fields::default() };
+    let count = 3 * WINDOW;
+    // The table, the fields of all records, the number that stay, and the place of the others.
+    let cases = [
+        (table(Policy::default()), delayed(60_000), 0, Place::Delayed(NOW + 60_000)),
+        (table(Policy::default()), delayed(500), WINDOW / 2, Place::Delayed(NOW + 500)),
+        (table(Policy::default()), Fields::default(), 2 * WINDOW, Place::Ready),
+        (table(by_key), Fields { key: Some(7), ..Fields::default() }, WINDOW, Place::Blocked),
+        (table(Policy::default()).with_settings(ranked), Fields::default(), WINDOW, Place::Ready),
+    ];
+    for (mut table, fields, staying, place) in cases {
+        for offset in (0..count as u64).map(Offset) {
+            table.learn(offset, fields, &Record::default(), NOW);
+            table.limit(offset, false, NOW);
+        }
+        assert_eq!(table.next_source((Side::Stable, 1), true), Some(Source::Park), "{place:?}");
+        let outgoing = table.next_outgoing(count, NOW);
+        assert!(outgoing.iter().map(|job| job.offset.get()).eq(staying as u64..count as u64), "{place:?}");
+        assert!(outgoing.iter().all(|job| job.place == place), "{place:?}");
+        outgoing.iter().for_each(|job| table.parked(job.offset, (&job.fields, job.place), NOW));
+        assert_eq!((table.entries.len(), table.has_outgoing(NOW)), (staying, false), "{place:?}");
+        table.check();
+    }
 }
 
 #[test]
 fn a_record_that_is_opened_while_the_leader_looks_is_looked_at_next() {
     let mut table = table(Policy::default());
     table.scanned_to(Offset(10));
-    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(10)));
+    assert_eq!(table.start_scan(), Offset(10));
     table.rescan(Offset(12));
     table.rescan(Offset(3));
     table.scanned_to(Offset(20));
-    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(3)));
+    assert_eq!(table.start_scan(), Offset(3));
     table.scanned_to(Offset(15));
-    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(15)));
+    assert_eq!(table.start_scan(), Offset(15));
     // What it has passed was read before.
     table.rescan(Offset(16));
     table.scanned_to(Offset(20));
-    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(16)));
+    assert_eq!(table.start_scan(), Offset(16));
 }
 
 #[test]
@@ -113,12 +125,12 @@ fn no_new_records_are_looked_at_where_their_settlements_might_find_no_room() {
 #[test]
 fn a_key_goes_on_once_its_first_record_is_settled() {
     let mut table = table(Policy { order_by_key: true, ..Policy::default() });
-    let of = |key| RecordFields { key: Some(key), ..RecordFields::default() };
+    let of = |key| Fields { key: Some(key), ..Fields::default() };
     for (offset, key) in [(0, 7), (1, 8), (2, 7), (3, 7), (4, 9)] {
         table.learn(Offset(offset), of(key), &Record::default(), NOW);
     }
     assert_eq!(take(&mut table, acquire(1, 10, true)), [0, 1, 4]);
-    assert_eq!(table.counts().blocked, 2);
+    assert_eq!(table.counts(NOW).blocked, 2);
     table.returned(Offset(0), &failed(5, 1, NOW + 10), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "its delay holds the others back");
     table.advance_time(NOW + 10);
@@ -147,8 +159,8 @@ fn only_crashes_isolate_a_record() {
     ] {
         let mut table = table(Policy { max_deliveries, ..Policy::default() });
         let details = Some(flotilla_machine::queue::Details { crashes, ..Default::default() }.into());
-        table.learn(Offset(0), RecordFields::default(), &Record { details, ..failed(9, failures, NOW) }, NOW);
-        table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW);
+        table.learn(Offset(0), Fields::default(), &Record { details, ..failed(9, failures, NOW) }, NOW);
+        table.learn(Offset(1), Fields::default(), &Record::default(), NOW);
         take(&mut table, acquire(1, 10, true));
         assert_eq!(
             table.holdings(1),
@@ -185,7 +197,7 @@ fn probes_isolation_and_breakers_follow_the_ranking() {
         let mut table = table(Policy::default())
             .with_settings(Settings::default().with(&[Setting::FairBy(Some(flotilla_types::Selector::Key))]));
         for (offset, &(tenant, priority, failures)) in (0..).zip(records) {
-            let fields = RecordFields { class: Class { tenant, priority }, ..RecordFields::default() };
+            let fields = Fields { tenant, priority, ..Fields::default() };
             table.learn(Offset(offset), fields, &failed(0, failures, NOW), NOW);
         }
         table
@@ -248,7 +260,7 @@ fn a_probe_takes_a_record_that_has_not_failed() {
     for (failures, probe, expected) in cases {
         let mut table = table(Policy::default());
         for (offset, failures) in (0..).zip(failures) {
-            table.learn(Offset(offset), RecordFields::default(), &failed(9, *failures, NOW), NOW);
+            table.learn(Offset(offset), Fields::default(), &failed(9, *failures, NOW), NOW);
         }
         let options = StreamOptions { probe: Some(probe), ..StreamOptions::default() };
         let probing = |holder| Acquire { options, ..acquire(holder, 1, true) };
@@ -272,7 +284,7 @@ fn records_of_an_earlier_leader_wait_for_their_workers() {
     };
     assert!(table.restore(Offset(0), &Record::default(), held), "before the leader has looked at it");
     for offset in 0..5 {
-        table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW);
+        table.learn(Offset(offset), Fields::default(), &Record::default(), NOW);
     }
     assert_eq!(take(&mut table, acquire(2, 10, true)), [3, 4], "those were never handed out");
     assert!(table.restore(Offset(1), &Record::default(), held));
@@ -289,11 +301,11 @@ fn records_of_an_earlier_leader_wait_for_their_workers() {
 fn delays_outlive_their_leader() {
     let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let later = RecordFields { deliver_at: Some(NOW + 50), ..RecordFields::default() };
-    table.learn(Offset(0), RecordFields::default(), &failed(7, 1, NOW + 50), NOW);
+    let later = Fields { deliver_at: Some(NOW + 50), ..Fields::default() };
+    table.learn(Offset(0), Fields::default(), &failed(7, 1, NOW + 50), NOW);
     table.learn(Offset(1), later, &Record::default(), NOW);
     assert!(table.doubtful(at(3), 10).is_empty(), "no worker has what waits: it is not taken back");
-    assert_eq!((table.counts().delayed, table.next_ready()), (2, Some(NOW + 50)));
+    assert_eq!((table.counts(NOW).delayed, table.next_ready()), (2, Some(NOW + 50)));
     table.advance_time(NOW + 50);
     assert_eq!(table.doubtful(at(3), 10), [(Offset(0), LogIndex(7)), (Offset(1), LogIndex(0))]);
 }
@@ -303,7 +315,7 @@ fn word_of_a_return_that_comes_late_takes_the_record_from_no_worker() {
     let mut table = table(Policy::default());
     // An earlier leader's worker gave it back, and the leader looked at it before it heard of that.
     let record = failed(7, 1, NOW);
-    table.learn(Offset(0), RecordFields::default(), &record, NOW);
+    table.learn(Offset(0), Fields::default(), &record, NOW);
     assert_eq!(take(&mut table, acquire(1, 1, true)), [0]);
     table.returned(Offset(0), &record, NOW);
     assert_eq!(take(&mut table, acquire(2, 1, true)), [0_u64; 0], "two would have it under one name");
@@ -337,8 +349,8 @@ fn another_policy_leaves_workers_their_records() {
     let mut table = plain(3);
     assert_eq!(take(&mut table, acquire(1, 1, true)), [0]);
     let mut table = table.with_policy(Policy { max_in_flight: 2, ..Policy::default() }, Offset(0));
-    assert_eq!((table.holdings(1), table.scan_from(Side::Stable, 1)), ((1, false), Some(Offset(0))));
-    (0..3).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
+    assert_eq!((table.holdings(1), table.start_scan()), ((1, false), Offset(0)));
+    (0..3).for_each(|offset| table.learn(Offset(offset), Fields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(2, 10, true)), [1]);
     table.check();
 }
@@ -346,9 +358,9 @@ fn another_policy_leaves_workers_their_records() {
 #[test]
 fn records_whose_time_is_over_are_not_handed_out() {
     let mut table = table(Policy::default());
-    let fields = RecordFields { expire_at: Some(NOW), ..RecordFields::default() };
+    let fields = Fields { expire_at: Some(NOW), ..Fields::default() };
     table.learn(Offset(0), fields, &Record::default(), NOW - 1);
-    table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW - 1);
+    table.learn(Offset(1), Fields::default(), &Record::default(), NOW - 1);
     let picked = table.pick(&acquire(1, 5, true), NOW);
     assert_eq!(picked.expired, [(Offset(0), LogIndex(0))]);
     assert_eq!((picked.records.len(), picked.records[0].offset), (1, Offset(1)));
@@ -357,9 +369,9 @@ fn records_whose_time_is_over_are_not_handed_out() {
 #[test]
 fn records_whose_time_is_over_take_no_workers_place() {
     let mut table = table(Policy::default());
-    let over = RecordFields { expire_at: Some(NOW), ..RecordFields::default() };
+    let over = Fields { expire_at: Some(NOW), ..Fields::default() };
     for offset in 0..6 {
-        let fields = if offset < 3 { over } else { RecordFields::default() };
+        let fields = if offset < 3 { over } else { Fields::default() };
         table.learn(Offset(offset), fields, &Record::default(), NOW - 1);
     }
     let picked = table.pick(&acquire(1, 2, true), NOW);
@@ -371,14 +383,14 @@ fn records_whose_time_is_over_take_no_workers_place() {
 #[test]
 fn what_retention_has_removed_holds_up_no_other_record() {
     let mut table = table(Policy { order_by_key: true, ..Policy::default() });
-    let of = |key| RecordFields { key: Some(key), ..RecordFields::default() };
+    let of = |key| Fields { key: Some(key), ..Fields::default() };
     for (offset, key) in [(0, 7), (1, 8), (2, 7), (3, 9)] {
         table.learn(Offset(offset), of(key), &Record::default(), NOW);
     }
     assert_eq!(take(&mut table, acquire(1, 2, true)), [0, 1]);
     table.returned(Offset(0), &failed(5, 1, NOW + 1_000_000), NOW);
     assert!(table.trim(Offset(2), NOW) && !table.trim(Offset(2), NOW));
-    assert_eq!((table.holdings(1), table.counts().delayed), ((1, false), 0), "a worker keeps what it has");
+    assert_eq!((table.holdings(1), table.counts(NOW).delayed), ((1, false), 0), "a worker keeps what it has");
     assert_eq!(take(&mut table, acquire(2, 10, true)), [2, 3], "and the next one of the key goes out");
     table.check();
 }
@@ -386,10 +398,9 @@ fn what_retention_has_removed_holds_up_no_other_record() {
 #[test]
 fn a_record_whose_time_is_over_holds_up_no_other_one() {
     let mut table = table(Policy::default());
-    let fields =
-        RecordFields { deliver_at: Some(NOW + 5_000), expire_at: Some(NOW + 1), ..RecordFields::default() };
+    let fields = Fields { deliver_at: Some(NOW + 5_000), expire_at: Some(NOW + 1), ..Fields::default() };
     table.learn(Offset(0), fields, &failed(7, 3, NOW), NOW);
-    table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW);
+    table.learn(Offset(1), Fields::default(), &Record::default(), NOW);
     assert_eq!(table.next_ready(), Some(NOW + 1), "it does not wait to be dead");
     table.advance_time(NOW + 1);
     let expired = |table: &mut Table, now| table.pick(&acquire(1, 0, true), now).expired.len();
@@ -404,7 +415,7 @@ fn a_record_whose_time_is_over_holds_up_no_other_one() {
 impl Table {
     /// Every record is in the one index of its state.
     fn check(&self) {
-        let mut counts = Counts::default();
+        let (mut acquired, mut delayed) = (0, 0);
         for (offset, entry) in &self.entries {
             let lane = self.lane(Side::Stable);
             let is_ready = lane.ready.contains(offset) || lane.alone.contains(offset);
@@ -412,20 +423,20 @@ impl Table {
             assert_eq!(self.doubtful.contains(offset), matches!(entry.state, State::Doubtful(_)), "{offset}");
             match entry.state {
                 State::Leased(lease) => {
-                    counts.acquired += 1;
+                    acquired += 1;
                     assert!(self.leases.contains(&(lease.until, *offset)));
                     assert!(self.held[&lease.holder].contains(offset));
                 }
                 State::Delayed(until) => {
-                    counts.delayed += 1;
-                    assert!(self.delayed.contains(&(until, *offset)));
+                    delayed += 1;
+                    assert!(self.delayed[usize::from(entry.is_replayed)].contains(&(until, *offset)));
                 }
-                State::Blocked => counts.blocked += 1,
-                State::Ready(_) | State::Doubtful(_) => {}
+                State::Surplus => assert!(self.outgoing.contains(offset)),
+                State::Blocked | State::Ready(_) | State::Doubtful(_) => {}
             }
         }
-        assert_eq!(self.counts(), counts);
-        assert_eq!(self.held.values().map(BTreeSet::len).sum::<usize>(), counts.acquired);
+        assert_eq!((self.acquired(), self.delayed.iter().map(BTreeSet::len).sum()), (acquired, delayed));
+        assert_eq!(self.held.values().map(BTreeSet::len).sum::<usize>(), acquired);
         let out: Vec<_> = self.out.values().collect();
         assert!(out.iter().all(|offset| self.lease(**offset).is_some()));
     }
@@ -444,7 +455,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
             table.advance_time(now);
             match random.below(4) {
                 0 if known < 40 => {
-                    let fields = RecordFields { key: Some(key(known)), ..RecordFields::default() };
+                    let fields = Fields { key: Some(key(known)), ..Fields::default() };
                     table.learn(Offset(known), fields, &Record::default(), now);
                     known += 1;
                 }
@@ -487,7 +498,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
 #[test]
 fn an_inherited_lease_blocks_a_replayed_record_of_its_key() {
     let mut table = table(Policy { order_by_key: true, ..Policy::default() });
-    let fields = RecordFields { key: Some(7), ..RecordFields::default() };
+    let fields = Fields { key: Some(7), ..Fields::default() };
     let lease = Lease {
         holder: 1,
         until: at(30),
@@ -498,8 +509,11 @@ fn an_inherited_lease_blocks_a_replayed_record_of_its_key() {
     };
     assert!(table.restore(Offset(1), &Record::default(), lease));
     for (offset, record) in [(Offset(0), failed(9, 0, NOW)), (Offset(1), Record::default())] {
-        assert_eq!(table.scan_from(Side::Stable, 1), Some(offset));
-        table.add_read((offset, offset.next()), |table| table.learn(offset, fields, &record, NOW));
+        table.unread_from = offset;
+        assert_eq!(table.next_source((Side::Stable, 1), true), Some(Source::Log(offset)));
+        table.learn(offset, fields, &record, NOW);
+        table.scanned_to(offset.next());
+        table.unread_from = offset.next();
         assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0]);
     }
     table.settled(Offset(1), NOW);

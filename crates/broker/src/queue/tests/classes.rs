@@ -7,10 +7,10 @@ use super::*;
 use crate::groups::cause;
 use flotilla_types::{FeatureLevel, Selector};
 
-/// More records than the lease table holds.
-const BACKLOG: usize = 120_000;
+/// Many times the records that the lease table holds.
+const BACKLOG: usize = 30_000;
 
-fn job(priority: &str, tenant: &str) -> Vec<u8> {
+pub(super) fn job(priority: &str, tenant: &str) -> Vec<u8> {
     let mut job = Vec::new();
     for (name, value) in
         [("priority", priority), ("tenant", tenant)].into_iter().filter(|(_, value)| !value.is_empty())
@@ -20,7 +20,7 @@ fn job(priority: &str, tenant: &str) -> Vec<u8> {
     job
 }
 
-fn header(name: &str) -> Option<Selector> {
+pub(super) fn header(name: &str) -> Option<Selector> {
     Some(Selector::Header(name.to_owned()))
 }
 
@@ -32,13 +32,13 @@ async fn ranked(jobs: &[Vec<u8>]) -> Node {
     node
 }
 
-async fn acknowledge(broker: &Broker, deliveries: &[Delivery]) {
+pub(super) async fn acknowledge(broker: &Broker, deliveries: &[Delivery]) {
     let settlements = deliveries.iter().map(|delivery| says(delivery, Outcome::Acknowledge)).collect();
     assert!(broker.settle(&context(), &group(), settlements).await.unwrap().iter().all(Option::is_none));
 }
 
 /// Takes and acknowledges this many records, in batches of at most `batch`.
-async fn work(broker: &Broker, count: usize, batch: usize) -> Vec<u64> {
+pub(super) async fn work(broker: &Broker, count: usize, batch: usize) -> Vec<u64> {
     let mut done = Vec::new();
     while done.len() < count {
         let taken = take(broker, batch.min(count - done.len()) as u32).await;
@@ -49,7 +49,7 @@ async fn work(broker: &Broker, count: usize, batch: usize) -> Vec<u64> {
 }
 
 /// Lets the leader read the log to its end.
-async fn await_scan(broker: &Broker) {
+pub(super) async fn await_scan(broker: &Broker) {
     let is_scanned = async || backlogs::summary(broker).await.depth.unscanned == 0;
     until("the scan", is_scanned).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -122,15 +122,18 @@ async fn a_key_with_a_large_backlog_blocks_only_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_more_tenants_than_the_table_holds_explain_reports_log_order_and_nothing_is_lost() {
-    let jobs: Vec<_> = (0..BACKLOG).map(|tenant| job("", &tenant.to_string())).collect();
+async fn many_more_tenants_than_the_table_holds_take_turns_and_an_urgent_job_is_first() {
+    const TENANTS: usize = BACKLOG / 2;
+    let jobs: Vec<_> = (0..BACKLOG).map(|number| job("", &(number / 2).to_string())).collect();
     let node = ranked(&jobs).await;
-    let mut done = work(&node.broker, 1, 1).await;
-    until("the full table", async || {
-        causes(&node.broker).await.iter().any(|found| found == cause::LOG_ORDER)
-    })
-    .await;
-    done.extend(work(&node.broker, BACKLOG - 1, 1_000).await);
+    append(&node, &[job("9", "urgent")]).await;
+    assert_eq!(work(&node.broker, 1, 1).await, [BACKLOG as u64]);
+    let mut done = work(&node.broker, BACKLOG, 1_000).await;
+    // A tenant whose first job never left the table can have its second turn early.
+    let in_table = crate::queue::table::WINDOW + Policy::default().max_in_flight as usize;
+    let served = done[..TENANTS].iter().filter(|offset| **offset % 2 == 0).count();
+    assert!(served >= TENANTS - in_table, "{served} tenants were served first");
+    assert_eq!(causes(&node.broker).await, [""; 0]);
     done.sort_unstable();
     assert!(done.into_iter().eq(0..BACKLOG as u64));
 }

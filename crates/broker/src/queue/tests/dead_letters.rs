@@ -215,7 +215,7 @@ async fn a_replay_waits_until_its_group_has_room() {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
     let noted =
-        async || queue.read_state(|state| state.is_settled(Offset(0))).ok().filter(|is_noted| *is_noted);
+        async || queue.read_state(|state| state.is_closed(Offset(0))).ok().filter(|is_noted| *is_noted);
     until("the note that its letter is stored", noted).await;
     // As many records as may have come back.
     const STEP: usize = 5_000;

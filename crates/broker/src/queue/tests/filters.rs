@@ -9,7 +9,7 @@ use super::sweeps::fill;
 use super::*;
 use crate::groups::SeekTo;
 use crate::queue::partition::read_queue;
-use crate::queue::types::timeline::RUNS_MAX;
+use crate::queue::types::run::RUNS_MAX;
 use crate::testing::Cluster;
 use flotilla_filter::Filter;
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
@@ -187,7 +187,12 @@ async fn a_new_leader_applies_the_filter() {
     set(cluster.broker(other), only("a")).await;
     cluster.restart(leader, LevelRange::SUPPORTED).await;
     assert_eq!(offsets(&take(cluster.broker(other), 10).await), [1]);
-    until_state(cluster.broker(other), 1, 1).await;
+    // The remaining job may be open or parked once its lease has expired.
+    let unsettled = |queue: &flotilla_machine::queue::Queue| {
+        (queue.start(), queue.open(Offset(3)) + queue.parking().totals().jobs())
+    };
+    let shard = first_shard(cluster.broker(other));
+    until("skipped records", async || read_queue(&shard, &group(), unsettled) == Some((Offset(1), 1))).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,7 @@
 //! Records that workers have, lose, keep and give back.
 
 use super::*;
-use crate::queue::table::RecordFields;
-use flotilla_machine::queue::Record;
+use crate::queue::backlog::Found;
 use flotilla_types::Clock;
 use futures::FutureExt;
 
@@ -36,8 +35,8 @@ async fn a_record_that_is_settled_while_the_leader_looks_at_it_goes_to_nobody() 
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.queue_partition(shard, &group(), false).await.unwrap();
     assert_eq!(settle(&node.broker, says(&held, Outcome::Acknowledge)).await, None);
-    let as_read_before = (held.offset, RecordFields::default(), Record::default());
-    queue.learn(vec![as_read_before], (Offset(0), Offset(1))).unwrap();
+    let as_read_before = Found { offset: held.offset, fields: Default::default(), is_excluded: false };
+    queue.learn(vec![as_read_before], |_, _, _| (), |_| ()).await.unwrap();
     assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
 }
 

@@ -7,10 +7,9 @@ use super::leaders::leader_now;
 use super::*;
 use crate::admin::CreateTopic;
 use crate::queue::partition::read_queue;
-use crate::queue::types::timeline::RUNS_MAX;
 use crate::telemetry::metrics::SourceLabel;
 use crate::testing::{Cluster, create};
-use flotilla_machine::queue::Queue;
+use flotilla_machine::queue::{DEAD_MAX, Queue};
 use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
 use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
 
@@ -33,7 +32,6 @@ pub(super) async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
 async fn records_expire_behind_a_backlog_that_exceeds_the_lease_table() {
     const BACKLOG: usize = 200_000;
     for policy in [Policy::default(), by_key()] {
-        let is_exact = !policy.order_by_key;
         let steps = [Step::Plain(BACKLOG), Step::Expiring(3, 2_000), Step::Delayed(2, HOUR_MS)];
         let node = node_after(policy, &steps).await;
         for letter in until_letters(&node.broker, 3).await {
@@ -41,16 +39,16 @@ async fn records_expire_behind_a_backlog_that_exceeds_the_lease_table() {
         }
         let stored = async || Some(summary(&node.broker).await.depth).filter(|depth| depth.archiving == 0);
         let depth = until("settled dead letters", stored).await;
-        assert_eq!((depth.available, depth.delayed, depth.unscanned == 0), (BACKLOG as u64, 2, is_exact));
+        assert_eq!((depth.available, depth.delayed, depth.unscanned), (BACKLOG as u64, 2, 0));
         let reach = read_queue(&first_shard(&node.broker), &group(), Queue::reach).unwrap();
         assert!(reach < Offset(BACKLOG as u64), "a new leader need not release the backlog");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_records_expire_than_a_survey_tracks() {
+async fn more_records_expire_than_the_group_has_capacity_for() {
     let node = node_after(Policy::default(), &[]).await;
-    let (count, expiring) = (RUNS_MAX + 500, timed(EXPIRE_AT_MS, node.clock.wall() + 5_000));
+    let (count, expiring) = (DEAD_MAX + 500, timed(EXPIRE_AT_MS, node.clock.wall() + 5_000));
     let records: Vec<Vec<u8>> = (0..count).flat_map(|_| [Vec::new(), expiring.clone()]).collect();
     append_all(&node, &records).await;
     let finished =
@@ -95,8 +93,8 @@ async fn a_backlog_in_which_nothing_is_due_causes_no_reads_and_lets_its_shard_qu
     let activity = || (reads("tail") + reads("store"), shard.progress().applied);
     tokio::time::sleep(Duration::from_secs(20)).await;
     let before = activity();
-    assert!(before.0 > 0, "the backlog was surveyed");
+    assert!(before.0 > 0, "the backlog was read");
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(activity(), before);
-    assert!(shard.is_quiesced() && broker.queues.local.all().is_empty());
+    assert!(shard.is_quiesced() && broker.queues.local.used().is_empty());
 }

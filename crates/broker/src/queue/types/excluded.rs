@@ -1,7 +1,7 @@
 //! Evaluates a filter on decoded batches, and caches compiled filters.
 
 use super::batch::DecodedBatch;
-use super::timeline::Run;
+use super::run::Run;
 use flotilla_filter::Filter;
 use flotilla_types::{Monotonic, Offset};
 use parking_lot::Mutex;

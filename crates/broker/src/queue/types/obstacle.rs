@@ -15,9 +15,9 @@ pub enum Obstacle {
     },
     /// A record that has crashed workers is delivered alone.
     Isolation,
-    /// The settled offsets form too many ranges for another record to overtake.
+    /// Below feature level 17, the settled offsets form too many ranges for another record to overtake.
     Ranges,
-    /// The table is full, so the leader does not read later records.
+    /// Only a node of an earlier release reports this: its table is full, so it does not read later records.
     TableFull {
         /// Its capacity.
         records: u64,

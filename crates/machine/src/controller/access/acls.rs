@@ -12,7 +12,7 @@ use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::access::{Acl, AclChanges, AclOperations, Effect, KafkaOperations};
 use flotilla_types::principal::{ANONYMOUS, rule_name};
-use flotilla_types::{ChangeSet, Operations, Resource, ResourcePattern, StateWrite};
+use flotilla_types::{Operations, Resource, ResourcePattern, StateWrite, WriteSet};
 use index::Index;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Access {
     pub(in crate::controller) fn change_acls(
         &mut self,
         acls: &AclChanges,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let mut edited = BTreeMap::<Key<'_>, Entry>::new();
         for (acl, is_added) in acls.each() {
@@ -160,7 +160,7 @@ impl Access {
         (principal, resource): Key<'_>,
         granted: Option<AclOperations>,
         revoked: Option<AclOperations>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let acl = |operations: AclOperations| Acl {
             principal: principal.to_owned(),

@@ -6,7 +6,7 @@ use crate::encoding::{Bad, Field, Reader, fields};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::ChangeSet;
+use flotilla_types::WriteSet;
 use flotilla_types::scram::{Credential, Mechanism};
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ impl Access {
         mechanism: Mechanism,
         credential: Option<&Credential>,
         generation: Option<u64>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         check_principal(principal)?;
         let key = (principal.to_owned(), mechanism);

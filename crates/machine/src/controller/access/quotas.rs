@@ -7,7 +7,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::quota::{DEFAULT, QuotaChange, QuotaEntity, QuotaEntry, QuotaLimits};
-use flotilla_types::{ChangeSet, Quota};
+use flotilla_types::{Quota, WriteSet};
 use std::collections::BTreeMap;
 
 /// By principal, then by client id.
@@ -70,7 +70,7 @@ impl Quotas {
         &mut self,
         principal: &str,
         limits: QuotaLimits,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if principal != DEFAULT {
             check_principal(principal)?;
@@ -84,7 +84,7 @@ impl Quotas {
         principal: &str,
         produce_bytes: Option<u64>,
         fetch_bytes: Option<u64>,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let quota =
             QuotaLimits { produce_bytes, fetch_bytes, requests: None }.resolve(self.get(principal, ""));
@@ -94,7 +94,7 @@ impl Quotas {
     pub(in crate::controller) fn change(
         &mut self,
         change: &QuotaChange,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let (entity, none) = (&change.entity, QuotaLimits::default());
         entity.check().map_err(|_| Refusal::Invalid {

@@ -3,7 +3,7 @@
 use super::{Schemas, Settings, Version};
 use crate::controller::{Outcome, Refusal};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{ChangeSet, LogIndex, SchemaId, SchemaVersion, SubjectName, TopicName};
+use flotilla_types::{LogIndex, SchemaId, SchemaVersion, SubjectName, TopicName, WriteSet};
 use std::collections::BTreeSet;
 
 /// What prevents a deletion.
@@ -59,7 +59,7 @@ impl Schemas {
         name: &SubjectName,
         versions: &BTreeSet<SchemaVersion>,
         permanent: bool,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         self.writable_mode(name)?;
         let subject =

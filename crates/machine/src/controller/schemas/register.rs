@@ -3,7 +3,7 @@
 use super::{Definition, Schemas, Version, version_bytes};
 use crate::controller::{Outcome, Refusal};
 use flotilla_types::schema::{SchemaReference, SubjectMode, SubjectSetting};
-use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, SchemaId, SchemaVersion, SubjectName, TimestampMs};
+use flotilla_types::{FeatureLevel, LogIndex, SchemaId, SchemaVersion, SubjectName, TimestampMs, WriteSet};
 use std::collections::BTreeMap;
 
 /// Skipped after a forced recovery.
@@ -35,7 +35,7 @@ impl Schemas {
 
     /// Returns the refusal that a registration would get now, at the latest feature level.
     pub fn check_registration(&self, new: &Registration) -> Result<(), Refusal> {
-        self.clone().register(new.revision, new, FeatureLevel::LATEST, &mut ChangeSet::default()).map(drop)
+        self.clone().register(new.revision, new, FeatureLevel::LATEST, &mut WriteSet::default()).map(drop)
     }
 
     /// Refuses references to versions that are missing or deleted.
@@ -51,7 +51,7 @@ impl Schemas {
         at: LogIndex,
         new: &Registration,
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         let Registration { subject, definition, import, .. } = new;
         if let Some((version, id)) = self.registered(new) {

@@ -6,7 +6,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::schema::{SchemaReference, SubjectMode, SubjectSetting};
-use flotilla_types::{ChangeSet, SchemaId, SchemaVersion, SubjectName};
+use flotilla_types::{SchemaId, SchemaVersion, SubjectName, WriteSet};
 use std::sync::Arc;
 
 fields!(Counter { highest, updated_at });
@@ -50,11 +50,11 @@ impl Field for SubjectSetting {
 }
 
 impl Schemas {
-    pub(super) fn put_global(&self, changes: &mut ChangeSet) {
+    pub(super) fn put_global(&self, changes: &mut WriteSet) {
         row::put(changes, RowKind::Registry, &[], &self.global);
     }
 
-    pub(super) fn put_subject(&mut self, name: &SubjectName, scope: Scope, changes: &mut ChangeSet) {
+    pub(super) fn put_subject(&mut self, name: &SubjectName, scope: Scope, changes: &mut WriteSet) {
         row::put(changes, RowKind::Subject, name.as_str().as_bytes(), &scope);
         self.subject_mut(name).scope = scope;
     }
@@ -64,7 +64,7 @@ impl Schemas {
         name: &SubjectName,
         number: SchemaVersion,
         version: Version,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         row::put(changes, RowKind::SubjectVersion, &version_key(name, number), &version);
         self.subject_mut(name).versions.insert(number, version);
@@ -74,18 +74,18 @@ impl Schemas {
         &mut self,
         name: &SubjectName,
         number: SchemaVersion,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) {
         row::delete(changes, RowKind::SubjectVersion, &version_key(name, number));
         self.subject_mut(name).versions.remove(&number);
     }
 
-    pub(super) fn put_definition(&mut self, id: SchemaId, definition: &Definition, changes: &mut ChangeSet) {
+    pub(super) fn put_definition(&mut self, id: SchemaId, definition: &Definition, changes: &mut WriteSet) {
         row::put(changes, RowKind::Schema, &id.get().to_be_bytes(), definition);
         self.definitions.insert(id, Arc::new(definition.clone()));
     }
 
-    pub(super) fn remove_definition(&mut self, id: SchemaId, changes: &mut ChangeSet) {
+    pub(super) fn remove_definition(&mut self, id: SchemaId, changes: &mut WriteSet) {
         row::delete(changes, RowKind::Schema, &id.get().to_be_bytes());
         self.definitions.remove(&id);
     }

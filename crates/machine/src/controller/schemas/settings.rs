@@ -3,7 +3,7 @@
 use super::{Counter, ITEM_BYTES, Schemas, Scope};
 use crate::controller::{Outcome, Refusal};
 use flotilla_types::schema::{SubjectMode, SubjectSetting};
-use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, SubjectName};
+use flotilla_types::{FeatureLevel, LogIndex, SubjectName, WriteSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -40,7 +40,7 @@ impl Schemas {
         subject: Option<&SubjectName>,
         updates: &[SubjectSetting],
         level: FeatureLevel,
-        changes: &mut ChangeSet,
+        changes: &mut WriteSet,
     ) -> Result<Outcome, Refusal> {
         if let Some(name) = subject {
             let scope = self.next_scope(at, name, updates);

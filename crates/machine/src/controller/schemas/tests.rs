@@ -6,7 +6,7 @@ use crate::level;
 use crate::row::Row;
 use bytes::Bytes;
 use flotilla_types::schema::SubjectSetting;
-use flotilla_types::{ChangeSet, ClusterId, FeatureLevel, NodeId, TopicName};
+use flotilla_types::{ClusterId, FeatureLevel, NodeId, TopicName, WriteSet};
 
 #[derive(Default)]
 struct Fixture {
@@ -23,13 +23,13 @@ impl Fixture {
     fn new() -> Self {
         let mut fixture = Self::default();
         let node = NodeSpec { id: NodeId(1), peer: "n:7501".into(), client: "n:7401".into(), rack: None };
-        fixture.controller.bootstrap(ClusterId::from_number(1), &[node], &mut ChangeSet::default()).unwrap();
+        fixture.controller.bootstrap(ClusterId::from_number(1), &[node], &mut WriteSet::default()).unwrap();
         fixture
     }
 
     fn apply(&mut self, command: Command) -> Result<Outcome, String> {
         self.index += 1;
-        let (before, mut changes) = (self.controller.clone(), ChangeSet::default());
+        let (before, mut changes) = (self.controller.clone(), WriteSet::default());
         let result = self.controller.dispatch(LogIndex(self.index), &command, &mut changes);
         let command = crate::Command::Controller(command);
         assert_eq!(level::of_command(&command.encode()), FeatureLevel::SCHEMAS);

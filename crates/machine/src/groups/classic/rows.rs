@@ -6,7 +6,7 @@ use crate::groups::{Group, Groups, group_id, member_ids, member_key};
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, MemberId};
+use flotilla_types::{GroupId, MemberId, WriteSet};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ fields!(Progress { waiting, has_synced });
 impl Groups {
     /// Appends the rows of all classic groups in key order.
     pub(in crate::groups) fn classic_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
-        let mut changes = ChangeSet::default();
+        let mut changes = WriteSet::default();
         for (id, group) in &self.all {
             if let Some(classic) = group.classic() {
                 write_changes(id, None, classic, &mut changes);
@@ -58,7 +58,7 @@ impl Groups {
 }
 
 /// Deletes the classic rows of a group, if it has any.
-pub(in crate::groups) fn delete_rows(id: &GroupId, group: &Group, changes: &mut ChangeSet) {
+pub(in crate::groups) fn delete_rows(id: &GroupId, group: &Group, changes: &mut WriteSet) {
     if let Some(classic) = group.classic() {
         row::delete(changes, RowKind::ClassicGroup, id.as_str().as_bytes());
         write_members(id, classic, &Classic::default(), changes);
@@ -70,7 +70,7 @@ pub(in crate::groups) fn write_changes(
     id: &GroupId,
     before: Option<&Classic>,
     after: &Classic,
-    changes: &mut ChangeSet,
+    changes: &mut WriteSet,
 ) {
     if before.is_none_or(|before| before.head != after.head) {
         row::put(changes, RowKind::ClassicGroup, id.as_str().as_bytes(), &after.head);
@@ -78,7 +78,7 @@ pub(in crate::groups) fn write_changes(
     write_members(id, before.unwrap_or(&Classic::default()), after, changes);
 }
 
-fn write_members(id: &GroupId, before: &Classic, after: &Classic, changes: &mut ChangeSet) {
+fn write_members(id: &GroupId, before: &Classic, after: &Classic, changes: &mut WriteSet) {
     let members = [&before.members, &after.members];
     write_kind(id, RowKind::ClassicMember, members, |member| &member.profile, changes);
     write_kind(id, RowKind::ClassicProgress, members, |member| &member.progress, changes);
@@ -91,7 +91,7 @@ fn write_kind<T, V: Field + Eq>(
     kind: RowKind,
     [before, after]: [&BTreeMap<MemberId, T>; 2],
     value: fn(&T) -> &V,
-    changes: &mut ChangeSet,
+    changes: &mut WriteSet,
 ) {
     for id in before.keys().filter(|id| !after.contains_key(*id)) {
         row::delete(changes, kind, &member_key(group, id));

@@ -1,6 +1,6 @@
 //! The rules of a tracked group: replicated leases, cancellation in any state, due times, and the fates of settled records.
 
-use super::{Queue, Touched};
+use super::{Queue, Touched, limits_results};
 use crate::queue::runs::Run;
 use crate::queue::{End, Fate, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
@@ -125,8 +125,10 @@ impl Queue {
         if self.lease(offset).is_some() || self.pending(offset).is_some() {
             return Err(Refusal::Stale { offset });
         }
-        // It needs a row even without a delay.
-        self.check_room_to_delay(offset)?;
+        if limits_results(step.level) {
+            // It needs a row even without a delay.
+            self.check_room_to_delay(offset)?;
+        }
         (record.since, record.ready_at) = (step.at, ready_at.max(step.now));
         record.details_mut().due = Some(record.ready_at);
         touched.records.insert(offset);
@@ -190,7 +192,7 @@ impl Queue {
         }
     }
 
-    fn add_fate(&mut self, run: Run, fate: Fate, touched: &mut Touched) {
+    pub(super) fn add_fate(&mut self, run: Run, fate: Fate, touched: &mut Touched) {
         let Some(tracking) = &mut self.tracking else { return };
         self.fates.insert(run, fate, &mut touched.fates);
         while let Some(oldest) = self.fates.first().filter(|_| self.fates.len() > FATES_MAX) {
@@ -200,9 +202,8 @@ impl Queue {
         }
     }
 
-    /// Removes the leases below the log start, and at most `rows` fates.
-    pub(super) fn trim_tracked(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
-        self.leases.remove((Offset(0), log_start), &mut touched.leases);
+    /// Removes at most `rows` fates below the log start.
+    pub(super) fn trim_fates(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
         for _ in 0..rows {
             let Some(run) = self.fates.first().filter(|(_, to)| *to <= log_start) else { break };
             self.fates.remove(run, &mut touched.fates);

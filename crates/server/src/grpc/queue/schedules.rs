@@ -1,6 +1,6 @@
 //! Conversions for the schedules of `flotilla.v1.Queue`.
 
-use flotilla_broker::schedules::{Recurrence, ScheduleInfo, ScheduleSpec};
+use flotilla_broker::schedules::{Recurrence, ScheduleInfo, SchedulePage, ScheduleSpec};
 use flotilla_proto::convert::{self, Invalid, duration_from_wire, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_types::TopicName;
@@ -50,14 +50,13 @@ pub(super) fn listing(wire: v1::ListSchedulesRequest) -> Result<(Option<TopicNam
     Ok((topic.transpose()?, wire.page_token))
 }
 
-pub(super) fn page(
-    all: Vec<ScheduleInfo>,
-    topic: Option<&TopicName>,
-    after: &str,
-) -> v1::ListSchedulesResponse {
-    let is_selected =
-        |spec: &ScheduleSpec| spec.name.as_str() > after && topic.is_none_or(|topic| spec.topic == *topic);
-    let mut selected = all.into_iter().filter(|found| is_selected(&found.spec));
+/// One more schedule than fits shows that another page follows.
+pub(super) fn selection<'a>(topic: Option<&'a TopicName>, after: &'a str) -> SchedulePage<'a> {
+    SchedulePage { topic, after, limit: Some(PAGE_SIZE + 1) }
+}
+
+pub(super) fn page(found: Vec<ScheduleInfo>) -> v1::ListSchedulesResponse {
+    let mut selected = found.into_iter();
     let schedules: Vec<_> = selected.by_ref().take(PAGE_SIZE).map(to_wire).collect();
     let next_page_token =
         selected.next().and(schedules.last()).map(|last| last.name.clone()).unwrap_or_default();

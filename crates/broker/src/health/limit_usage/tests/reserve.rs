@@ -84,13 +84,14 @@ async fn add(node: &Node, table: &str, name: &str, streams: &mut Vec<Subscribed>
             )
         }
         "schedules" => {
+            // Each counts as 16.
             let spec = ScheduleSpec {
                 name: name.to_owned(),
                 topic,
                 partition: None,
                 recurrence: Recurrence::Every(Duration::from_secs(3600)),
                 key: None,
-                value: Some(vec![1]),
+                value: Some(vec![1; 16_000]),
                 headers: Vec::new(),
                 expire_after: None,
             };
@@ -151,7 +152,7 @@ async fn the_largest_application_is_refused_and_a_newcomer_is_admitted() {
     fill_tables(&[
         ("offsets_bytes", 75, true),
         ("transactional_ids", 20, true),
-        ("schedules", 1000, false),
+        ("schedules", 1250, false),
         ("member_bytes", 68, true),
     ])
     .await;

@@ -1,12 +1,14 @@
 //! Cancels or reschedules jobs at the leader of their partition.
 
+use super::parked::next_open;
 use super::selection::{Match, READ_BYTES, READS_MAX, offsets};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
+use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{QueuePartition, configure};
-use crate::queue::types::survey::AHEAD_PIECES_MAX;
-use crate::queue::types::timeline::{RUNS_MAX, Run};
+use crate::queue::types::run::{AHEAD_PIECES_MAX, RUNS_MAX, Run};
 use crate::queue::{Error, QueueManager};
+use flotilla_machine::queue::parked::{Job, Place};
 use flotilla_machine::queue::{Command, Outcome, Queue, Refusal, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, GroupId, Offset, Reason, ShardId, TimestampMs};
@@ -16,6 +18,8 @@ use std::sync::Arc;
 
 /// The maximum number of jobs that one request reschedules in a partition.
 const RESCHEDULED_MAX: usize = 10_000;
+/// The same for the parked jobs that it changes in any way.
+const PARKED_MAX: usize = 10_000;
 
 /// The number of unsettled records that a cancellation has matched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,12 +77,38 @@ impl QueueManager {
         }
         let end = queue.shard.progress().high_watermark;
         let (from, to) = range.map_or((start, end), |(from, to)| (from, to.min(end)));
-        let (runs, searched) = queue.find_unsettled(&target, (from, to)).await?;
-        let (counts, stopped) = match due {
+        let (mut runs, searched) = queue.find_unsettled(&target, (from, to)).await?;
+        // No record is leased or parked between the check of its state and the update of the table.
+        let _delivering = queue.lock_backlog().await?;
+        let (mut parked, next_parked) = queue.parked_in(&runs, PARKED_MAX).await?;
+        let searched = next_parked.unwrap_or(searched);
+        runs.retain_mut(|run| {
+            run.1 = run.1.min(searched);
+            run.0 < run.1
+        });
+        let is_replicated = queue.read_state(|state| {
+            parked.retain(|offset, _| state.parking().void_of(*offset).is_none());
+            state.parking().first().is_some()
+        })?;
+        let (dead, waiting): (Vec<Job>, Vec<Job>) =
+            parked.into_values().partition(|job| job.place == Place::Dead);
+        // A job that is parked only on this node is counted as an open one.
+        let untaken: Vec<Offset> =
+            waiting.iter().map(|job| job.offset).filter(|_| validate_only && is_replicated).collect();
+        if !validate_only {
+            queue.take_jobs(waiting, Admission::Always).await?;
+        }
+        let (mut counts, stopped) = match due {
             Some(due) => queue.reschedule(&runs, due, validate_only).await?,
             None => queue.cancel_runs(&runs, validate_only).await?,
         };
-        Ok((counts, Some((stopped.unwrap_or(searched), to)).filter(|(next, to)| next < to)))
+        let next = stopped.unwrap_or(searched);
+        counts.cancelled += untaken.iter().filter(|offset| **offset < next).count() as u64;
+        counts.archiving += dead.iter().filter(|job| job.offset < next).count() as u64;
+        if !validate_only {
+            queue.park_surplus(&runs).await?;
+        }
+        Ok((counts, Some((next, to)).filter(|(next, to)| next < to)))
     }
 }
 
@@ -95,7 +125,7 @@ impl QueuePartition {
         let ready_at = due.saturating_add(self.log_time_ahead(self.now()));
         self.read_state(|state| {
             let is_open = |offset: &Offset| {
-                !state.is_settled(*offset) && state.record(*offset).is_none_or(|of| of.dead.is_none())
+                !state.is_closed(*offset) && state.record(*offset).is_none_or(|of| of.dead.is_none())
             };
             for offset in offsets(runs).filter(is_open) {
                 if held.contains(&offset) {
@@ -138,15 +168,13 @@ impl QueuePartition {
         runs: &[Run],
         validate_only: bool,
     ) -> Result<(Cancelled, Option<Offset>), Error> {
-        // No record is leased between the check of the leases and the update of the table.
-        let _delivering = self.delivery_lock.lock().await;
-        self.check_led()?;
         let mut held: BTreeSet<Offset> = self.table.lock().leased().collect();
         let (mut counts, mut ranges, mut stopped) = (Cancelled::default(), Vec::new(), None);
+        let is_limited = !validate_only && self.limits_gaps();
         self.read_state(|state| {
             held.extend(state.pending_offsets());
             let capacity =
-                if validate_only { usize::MAX } else { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) };
+                if is_limited { AHEAD_PIECES_MAX.saturating_sub(state.pieces()) } else { usize::MAX };
             for run in runs {
                 let parts = state.cancellable(*run, &held);
                 if !parts.is_empty() && ranges.len() >= capacity.min(RUNS_MAX) {
@@ -182,7 +210,8 @@ impl QueuePartition {
         }
         let mut runs: Vec<Run> = Vec::new();
         for _ in 0..READS_MAX {
-            from = self.read_state(|state| state.next_open(from))?.max(self.shard.progress().log_start);
+            let open = |state: &Queue| Some(next_open(state, target, from));
+            (from, _) = self.next_candidate((target, &[]), (from, to), open).await?;
             if from >= to || runs.len() >= RUNS_MAX {
                 break;
             }
@@ -196,6 +225,25 @@ impl QueuePartition {
             from = found.end;
         }
         Ok((runs, from))
+    }
+
+    /// Keeps the memory of a series of requests bounded. Their jobs may wait again, or have left gaps in a backlog.
+    async fn park_surplus(&self, runs: &[Run]) -> Result<(), Error> {
+        if let Some(((from, _), (_, to))) = runs.first().zip(runs.last())
+            && self.read_state(Queue::pieces)? > GAPS_MAX
+        {
+            self.revisit_now((*from, *to));
+        }
+        let now = self.now();
+        {
+            let mut table = self.table.lock();
+            let known: Vec<Offset> =
+                runs.iter().flat_map(|run| table.fields_between(*run)).map(|(offset, _)| offset).collect();
+            known.into_iter().for_each(|offset| table.limit(offset, false, now));
+        }
+        let must_park = self.table.lock().must_park();
+        while must_park && self.park_outgoing().await? {}
+        Ok(())
     }
 
     /// The caller holds the delivery lock. Returns the number of settled records.
@@ -221,7 +269,7 @@ impl QueuePartition {
 /// Counts the unsettled records of a run, given the `parts` of it that can be cancelled.
 fn count(state: &Queue, (from, to): Run, parts: &[Run], held: &BTreeSet<Offset>) -> Cancelled {
     let cancelled = parts.iter().map(|(from, to)| state.open_between(*from, *to)).sum();
-    let held = || held.range(from..to).filter(|offset| !state.is_settled(**offset));
+    let held = || held.range(from..to).filter(|offset| !state.is_closed(**offset));
     let pending_commit = held().filter(|offset| state.pending(**offset).is_some()).count() as u64;
     let leased = held().count() as u64 - pending_commit;
     let archiving = state.records_between(from, to).filter(|record| record.dead.is_some()).count() as u64;
@@ -233,7 +281,7 @@ fn count(state: &Queue, (from, to): Run, parts: &[Run], held: &BTreeSet<Offset>)
 fn too_many_ranges(queue: &QueuePartition) -> Error {
     let message = format!(
         "the settled records of group {} in partition {}/{} form {AHEAD_PIECES_MAX} ranges, which is the limit for a \
-         cancellation; repeat it when the workers have caught up, or give the group a filter",
+         cancellation; repeat it when the workers have caught up, or finalize the upgrade",
         queue.group, queue.place.topic, queue.place.partition
     );
     Error::remote(

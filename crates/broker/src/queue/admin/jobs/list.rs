@@ -1,11 +1,12 @@
 //! Lists jobs at the leader of their partition.
 
+use super::parked::next_open;
 use super::selection::{Match, Matches, READ_BYTES, READS_MAX, offsets};
 use super::state::{Job, JobState, Stored};
 use crate::forward::{Retry, Wire, declare_request};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::QueuePartition;
-use crate::queue::types::timeline::Run;
+use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager};
 use flotilla_machine::queue::Queue;
 use flotilla_types::{GroupId, Offset, ShardId};
@@ -27,12 +28,15 @@ declare_request! {
 
 impl QueuePartition {
     /// Adds jobs up to the limit of the request, and returns the offset at which to continue.
-    fn describe_jobs(
+    async fn describe_jobs(
         &self,
         found: &Matches,
         request: &FindJobs,
         jobs: &mut Vec<Job>,
     ) -> Result<Offset, Error> {
+        let _delivering = self.lock_backlog().await?;
+        let is_replicated = self.read_state(|state| state.parking().first().is_some())?;
+        let (parked, _) = self.parked_in(if is_replicated { &found.runs } else { &[] }, usize::MAX).await?;
         let now = self.now();
         let ahead = self.log_time_ahead(now);
         self.read_state(|state| {
@@ -45,7 +49,15 @@ impl QueuePartition {
                     found.excluded.contains(offset),
                     found.uncommitted.binary_search(&batch.base_offset).is_ok(),
                 );
-                let stored = Stored { batch, offset, is_excluded, is_uncommitted, now, ahead };
+                let stored = Stored {
+                    batch,
+                    offset,
+                    is_excluded,
+                    is_uncommitted,
+                    parked: parked.get(&offset),
+                    now,
+                    ahead,
+                };
                 jobs.extend(stored.describe(state, self.place.partition, &request.states));
             }
             found.end
@@ -57,13 +69,18 @@ impl QueuePartition {
         let (mut from, to) = request.range.map_or((Offset(0), end), |(from, to)| (from, to.min(end)));
         let mut jobs = Vec::new();
         for _ in 0..READS_MAX {
-            from = from.max(self.shard.progress().log_start);
-            from = self.read_state(|state| next_possible(state, &request.states, from))?.unwrap_or(to);
+            let (target, states, log_start) =
+                (&request.target, &request.states[..], self.shard.progress().log_start);
+            let open = |state: &Queue| next_possible(state, (target, states), from, log_start);
+            let (next, is_candidate) = self.next_candidate((target, states), (from, to), open).await?;
+            from = next;
             if from >= to || jobs.len() >= request.limit as usize {
                 break;
             }
-            let found = self.read_matches(&request.target, (from, to), READ_BYTES).await?;
-            from = self.describe_jobs(&found, request, &mut jobs)?;
+            if is_candidate {
+                let found = self.read_matches(target, (from, to), READ_BYTES).await?;
+                from = self.describe_jobs(&found, request, &mut jobs).await?;
+            }
         }
         Ok((jobs, (from, to)))
     }
@@ -77,10 +94,9 @@ impl QueuePartition {
         let (end, limit, mut jobs) = (Offset(u64::MAX), request.limit as usize, Vec::new());
         positions.retain(|offset| request.range.is_none_or(|(from, _)| *offset >= from));
         for &offset in &positions[..limit.min(positions.len())] {
-            let progress = self.shard.progress();
-            if (progress.log_start..progress.high_watermark).contains(&offset) {
+            if offset < self.shard.progress().high_watermark {
                 let found = self.read_matches(&Match::All, (offset, offset.next()), 1).await?;
-                self.describe_jobs(&found, request, &mut jobs)?;
+                self.describe_jobs(&found, request, &mut jobs).await?;
                 if !found.runs.is_empty() {
                     continue;
                 }
@@ -96,13 +112,22 @@ impl QueuePartition {
 }
 
 /// The first offset from `from` on that may be in one of the states, according to the replicated state alone.
-fn next_possible(queue: &Queue, states: &[JobState], from: Offset) -> Option<Offset> {
+fn next_possible(
+    queue: &Queue,
+    (target, states): (&Match, &[JobState]),
+    from: Offset,
+    log_start: Offset,
+) -> Option<Offset> {
+    // Only an open job can precede the log.
+    let (open, logged) = (next_open(queue, target, from), from.max(log_start));
     let next = |state: &JobState| match state {
-        JobState::Running | JobState::Retrying => queue.next_tracked(queue.next_open(from)),
-        JobState::Dead | JobState::Cancelled => queue.next_tracked(from),
-        JobState::Waiting | JobState::Delayed | JobState::Uncommitted => Some(queue.next_open(from)),
-        JobState::Finished | JobState::Expired | JobState::Skipped | JobState::Settled => Some(from),
+        JobState::Running | JobState::Retrying => queue.next_tracked(open),
+        JobState::Dead | JobState::Cancelled => queue.next_tracked(open.min(logged)),
+        JobState::Waiting | JobState::Delayed | JobState::Uncommitted => Some(open),
+        JobState::Finished | JobState::Expired | JobState::Skipped | JobState::Settled => {
+            Some(open.min(logged))
+        }
         JobState::Deleted | JobState::Unknown => None,
     };
-    if states.is_empty() { Some(from) } else { states.iter().filter_map(next).min() }
+    if states.is_empty() { Some(open.min(logged)) } else { states.iter().filter_map(next).min() }
 }

@@ -6,7 +6,7 @@ use crate::forward::{RequestError, as_text};
 use crate::queue::partition::QueuePartition;
 use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::excluded::{Excluded, runs_where};
-use crate::queue::types::timeline::Run;
+use crate::queue::types::run::Run;
 use crate::queue::{Error, QueueManager, check_group};
 use bytes::Bytes;
 use flotilla_filter::Filter;
@@ -163,6 +163,21 @@ impl QueueManager {
 }
 
 impl QueuePartition {
+    /// The copy of the first record of a range, if only that one is likely to match. `None` if the log must be read.
+    async fn copy_to_match(
+        &self,
+        target: &Match,
+        (from, to): Run,
+    ) -> Result<Option<Vec<Arc<DecodedBatch>>>, Error> {
+        let is_passed = from < self.shard.progress().log_start;
+        let is_single = target.index().is_some() || to == from.next();
+        if !(is_passed || is_single) || self.read_state(|state| state.parking().written_after().is_none())? {
+            return Ok(is_passed.then(Vec::new));
+        }
+        let copy = self.read_copies(vec![from]).await?.remove(&from);
+        Ok((is_passed || copy.is_some()).then(|| copy.into_iter().collect()))
+    }
+
     /// Reads the start of a range, also behind an open transaction. The caller has selected the range for positions.
     #[crate::boxed]
     pub(super) async fn read_matches(
@@ -187,7 +202,9 @@ impl QueuePartition {
             }
         };
         let (from, to) = range;
-        let ((batches, end), uncommitted) = if from < self.version().end {
+        let ((batches, end), uncommitted) = if let Some(copy) = self.copy_to_match(target, range).await? {
+            ((copy, from.next()), Vec::new())
+        } else if from < self.version().end {
             (self.env.log.read_records(&self.shard, from, bytes).await?, Vec::new())
         } else {
             self.env.log.reader.read_unstable(&self.shard, from, bytes).await?

@@ -1,6 +1,7 @@
 //! Derives the state of a job from its record and from the replicated state of its group.
 
 use crate::queue::types::batch::DecodedBatch;
+use flotilla_machine::queue::parked::{self, VoidCause};
 use flotilla_machine::queue::{Cause, Fate, Queue, Record};
 use flotilla_types::trace::Carried;
 use flotilla_types::{Offset, PartitionId, TimestampMs, record};
@@ -102,6 +103,8 @@ pub(super) struct Stored<'a> {
     pub offset: Offset,
     pub is_excluded: bool,
     pub is_uncommitted: bool,
+    /// Its row, if it is parked in the replicated state.
+    pub parked: Option<&'a parked::Job>,
     pub now: TimestampMs,
     /// How far the log time is ahead of `now`.
     pub ahead: i64,
@@ -110,12 +113,13 @@ pub(super) struct Stored<'a> {
 impl Stored<'_> {
     /// Returns `None` if `states` has entries, but not the job's.
     pub fn describe(&self, queue: &Queue, partition: PartitionId, states: &[JobState]) -> Option<Job> {
-        let (offset, bytes, unknown) =
-            (self.offset, self.batch.record(self.offset).unwrap_or_default(), Record::default());
+        let (offset, bytes) = (self.offset, self.batch.record(self.offset).unwrap_or_default());
+        let valid = self.parked.filter(|_| queue.parking().void_of(offset).is_none());
+        let parked = valid.and_then(|job| job.record(queue.parking().shift())).unwrap_or_default();
         let parts = record::Parts::read(&bytes).ok();
         let record = match queue.fate(offset) {
             Some(Fate::Dead(record)) => record,
-            _ => queue.record(offset).unwrap_or(&unknown),
+            _ => queue.record(offset).unwrap_or(&parked),
         };
         let times = parts.as_ref().filter(|_| !record.is_replayed);
         let deliver_at = times.and_then(|parts| parts.deliver_at_ms).filter(|_| record.due().is_none());
@@ -152,8 +156,12 @@ impl Stored<'_> {
     }
 
     fn state(&self, queue: &Queue, record: &Record, due: TimestampMs, is_expired: bool) -> JobState {
-        let (offset, is_settled) = (self.offset, queue.is_settled(self.offset));
+        let offset = self.offset;
+        let void = self.parked.and(queue.parking().void_of(offset)).map(|void| void.cause);
+        let is_settled = queue.is_closed(offset) && (self.parked.is_none() || void.is_some());
         match (queue.fate(offset), &record.dead) {
+            _ if void == Some(VoidCause::Skipped) => JobState::Skipped,
+            _ if matches!(void, Some(VoidCause::Trimmed | VoidCause::Dropped)) => JobState::Deleted,
             (_, Some(death)) if death.cause == Cause::Expired => JobState::Expired,
             (_, Some(_)) => JobState::Dead,
             (Some(Fate::Cancelled), _) => JobState::Cancelled,

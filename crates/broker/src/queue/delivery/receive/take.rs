@@ -4,7 +4,7 @@ use super::{Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
 use crate::queue::delivery::isolation::{GetLoad, Load};
 use crate::queue::delivery::offer::Offer;
-use crate::queue::delivery::priorities::Priorities;
+use crate::queue::delivery::priorities::{Priorities, Turn};
 use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
@@ -84,16 +84,13 @@ impl Receiver {
                 return Ok(None);
             }
         }
-        let first = self.next.fetch_add(1, Ordering::Relaxed) % queues.len();
-        queues.rotate_left(first);
-        let mut priorities = self.priorities().await?;
+        let (first, priorities) = (self.next.fetch_add(1, Ordering::Relaxed), self.priorities().await?);
         // A worker that has drained for an isolated record must receive it before the records of other partitions.
         let has_isolated =
-            |queue: &QueuePartition| held == 0 && queue.table.lock().has_isolated(self.options.side);
-        queues.sort_by_cached_key(|queue| (priorities.rank(&[queue.id()]), !has_isolated(queue)));
-        for queue in queues {
-            let (best, min_priority) = (priorities.rank(&[queue.id()]).0, priorities.visit(&[queue.id()]));
-            if best.is_some_and(|best| best < min_priority) {
+            |queue: &Arc<QueuePartition>| held == 0 && queue.table.lock().has_isolated(self.options.side);
+        let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
+        for Turn { source: queue, min_priority, is_outranked } in turns {
+            if is_outranked {
                 back_off();
             }
             let request = AcquireRequest {

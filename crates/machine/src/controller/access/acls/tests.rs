@@ -4,7 +4,7 @@ use super::*;
 use flotilla_types::{Operation, Permission, Resource, ResourceClass};
 
 fn change(access: &mut Access, acls: &AclChanges) -> Result<Vec<StateWrite>, Refusal> {
-    let mut changes = ChangeSet::default();
+    let mut changes = WriteSet::default();
     access.change_acls(acls, &mut changes)?;
     Ok(changes.state)
 }

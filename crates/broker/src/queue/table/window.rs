@@ -1,0 +1,166 @@
+//! Decides which records leave the table to be parked. **A record stays only if it is among the next to be delivered.**
+//!
+//! | State | It stays if |
+//! | --- | --- |
+//! | ready | no parked job of its line precedes it, and its line has less than its share of the window |
+//! | blocked | no parked job of its key precedes it, and its key has less than its share |
+//! | delayed | it is due within [`SOON_MS`], and among the first half of a window of those |
+//!
+//! A replayed record always stays, and the number of those is limited.
+
+use super::lines::Extent;
+use super::{Class, Entry, FirstParked, State, Table};
+use flotilla_machine::queue::parked::{Fields, Place};
+use flotilla_types::{LogIndex, Offset, TimestampMs};
+
+/// A shorter delay is not worth two commits.
+const SOON_MS: i64 = 2_000;
+
+/// A record to park.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) struct Outgoing {
+    pub offset: Offset,
+    pub since: LogIndex,
+    pub fields: Fields,
+    pub place: Place,
+}
+
+impl Table {
+    /// Marks a new record to be parked, unless it may stay. With `is_needed`, it may if it is ready.
+    pub fn limit(&mut self, offset: Offset, is_needed: bool, now: TimestampMs) {
+        let Some(entry) = self.entries.get(&offset) else { return };
+        let stays = match entry.state {
+            State::Leased(_) | State::Surplus => true,
+            State::Ready(_) | State::Doubtful(_) => is_needed || self.admits(offset, entry.class()),
+            State::Delayed(until) => {
+                until <= now.saturating_add(SOON_MS) && self.delayed[0].len() <= self.window
+            }
+            State::Blocked => self.key_of(&entry.fields).is_none_or(|key| self.admits_blocked(offset, key)),
+        };
+        if !stays {
+            self.send_out(offset);
+        }
+    }
+
+    fn admits(&mut self, offset: Offset, class: Class) -> bool {
+        let lines = self.lines(class.priority);
+        if lines.extent != Extent::Few || lines.starts.get(&class.tenant).is_some_and(|start| *start < offset)
+        {
+            return false;
+        }
+        if !self.is_ranked() {
+            return self.ready_count() + self.doubtful.len() <= 2 * self.window;
+        }
+        if self.count_of(class) == 1 && self.classes_of(class.priority) > self.lines_max() {
+            self.start_turns(class.priority);
+            return false;
+        }
+        self.count_of(class) <= self.share(class.priority)
+    }
+
+    fn admits_blocked(&self, offset: Offset, key: u64) -> bool {
+        let Some(of_key) = self.keys.get(&key) else { return true };
+        let follows_outgoing =
+            of_key.range(..offset).next_back().is_some_and(|last| self.outgoing.contains(last));
+        !follows_outgoing && !self.follows_parked(key, offset) && of_key.len() <= self.key_share(0)
+    }
+
+    /// The number of records that a key may have, if this many keys are added.
+    pub(super) fn key_share(&self, added: usize) -> usize {
+        (self.window / (self.keys.len() + added).max(1)).max(2)
+    }
+
+    /// Marks a record to be parked, together with the later ones of its key.
+    pub fn send_out(&mut self, offset: Offset) {
+        let Some(entry) = self.entries.get(&offset).copied().filter(Entry::can_be_parked) else { return };
+        if matches!(entry.state, State::Ready(_) | State::Doubtful(_)) {
+            self.set(offset, State::Surplus);
+            self.outgoing.insert(offset);
+            self.add_to_line(entry.class(), offset);
+        }
+        self.outgoing.insert(offset);
+        let of_key = self.key_of(&entry.fields).and_then(|key| self.keys.get(&key));
+        for later in of_key.into_iter().flat_map(|of_key| of_key.range(offset.next()..)) {
+            if self.entries.get(later).is_some_and(Entry::can_be_parked) && !self.outgoing.insert(*later) {
+                break;
+            }
+        }
+    }
+
+    /// Keeps a record that could not be parked.
+    pub fn keep(&mut self, offset: Offset, now: TimestampMs) {
+        if self.outgoing.remove(&offset) {
+            self.set(offset, State::Blocked);
+            self.place(offset, now);
+        }
+    }
+
+    /// Whether enough records wait to be parked that no further ones may enter.
+    pub fn must_park(&self) -> bool {
+        self.outgoing.len() >= self.window / 2 || self.delayed[0].len() > self.window
+    }
+
+    /// Whether [`Table::next_outgoing`] has any record.
+    pub fn has_outgoing(&self, now: TimestampMs) -> bool {
+        !self.outgoing.is_empty() || self.delayed[0].last().is_some_and(|last| self.leaves(*last, 0, now))
+    }
+
+    /// Whether a delayed record leaves, given that this many later ones do.
+    fn leaves(&self, (until, _): (TimestampMs, Offset), later: usize, now: TimestampMs) -> bool {
+        let is_crowded =
+            self.delayed[0].len() > self.window && self.delayed[0].len() - later > self.window / 2;
+        is_crowded || until > now.saturating_add(SOON_MS)
+    }
+
+    /// The number of jobs that may be taken before they are due.
+    pub fn room_for_delayed(&self) -> usize {
+        (self.window / 2).saturating_sub(self.delayed[0].len())
+    }
+
+    /// Up to `max` records to park, in log order. They stay in the table until [`Table::parked`].
+    pub fn next_outgoing(&mut self, max: usize, now: TimestampMs) -> Vec<Outgoing> {
+        let latest =
+            self.delayed[0].iter().rev().enumerate().take_while(|(later, of)| self.leaves(**of, *later, now));
+        for offset in latest.map(|(_, (_, offset))| *offset).collect::<Vec<_>>() {
+            self.send_out(offset);
+        }
+        self.outgoing.iter().take(max).filter_map(|offset| self.outgoing_at(*offset, now)).collect()
+    }
+
+    /// `None` unless the record is marked to be parked.
+    pub fn outgoing_at(&self, offset: Offset, now: TimestampMs) -> Option<Outgoing> {
+        let entry = self.entries.get(&offset).filter(|_| self.outgoing.contains(&offset))?;
+        let place = match entry.delayed_until() {
+            _ if entry.is_expired(now) => Place::Expired,
+            _ if self.is_blocked(offset, entry) => Place::Blocked,
+            until if until > now => Place::Delayed(until),
+            _ => Place::Ready,
+        };
+        Some(Outgoing { offset, since: entry.since, fields: entry.fields, place })
+    }
+
+    /// Records that a job is parked, and removes it unless a worker has claimed it.
+    pub fn parked(&mut self, offset: Offset, (fields, place): (&Fields, Place), now: TimestampMs) {
+        if let Some(key) = self.key_of(fields).filter(|_| !matches!(place, Place::Expired | Place::Dead))
+            && !self.follows_parked(key, offset)
+        {
+            self.parked_keys.insert(key, FirstParked { offset, is_blocked: place == Place::Blocked });
+        }
+        if self.lease(offset).is_none() {
+            self.remove(offset, now);
+        }
+        match place {
+            Place::Delayed(until) => {
+                self.next_timer = Some(self.next_timer.map_or(until, |next| next.min(until)));
+            }
+            Place::Ready => self.add_to_line(Class::of(fields), offset),
+            Place::Blocked | Place::Expired | Place::Dead => {}
+        }
+    }
+}
+
+impl Entry {
+    fn can_be_parked(&self) -> bool {
+        !self.is_replayed && !matches!(self.state, State::Leased(_))
+    }
+}
