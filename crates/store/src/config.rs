@@ -130,6 +130,12 @@ impl Config {
     }
 
     #[cfg(feature = "rocks")]
+    /// One write buffer of the parked jobs.
+    pub(crate) fn jobs_memtable_bytes(&self) -> usize {
+        (self.memory.get() / 32).min(16 << 20)
+    }
+
+    #[cfg(feature = "rocks")]
     /// One write buffer of each other column family: small, because their rows are.
     pub(crate) fn small_memtable_bytes(&self) -> usize {
         (self.memory.get() / 64).min(16 << 20)

@@ -143,6 +143,13 @@ fn jobs_family(config: &Config, cache: &Cache) -> Options {
         .expect("the pinned version of RocksDB has these options");
     // Jobs are parked in bursts, which must not stall the writes of the log.
     options.set_max_write_buffer_number(4);
+    let memtable_bytes = config.jobs_memtable_bytes();
+    options.set_write_buffer_size(memtable_bytes);
+    // Every flushed table spans all indexes, so its compaction rewrites the whole next level. That level is therefore as
+    // small as level 0. Its tables are narrow enough that the rows of an ascending index move on without being rewritten.
+    options.set_max_bytes_for_level_base(4 * memtable_bytes as u64);
+    options.set_target_file_size_base(memtable_bytes as u64);
+    options.set_target_file_size_multiplier(2);
     // A table in which half of the rows are deletions is compacted.
     options.add_compact_on_deletion_collector_factory(0, 0, 0.5);
     let mut table = base_table(cache);

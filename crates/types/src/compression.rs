@@ -32,7 +32,7 @@ pub enum DecompressError {
 
 /// Compresses a body. With [`Compression::None`] it is copied.
 pub fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
-    match compression {
+    let mut compressed = match compression {
         Compression::None => body.to_vec(),
         Compression::Lz4 => {
             // A decoder zeroes a buffer of the block size for each frame. The next larger size is 4 MiB.
@@ -45,7 +45,10 @@ pub fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
             encoder.finish().expect("writing to memory cannot fail")
         }
         Compression::Zstd => zstd::bulk::compress(body, ZSTD_LEVEL).expect("writing to memory cannot fail"),
-    }
+    };
+    // Caches and memory budgets count a body by its length.
+    compressed.shrink_to_fit();
+    compressed
 }
 
 /// Compresses with the first codec whose result is within [`expansion_limit`]. A part of a valid body can exceed that
@@ -206,6 +209,7 @@ mod tests {
                 let small = compress(compression, body);
                 decompress(compression, &small, &mut scratch).unwrap();
                 assert_eq!(scratch, body, "{compression:?}");
+                assert_eq!(small.capacity(), small.len(), "{compression:?} holds memory that no cache counts");
             }
         }
     }
