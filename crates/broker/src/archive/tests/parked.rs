@@ -4,10 +4,12 @@ use super::restores::{finish, restore};
 use super::site::{SECOND, Site, VALUE, orders, restore_orders, tiered};
 use crate::archive::restore::RestoreTopic;
 use crate::forward::Component;
+use crate::membership::RegisterStore;
 use crate::membership::moves::MoveReplicas;
 use crate::testing::{batch_of, body, context, record};
 use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::parked::{Index, Key};
+use flotilla_store::{Identity, MemoryStore, Store};
 use flotilla_testkit::until;
 use flotilla_types::record::field::DELIVER_AT_MS;
 use flotilla_types::{Compression, Generation, JobWrite, LevelRange, NodeId, Offset, TimestampMs};
@@ -17,6 +19,7 @@ const DELAY_MS: i64 = 150_000;
 #[derive(Clone, Copy, Debug)]
 enum Event {
     PowerCut,
+    EmptyDisk,
     Move,
     WrongRow,
     TopicRestore,
@@ -56,9 +59,10 @@ async fn damage_and_scrub(site: &Site, offset: Offset) {
     let (leader, shard) = site.leader().await;
     let node = site.cluster.ids().into_iter().find(|node| *node != leader.core.info.id).unwrap();
     let id = site.state().await.queues().iter().map(|(_, queue)| queue.parking().id()).next().unwrap();
-    let replica = || site.cluster.broker(node).core.shard(shard.id());
+    let replica = site.cluster.broker(node).core.shard(shard.id()).unwrap();
     let deletion = JobWrite::Delete(Key::new(Index::Jobs, 0, offset).encode(id));
-    replica().unwrap().write_local_jobs(vec![deletion]).await.unwrap();
+    replica.write_local_jobs(vec![deletion]).await.unwrap();
+    drop(replica);
     let (mut damaged, mut token) = (Vec::new(), String::new());
     loop {
         let page = site.broker().scrub(&context(), Some(&orders()), &token).await.unwrap();
@@ -71,6 +75,25 @@ async fn damage_and_scrub(site: &Site, offset: Offset) {
         }
     }
     assert_eq!(damaged, [node]);
+    use_rebuilt(site, node).await;
+}
+
+async fn replace_disk(site: &mut Site) {
+    let (leader, survivor) = (site.leader().await.0.core.info.id, site.broker().core.info.id);
+    let node = site.cluster.ids().into_iter().find(|node| ![leader, survivor].contains(node)).unwrap();
+    let identity = Identity::new(site.cluster.store(node).identity().cluster, node);
+    site.cluster.kill(node);
+    let request = RegisterStore { node, store: identity.store, last_batch: None, replaced_batch: 0 };
+    // The controller may have to elect a leader.
+    tokio::time::sleep(5 * SECOND).await;
+    let registration = site.broker().register_store(request).await.unwrap().unwrap();
+    site.cluster.restart_on(node, MemoryStore::new(identity), registration).await;
+    use_rebuilt(site, node).await;
+}
+
+async fn use_rebuilt(site: &Site, node: NodeId) {
+    let shard = site.leader().await.1.id();
+    let replica = || site.cluster.broker(node).core.shard(shard);
     let is_rebuilt = |shard: std::sync::Arc<flotilla_raft::Shard>| {
         shard.replica_id().generation != Generation::FIRST
             && shard.read(|state| state.partition().map(parked)) == Some(4)
@@ -94,6 +117,7 @@ async fn check(event: Event) {
                 site.cluster.restart(node, LevelRange::SUPPORTED).await;
             }
         }
+        Event::EmptyDisk => replace_disk(&mut site).await,
         Event::Move => {
             site.cluster.join(NodeId(4)).await;
             move_to(&site, NodeId(4)).await;
@@ -125,8 +149,8 @@ async fn check(event: Event) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn parked_jobs_survive_a_power_cut_a_move_and_a_wrong_row() {
-    for event in [Event::PowerCut, Event::Move, Event::WrongRow] {
+async fn parked_jobs_survive_a_power_cut_an_empty_disk_a_move_and_a_wrong_row() {
+    for event in [Event::PowerCut, Event::EmptyDisk, Event::Move, Event::WrongRow] {
         Box::pin(check(event)).await;
     }
 }

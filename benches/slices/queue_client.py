@@ -1,0 +1,103 @@
+"""A queue for the scenarios of deep backlogs. It needs grpcio and grpcio-tools."""
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from .backlog import Client, load_grpc
+from .cluster import Cluster
+from .processes import TIMEOUT_SECONDS, BenchmarkError, proc_field, wait_until
+
+SETTINGS = ["limits.memory_bytes=1GiB", "broker.scrub.period=0s"]
+RANKED = ("--priority-by", "header:priority", "--fair-by", "key")
+BACKOFF = ("--backoff-initial", "1d", "--backoff-max", "1d")
+BATCH_RECORDS = 1000
+DAY_SECONDS = 86_400
+
+Record = Mapping[str, object]
+
+
+def job(value: bytes, priority: int = 5, delay_seconds: float | None = None, **fields: object) -> Record:
+    if delay_seconds is not None:
+        fields["deliver_at_ms"] = round((time.time() + delay_seconds) * 1000)
+    return {"value": value.ljust(100), "headers": [{"key": "priority", "value": b"%d" % priority}], **fields}
+
+
+class Queue:
+    """One partition with one group, and a worker that pulls a batch at a time."""
+
+    def __init__(self, cluster: Cluster, flags: Sequence[str] = ()) -> None:
+        self.cluster, self.client = cluster, Client(cluster, 1)
+        self.topic, self.group = self.client.topic, f"{self.client.topic}-workers"
+        self.command("create", *BACKOFF, *flags)
+
+    def command(self, name: str, *flags: object) -> Any:
+        return self.cluster.flotilla("queue", name, self.topic, "-g", self.group, *flags)
+
+    def request(self, records: Iterable[Record]) -> Any:
+        return self.client.messaging_types.SendRequest(topic=self.topic, records=list(records))
+
+    def send(self, request: Any, times: int = 1) -> None:
+        for _ in range(times):
+            self.client.messaging.Send(request, timeout=TIMEOUT_SECONDS)
+
+    def repeat(self, pattern: Sequence[Record], count: int) -> None:
+        """Sends `count` jobs that repeat a pattern. Its length divides a batch, and that divides the count."""
+        self.send(self.request(list(pattern) * (BATCH_RECORDS // len(pattern))), count // BATCH_RECORDS)
+
+    def add_tenants(self, count: int) -> None:
+        request = self.request([job(b"tenant", 0)] * BATCH_RECORDS)
+        for first in range(0, count, BATCH_RECORDS):
+            for key, record in enumerate(request.records, first):
+                record.key = b"%d" % key
+            self.send(request)
+
+    def work(self, records: int = BATCH_RECORDS, error: str | None = None) -> list[bytes]:
+        """Pulls jobs, acknowledges them or fails them with `error`, and returns their values."""
+        stub, types = self.client.queue, self.client.queue_types
+        request = types.PullRequest(group_id=self.group, topic=self.topic, max_records=records, max_wait_ms=1000)
+        jobs = stub.Pull(request, timeout=TIMEOUT_SECONDS).deliveries
+        outcome = types.SettleRequest.OUTCOME_ACK if error is None else types.SettleRequest.OUTCOME_RETRY
+        if settlements := [{"delivery_id": each.delivery_id, "outcome": outcome, "reason": error} for each in jobs]:
+            response = stub.Settle(types.SettleRequest(group_id=self.group, settlements=settlements), timeout=TIMEOUT_SECONDS)
+            if refused := [result.error for result in response.results if result.HasField("error")]:
+                raise BenchmarkError(f"a settlement failed: {refused[0]}")
+        return [each.record.value.rstrip() for each in jobs]
+
+    def drain(self, count: int, value: bytes, error: str | None = None) -> float:
+        """Settles this many jobs, which must all have this value, and returns their rate."""
+        start, left = time.monotonic(), count
+        while left:
+            values = self.work(min(left, BATCH_RECORDS), error)
+            if others := set(values) - {value}:
+                raise BenchmarkError(f"{others} overtook {left} of {count} jobs {value!r}")
+            left -= len(values)
+            if time.monotonic() > start + TIMEOUT_SECONDS:
+                raise BenchmarkError(f"{left} of {count} jobs {value!r} were not delivered")
+        return count / (time.monotonic() - start)
+
+    def await_job(self, value: bytes) -> float:
+        """Takes one job at a time until this one arrives, and returns the time."""
+
+        def has_arrived() -> bool:
+            try:
+                return value in self.work(1)
+            except load_grpc().RpcError:
+                return False
+
+        wait_until(has_arrived, f"the job {value!r}", interval=0.005)
+        return time.time()
+
+    def await_depth(self, delayed: int, available: int = 0) -> None:
+        """Waits until the leader has examined all jobs, and checks their numbers."""
+        wait_until(lambda: self.command("stats")[0]["unscanned"] == 0, "the scan of the backlog", interval=0.2)
+        found = self.command("stats")[0]
+        if (found["delayed"], found["available"]) != (delayed, available):
+            raise BenchmarkError(f"expected {delayed} delayed and {available} available jobs: {found}")
+
+    def leader(self) -> int:
+        return self.cluster.leader_ids(self.topic)[0] - 1
+
+    def memory_mib(self) -> float:
+        """That of the largest node."""
+        return max(proc_field([pid], "status", "RssAnon") for pid in self.cluster.pids) / 1024
