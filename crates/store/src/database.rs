@@ -150,8 +150,8 @@ fn jobs_family(config: &Config, cache: &Cache) -> Options {
     options.set_max_bytes_for_level_base(4 * memtable_bytes as u64);
     options.set_target_file_size_base(memtable_bytes as u64);
     options.set_target_file_size_multiplier(2);
-    // A table in which half of the rows are deletions is compacted.
-    options.add_compact_on_deletion_collector_factory(0, 0, 0.5);
+    // Tables with many deletions are not compacted at once. Tenants take turns in random order, so each such table would
+    // rewrite all their rows. RocksDB counts a deletion with the size of what it deletes, which bounds the garbage.
     let mut table = base_table(cache);
     table.set_bloom_filter(10.0, false);
     // A read then loads a few kilobytes of a table's index and filter, instead of all.
