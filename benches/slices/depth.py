@@ -10,6 +10,7 @@ from .queue_client import BATCH_RECORDS, DAY_SECONDS, RANKED, SETTINGS, Queue, j
 SLICE_SECONDS = 2
 # The job that is due after the leader's death has this delay.
 DELAY_SECONDS = 5
+PARKED_PER_SECOND_MIN = 25_000
 
 
 def _fill(queue: Queue, tenants: int) -> None:
@@ -33,6 +34,15 @@ def _flow(queue: Queue) -> float:
         queue.drain(BATCH_RECORDS, b"flow")
         count += BATCH_RECORDS
     return count / elapsed
+
+
+def _drain_due(queue: Queue, count: int) -> float:
+    """The rate of parked jobs that come due together."""
+    delay = DELAY_SECONDS + count / PARKED_PER_SECOND_MIN
+    due = time.time() + delay
+    queue.repeat([job(b"due", delay_seconds=delay)], count)
+    time.sleep(max(0, due - time.time()) + 0.01)
+    return queue.drain(count, b"due")
 
 
 def _kill_leader(queue: Queue) -> tuple[float, float]:
@@ -65,7 +75,8 @@ def depth(options: Options) -> Figures:
             plain = Queue(queue.cluster)
             plain.add_tenants(tenants // 2)
             yield f"{title}: drain of a plain group in jobs/s", name, plain.drain(tenants // 2, b"tenant")
-            yield f"{title}: drain of parked jobs in jobs/s", name, queue.drain(tenants // 2, b"tenant")
+            yield f"{title}: drain of delayed jobs in jobs/s", name, _drain_due(queue, tenants // 2)
+            yield f"{title}: drain of tenants in jobs/s", name, queue.drain(tenants // 2, b"tenant")
             urgent, late = _kill_leader(queue)
             yield f"{title}: urgent job after the leader is killed, in ms", name, urgent * 1000
             yield f"{title}: lateness of a delayed job after that, in ms", name, late * 1000
