@@ -3,6 +3,7 @@
 import time
 
 from .backlog import start_clusters
+from .cluster import NODES
 from .method import Figures, Options, alternate
 from .processes import say
 from .queue_client import BATCH_RECORDS, DAY_SECONDS, RANKED, SETTINGS, Queue, job
@@ -66,6 +67,8 @@ def depth(options: Options) -> Figures:
         }
         for queue, tenants in sizes.items():
             _fill(queue, tenants)
+            used = queue.cluster.metric("flotilla_disk_used_bytes") / len(NODES)
+            yield f"{tenants:,} tenants: disk per node in MiB", queue.cluster.build.name, used / (1 << 20)
         # The memory is measured under load, because an idle node empties its caches.
         slices = alternate(list(sizes), options.size(10, quick=2), lambda queue: (_flow(queue), queue.memory_mib()))
         for queue, tenants in sizes.items():

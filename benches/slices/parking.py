@@ -129,7 +129,7 @@ def _retention(cluster: Cluster, size: Size) -> Results:
 
     wait_until(lambda: partition()["log_start_offset"] > size(200_000) - 2 * BATCH_RECORDS, "retention", interval=1)
     queue.await_depth(delayed=1)
-    yield "one delayed job before finished ones: MiB of log", partition()["size_bytes"] / MIB
+    yield "one delayed job before finished ones: MiB of retained records", partition()["size_bytes"] / MIB
 
 
 TRIALS: tuple[Callable[[Cluster, Size], Results], ...] = (

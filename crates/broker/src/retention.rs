@@ -9,13 +9,14 @@ mod confirmation;
 mod settings_tests;
 
 use crate::core::followers::Followers;
-use crate::core::{DropCause, passes_jobs};
+use crate::core::{DropCause, of_queues, passes_jobs};
 use crate::fetch::{self, Reader};
 use crate::queue::{self, QueueManager};
 use crate::routes::{RouteError, TopicRoute};
 use crate::telemetry::metrics::GroupPartitionLabels;
 use confirmation::Confirmation;
 use flotilla_machine::Command;
+use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::topic::ResolvedSettings;
@@ -172,18 +173,26 @@ async fn find_due(
     let by_time = start_by_time(reader, shard, &standing, config.retention, now).await?;
     let by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
     let by_size = start_by_size(reader, shard, &standing, config, &mut memory.kept).await?;
+    let longest =
+        config.retention.zip(config.max_retention_delay).map(|(keep, delay)| keep.saturating_add(delay));
     let mut by_delay = Offset(0);
     if by_time > standing.log_start {
         reader.expired.lock().insert(shard.id(), by_time);
-        let longest =
-            config.retention.zip(config.max_retention_delay).map(|(keep, delay)| keep.saturating_add(delay));
         by_delay = start_by_time(reader, shard, &standing, longest, now).await?;
     } else {
         reader.expired.lock().remove(&shard.id());
     }
-    let (forced, cause) =
-        if by_delay > by_size { (by_delay, DropCause::Delay) } else { (by_size, DropCause::Size) };
-    Ok((by_time.max(forced) > standing.log_start).then_some(Due { if_settled: by_time, forced, cause, now }))
+    // Retention may have emptied the log and passed some jobs before `max_retention_delay` was set.
+    let ends_passed_jobs = longest
+        .is_some_and(|longest| standing.last_append < now.saturating_sub(longest.as_millis() as i64))
+        && of_queues(shard, Queue::retained_from).iter().any(|(_, first)| *first < standing.log_start);
+    let (forced, cause) = match by_delay.max(by_size) {
+        _ if ends_passed_jobs => (standing.next_offset, DropCause::Delay),
+        forced if forced <= standing.log_start => (Offset(0), DropCause::Size),
+        forced => (forced, if by_delay > by_size { DropCause::Delay } else { DropCause::Size }),
+    };
+    let is_due = by_time > standing.log_start || forced > Offset(0);
+    Ok(is_due.then_some(Due { if_settled: by_time, forced, cause, now }))
 }
 
 /// Proposes a later log start, if the settings are confirmed and the queue groups allow it.

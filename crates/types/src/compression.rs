@@ -209,7 +209,11 @@ mod tests {
                 let small = compress(compression, body);
                 decompress(compression, &small, &mut scratch).unwrap();
                 assert_eq!(scratch, body, "{compression:?}");
-                assert_eq!(small.capacity(), small.len(), "{compression:?} holds memory that no cache counts");
+                assert_eq!(
+                    small.capacity(),
+                    small.len(),
+                    "{compression:?} holds memory that no cache counts"
+                );
             }
         }
     }

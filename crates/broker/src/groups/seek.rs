@@ -26,6 +26,14 @@ type Goals = BTreeMap<(TopicName, PartitionId), OffsetCommit>;
 /// The position of a queue group in each of its partitions, or why it is unknown.
 pub(crate) type Positions = BTreeMap<(TopicName, PartitionId), Result<u64, Failure>>;
 
+/// The lowest offset that a group can move to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lowest {
+    LogStart,
+    /// The log start, or an unsettled job that retention has passed.
+    FirstJob,
+}
+
 declare_request! {
     type Seek;
     wire: Wire::group("Seek", "Sought"),
@@ -61,7 +69,7 @@ impl GroupCoordinator {
         }
         let mut plan = Seeked::default();
         let wanted = find_partitions(&self.routes(), &seek.partitions, |_, _| None, &mut plan.errors);
-        let planned = self.plan_moves(&seek, &Goals::new(), wanted, &mut plan).await;
+        let planned = self.plan_moves(&seek, &Goals::new(), wanted, Lowest::LogStart, &mut plan).await;
         if planned.is_empty() {
             return Ok(Some(plan));
         }
@@ -92,7 +100,7 @@ impl GroupCoordinator {
         let mut seeked = Seeked::default();
         let goals = self.goals(&seek.to).await?;
         let wanted = self.wanted_partitions(&shard, &seek, &goals, &mut seeked.errors)?;
-        let planned = self.plan_moves(&seek, &goals, wanted, &mut seeked).await;
+        let planned = self.plan_moves(&seek, &goals, wanted, Lowest::LogStart, &mut seeked).await;
         let offsets: Vec<rules::OffsetCommit> = planned.into_iter().map(|(_, offset)| offset).collect();
         if seek.validate_only || offsets.is_empty() {
             return Ok(seeked);
@@ -120,7 +128,7 @@ impl GroupCoordinator {
         check(seek)?;
         let (goals, mut seeked) = (self.goals(&seek.to).await?, Seeked::default());
         let wanted = self.queue_partitions(seek, &goals, positions, &mut seeked.errors);
-        let planned = self.plan_moves(seek, &goals, wanted, &mut seeked).await;
+        let planned = self.plan_moves(seek, &goals, wanted, Lowest::FirstJob, &mut seeked).await;
         Ok((seeked, planned.into_iter().map(|(shard, _)| shard).collect()))
     }
 
@@ -139,6 +147,7 @@ impl GroupCoordinator {
         seek: &Seek,
         goals: &Goals,
         wanted: Vec<Stand>,
+        lowest: Lowest,
         seeked: &mut Seeked,
     ) -> Vec<(ShardId, rules::OffsetCommit)> {
         let asked = wanted.iter().map(|stand| {
@@ -161,9 +170,11 @@ impl GroupCoordinator {
                 seeked.errors.push(failed(&stand, failure.retry_after(LEADER_PAUSE)));
                 continue;
             };
-            match target(&seek.to, &stand, end, goal) {
+            let first_job = stand.committed.filter(|_| lowest == Lowest::FirstJob);
+            let start = first_job.map_or(end.log_start, |first| first.min(end.log_start));
+            match target(&seek.to, &stand, (start, end), goal) {
                 Ok(asked) => {
-                    let to = asked.clamp(end.log_start as i64, end.high_watermark as i64);
+                    let to = asked.clamp(start as i64, end.high_watermark as i64);
                     offsets.push((
                         stand.shard,
                         rules::OffsetCommit {
@@ -320,11 +331,20 @@ const fn may_be_new(to: &SeekTo) -> bool {
 }
 
 /// Where a partition is to go, in the log or not.
-fn target(to: &SeekTo, stand: &Stand, end: &End, goal: Option<&OffsetCommit>) -> Result<i64, Failure> {
+fn target(
+    to: &SeekTo,
+    stand: &Stand,
+    (start, end): (u64, &End),
+    goal: Option<&OffsetCommit>,
+) -> Result<i64, Failure> {
     match to {
-        SeekTo::Earliest => Ok(end.log_start as i64),
+        SeekTo::Earliest => Ok(start as i64),
         SeekTo::Latest => Ok(end.high_watermark as i64),
-        SeekTo::Time(_) => Ok(end.offset.unwrap_or(end.high_watermark) as i64),
+        SeekTo::Time(_) => {
+            // If no logged record precedes the time, the jobs before the log start may not either.
+            let offset = end.offset.unwrap_or(end.high_watermark);
+            Ok(if offset > end.log_start { offset } else { start } as i64)
+        }
         SeekTo::ShiftBy(by) => match stand.committed {
             Some(from) => Ok((from as i64).saturating_add(*by)),
             None => Err(Failure::new(

@@ -259,7 +259,7 @@ impl QueuePartition {
             let is_first = request.allow_oversized && deliveries.is_empty();
             let if_full = IfFull::Wait.after(!is_first);
             last.take_if(|batch| !(batch.base_offset..batch.end).contains(&offset));
-            last = last.or_else(|| copies.remove(&offset));
+            last = last.or_else(|| copies.remove(&offset).map(|copy| self.decode(offset, &copy)));
             if last.is_none() {
                 if !is_first && self.env.clock.monotonic().since(started) >= LOAD_TIME {
                     break;

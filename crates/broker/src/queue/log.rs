@@ -4,11 +4,11 @@ use super::types::batch::{DecodedBatch, LogRecord};
 use super::types::error::Error;
 use super::types::excluded::{Excluded, FilterCache, excluded_runs};
 use crate::core::Core;
-use crate::fetch::{self, Reader};
+use crate::fetch::{self, FetchedBatch, Reader};
 use crate::memory::{IfFull, Stage};
 use flotilla_machine::queue::{Settings, filter_hash};
 use flotilla_raft::Shard;
-use flotilla_types::{Offset, TimestampMs};
+use flotilla_types::{Offset, ShardId, TimestampMs};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +77,20 @@ impl LogReader {
     ) -> Result<Option<LogRecord>, Error> {
         let Some(batch) = batch else { return Ok(None) };
         self.take_record(&batch, offset, IfFull::Exceed).await
+    }
+
+    /// A stored batch with only the records at these sorted offsets, or `None` if it has none of them.
+    pub(super) async fn keep_records(
+        &self,
+        shard: ShardId,
+        batch: FetchedBatch,
+        offsets: Vec<Offset>,
+    ) -> Result<Option<FetchedBatch>, Error> {
+        let at = batch.base_offset;
+        let scratch = self.reader.reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait).await?;
+        let thin = move || batch.thin(|record| offsets.binary_search(&record.offset).is_ok());
+        let thinned = self.reader.run_sized(scratch.bytes(), thin).await?;
+        Ok(thinned.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?)
     }
 
     /// Evaluates the group's filter, if it has one, on the records from `from` on.

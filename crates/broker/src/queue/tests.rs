@@ -23,6 +23,7 @@ mod leases;
 mod limits;
 mod order;
 mod parked;
+mod passed;
 mod rates;
 mod recovery;
 mod registry;

@@ -117,10 +117,9 @@ impl QueueManager {
         // No delivery starts, and the instance is not replaced, until the command is applied.
         let _delivering = queue.lock_backlog().await?;
         let progress = queue.shard.progress();
+        let logged = to.max(progress.log_start);
         let rewind =
-            redeliver && queue.read_state(|state| state.may_have_settled(to, progress.high_watermark))?;
-        // A move to the start of the log must keep the jobs that retention has passed.
-        let to = if redeliver && to <= progress.log_start { Offset(0) } else { to };
+            redeliver && queue.read_state(|state| state.may_have_settled(logged, progress.high_watermark))?;
         if rewind {
             // A settlement does not contain the incarnation, so one that followed the command in the log could settle
             // a reopened record.

@@ -52,8 +52,9 @@ impl QueueManager {
             let first_unsettled = of_queues(shard, Queue::retained_from).into_iter().map(|(_, at)| at).min();
             let progress = shard.progress();
             let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(forced.safe_end(shard));
-            let log_start =
-                Some(log_start.min(progress.high_watermark)).filter(|to| *to > progress.log_start)?;
+            // Jobs that retention has passed precede the log start.
+            let first = first_unsettled.map_or(progress.log_start, |first| first.min(progress.log_start));
+            let log_start = Some(log_start.min(progress.high_watermark)).filter(|to| *to > first)?;
             tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention advances the log start offset");
             Some(log_start)
         };

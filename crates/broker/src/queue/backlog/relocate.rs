@@ -85,6 +85,9 @@ impl QueuePartition {
                 Item::Parked(job) => job.copy.is_some(),
                 Item::Open { has_copy, .. } => *has_copy,
             };
+            if has_copy && checkpoint.is_none() {
+                continue;
+            }
             let copy =
                 if has_copy || copies { self.copy_record(offset, has_copy, &mut last).await? } else { None };
             bytes += copy.as_ref().map_or(0, Bytes::len);
@@ -102,7 +105,10 @@ impl QueuePartition {
         park.written_after = checkpoint.filter(|_| end >= to);
         self.backlog.lock().relocation = (end < to).then_some(Relocation { range: (end, to), ..pass });
         self.commit(park).await?;
-        if copies && end >= to && self.with_parking(|parking| parking.copied_to() < to)? {
+        if copies
+            && end >= to
+            && self.read_state(|state| state.logged_from().is_some_and(|from| from < to))?
+        {
             self.backlog.lock().copy_after = self.env.clock.monotonic().plus(COPY_BACKOFF);
         }
         Ok(end < to)
@@ -144,31 +150,38 @@ impl QueuePartition {
             *last = None;
             *last = self.batch_of(offset, false).await?;
         }
-        Ok(last.as_ref().and_then(|batch| encode_copy(batch, offset)))
+        match last {
+            Some(batch) if batch.is_lossless(offset) => Ok(encode_copy(batch, offset)),
+            Some(_) => self.copy_kafka_record(offset).await,
+            None => Ok(None),
+        }
     }
 }
 
 /// A pass that lets retention or tiering advance to `to`.
 fn copying_pass(partition: &Partition, queue: &Queue, to: Offset) -> Option<Relocation> {
-    let (parking, from) = (queue.parking(), queue.start().max(queue.parking().copied_to()));
-    let gain = partition.bytes_logged_below(to).saturating_sub(partition.bytes_logged_below(from));
-    // The checkpoints only estimate the size of the records that are in chunks.
-    let in_chunks =
-        partition.chunks().iter_from(from).take_while(|chunk| chunk.end <= to).map(|chunk| chunk.bytes);
-    let open = queue
-        .residents()
-        .range(..to)
-        .filter(|(_, job)| job.copy.is_none())
-        .map(|(_, job)| u64::from(job.fields.size));
-    let cost = parking.totals().bytes + parking.totals().uncopied_bytes + open.sum::<u64>();
-    let checkpoint =
-        partition.checkpoints().rfind(|checkpoint| checkpoint.next_offset <= to).map(|of| of.index);
-    let is_worthwhile = from < to && gain.max(in_chunks.sum()) >= GAIN_MIN_BYTES.max(2 * cost);
-    (is_worthwhile && queue.settings().holds_retention()).then_some(Relocation {
-        range: (Offset(0), to),
-        checkpoint,
-        copies: true,
-    })
+    let (parking, totals) = (queue.parking(), queue.parking().totals());
+    let needed_from = queue.logged_from().filter(|from| *from < to && queue.settings().holds_retention())?;
+    let gain = |from: Offset| {
+        // The checkpoints only estimate the size of the records that are in chunks.
+        let chunks = partition.chunks().iter_from(from).take_while(|chunk| chunk.end <= to);
+        let in_log = partition.bytes_logged_below(to).saturating_sub(partition.bytes_logged_below(from));
+        in_log.max(chunks.map(|chunk| chunk.bytes).sum())
+    };
+    let open = queue.residents().range(..to).filter(|(_, job)| job.copy.is_none());
+    let uncopied = totals.uncopied_bytes + open.map(|(_, job)| u64::from(job.fields.size)).sum::<u64>();
+    if gain(queue.start().max(parking.copied_to())) >= GAIN_MIN_BYTES.max(2 * (totals.bytes + uncopied)) {
+        let checkpoint = partition.checkpoints().rfind(|checkpoint| checkpoint.next_offset <= to);
+        return Some(Relocation {
+            range: (Offset(0), to),
+            checkpoint: checkpoint.map(|of| of.index),
+            copies: true,
+        });
+    }
+    // After one pass, retention keeps up: only the missing copies are written.
+    let range = (needed_from.min(parking.copied_to()), to);
+    let is_worthwhile = queue.start() < parking.copied_to() && gain(needed_from) >= 2 * uncopied;
+    is_worthwhile.then_some(Relocation { range, checkpoint: None, copies: true })
 }
 
 /// A pass that lets the purge point and the archive's base advance to the records that are still in the log.

@@ -65,7 +65,7 @@ impl std::fmt::Debug for InFlight {
 pub(in crate::queue) struct Relocation {
     /// The part that is left.
     pub range: Run,
-    /// The checkpoint to which the log can be purged afterwards.
+    /// The checkpoint to which the log can be purged afterwards. Without one, jobs that have a copy are left alone.
     pub checkpoint: Option<LogIndex>,
     /// Whether it copies all records.
     pub copies: bool,

@@ -3,18 +3,19 @@
 use crate::fetch::{self, FetchedBatch};
 use crate::memory::IfFull;
 use crate::queue::partition::QueuePartition;
-use crate::queue::types::batch::DecodedBatch;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Delivery;
 use flotilla_types::{BatchFormat, Offset};
-use std::sync::Arc;
 
 /// The size of a batch without records, which each record may have to itself.
 const BATCH_OVERHEAD: usize = 128;
 
 impl QueuePartition {
     /// Returns batches with only these records, which must be in log order. Those that retention has deleted are absent.
-    pub(super) async fn kafka_batches(&self, deliveries: &[Delivery]) -> Result<Vec<FetchedBatch>, Error> {
+    pub(in crate::queue) async fn kafka_batches(
+        &self,
+        deliveries: &[Delivery],
+    ) -> Result<Vec<FetchedBatch>, Error> {
         let (mut batches, mut rest) = (Vec::new(), deliveries);
         let mut copies =
             self.copies_of(deliveries.iter().map(|delivery| delivery.offset), usize::MAX).await?;
@@ -47,7 +48,11 @@ impl QueuePartition {
                     .map(|delivery| delivery.offset)
                     .take_while(|offset| *offset < batch.end_offset());
                 let offsets: Vec<Offset> = within.collect();
-                batches.extend(self.thin(batch, offsets).await?);
+                if offsets.len() == batch.header.record_count as usize {
+                    batches.push(batch);
+                } else if !offsets.is_empty() {
+                    batches.extend(self.env.log.keep_records(self.id(), batch, offsets).await?);
+                }
             }
         }
         let bytes = batches.iter().map(FetchedBatch::weight).sum();
@@ -59,7 +64,7 @@ impl QueuePartition {
     async fn convert_part(
         &self,
         run: &[Delivery],
-        copy: Option<Arc<DecodedBatch>>,
+        copy: Option<FetchedBatch>,
     ) -> Result<Option<FetchedBatch>, Error> {
         let (shard, at) = (self.id(), run[0].offset);
         let part = self.env.log.reader.find_cached(&self.shard, at).and_then(|batch| {
@@ -68,23 +73,14 @@ impl QueuePartition {
                 .filter(|part| part.header.record_count < batch.header.record_count)?;
             let is_lossless =
                 run[..part.header.record_count as usize].iter().all(|of| batch.is_lossless(of.offset));
-            (is_lossless && part.base_offset == at).then_some((part, batch))
+            (is_lossless && part.base_offset == at).then_some((part, Some(batch)))
         });
-        let part = part.or_else(|| copy.and_then(|copy| Some((copy.cut(at, 1, usize::MAX)?, copy))));
-        let Some((part, _decoded)) = part else { return Ok(None) };
+        let Some((part, _decoded)) = part.or(copy.map(|copy| (copy, None))) else { return Ok(None) };
+        if part.header.is_kafka() {
+            return Ok(Some(part));
+        }
         let _scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&part), IfFull::Wait).await?;
         let converted = self.env.log.reader.run_sized(part.body.len(), move || part.convert()).await?;
         Ok(converted.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?.pop())
-    }
-
-    async fn thin(&self, batch: FetchedBatch, offsets: Vec<Offset>) -> Result<Option<FetchedBatch>, Error> {
-        if offsets.is_empty() || offsets.len() == batch.header.record_count as usize {
-            return Ok((!offsets.is_empty()).then_some(batch));
-        }
-        let (shard, at) = (self.id(), batch.base_offset);
-        let scratch = self.env.log.reader.reserve_scratch(std::slice::from_ref(&batch), IfFull::Wait).await?;
-        let thin = move || batch.thin(|record| offsets.binary_search(&record.offset).is_ok());
-        let thinned = self.env.log.reader.run_sized(scratch.bytes(), thin).await?;
-        Ok(thinned.map_err(|error| fetch::Error::Corrupt { shard, at, why: error.to_string() })?)
     }
 }

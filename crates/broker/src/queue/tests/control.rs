@@ -18,16 +18,16 @@ fn named(name: &str) -> GroupId {
     GroupId::new(name).unwrap()
 }
 
-fn at(offset: i64) -> SeekTo {
+pub(super) fn at(offset: i64) -> SeekTo {
     SeekTo::Offsets(vec![offset_commit("orders", 0, offset)])
 }
 
-fn seek_request(group: GroupId, to: SeekTo, validate_only: bool) -> Seek {
+pub(super) fn seek_request(group: GroupId, to: SeekTo, validate_only: bool) -> Seek {
     Seek { group, partitions: Vec::new(), to, validate_only }
 }
 
 /// Sends a seek as soon as the coordinators have leaders.
-async fn seek(broker: &Broker, request: Seek) -> Seeked {
+pub(super) async fn seek(broker: &Broker, request: Seek) -> Seeked {
     until("a seek", async || broker.seek_group(&context(), request.clone()).await.ok()).await
 }
 

@@ -29,14 +29,15 @@ impl Queue {
                 "records of the group in the partition that wait to be written to the dead-letter topic";
             return Outcome::Refused(Refusal::Full { what, limit: DEAD_MAX });
         }
-        // A target below the log start keeps the jobs that retention has passed.
-        let skipped_to = if to < step.log_start { Offset(0) } else { to.min(step.next_offset) };
-        let (from, to) = (self.start(), to.max(step.log_start).min(step.next_offset));
+        // Jobs that retention has passed precede the log start. They can be skipped, but only logged records can be reopened.
+        let from = self.start();
+        let to = to.max(step.log_start.min(from)).min(step.next_offset);
+        let reopened_from = if rewind { to.max(step.log_start) } else { step.next_offset };
         if rewind {
-            self.reopen_from(to, step.at, touched);
+            self.reopen_from(reopened_from, step.at, touched);
         }
-        self.settle_below(skipped_to, touched);
-        self.void_parked(step, skipped_to, if rewind { to } else { step.next_offset }, touched);
+        self.settle_below(to, touched);
+        self.void_parked(step, to, reopened_from, touched);
         Outcome::Moved { from, to }
     }
 

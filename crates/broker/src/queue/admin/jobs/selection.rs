@@ -174,7 +174,7 @@ impl QueuePartition {
         if !(is_passed || is_single) || self.read_state(|state| state.parking().written_after().is_none())? {
             return Ok(is_passed.then(Vec::new));
         }
-        let copy = self.read_copies(vec![from]).await?.remove(&from);
+        let copy = self.read_copy(from).await?;
         Ok((is_passed || copy.is_some()).then(|| copy.into_iter().collect()))
     }
 

@@ -1,0 +1,173 @@
+//! Jobs that retention has passed, whose offsets are below the log start.
+
+use super::backlogs::{HOUR_MS, first_shard, summary, timed};
+use super::classes::work;
+use super::control::{at, seek, seek_request};
+use super::retention::replay_letter;
+use super::*;
+use crate::admin::{Trim, UpdateTopic};
+use crate::fetch::kafka::tests::produce_kafka;
+use crate::groups::SeekTo;
+use crate::testing::record;
+use flotilla_types::Clock;
+use flotilla_types::record::field::DELIVER_AT_MS;
+use flotilla_types::record::kafka::{Builder, Codec, testing};
+use flotilla_types::topic::Retention;
+
+const JOBS: u64 = 4;
+const END: u64 = JOBS + 80;
+
+#[derive(Clone, Debug)]
+enum Operation {
+    Seek(SeekTo),
+    Trim(u64),
+    LimitDelay(Duration),
+}
+
+async fn start() -> Node {
+    let node = Node::start(crate::Config { retention_interval: Duration::from_secs(1), ..config() }).await;
+    let retention = Some(Retention::For(Duration::from_secs(5)));
+    node.topic("orders", 1, TopicSettings { retention, ..TopicSettings::default() }).await;
+    configure(&node.broker, Policy::default()).await;
+    node
+}
+
+/// Appends and acknowledges 100 kB at a time, and waits until retention has emptied the log.
+async fn pass_jobs(node: &Node, batches: usize, what: &str) {
+    for _ in 0..batches {
+        append(node, &vec![record(&[7; 10_000], None); 10]).await;
+        work(&node.broker, 10, 10).await;
+    }
+    let progress = || first_shard(&node.broker).progress();
+    until(&format!("an empty log after {what}"), async || progress().log_start == progress().high_watermark)
+        .await;
+}
+
+/// A node with an empty log, and delayed jobs at the first offsets.
+async fn node_with_passed_jobs() -> Node {
+    let node = start().await;
+    let job = [record(b"job", None), timed(DELIVER_AT_MS, node.clock.wall() + HOUR_MS)].concat();
+    append(&node, &vec![job; JOBS as usize]).await;
+    pass_jobs(&node, 8, "delayed jobs").await;
+    node
+}
+
+async fn limit_delay(broker: &Broker, delay: Duration) {
+    let update = UpdateTopic {
+        name: topic(),
+        id: None,
+        fields: vec!["config.max_retention_delay".to_owned()],
+        config: TopicSettings { max_retention_delay: Some(delay), ..TopicSettings::default() },
+        labels: std::collections::BTreeMap::new(),
+        partition_count: 0,
+        replication_factor: 0,
+        validate_only: false,
+    };
+    broker.update_topic(&context(), update).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operation_removes_only_the_jobs_before_its_target() {
+    // The operation, the group's position after it, and the number of dropped jobs.
+    for (operation, start, dropped) in [
+        (Operation::Seek(SeekTo::Earliest), 0, 0),
+        (Operation::Seek(SeekTo::Time(1)), 0, 0),
+        (Operation::Seek(SeekTo::ShiftBy(-1)), 0, 0),
+        (Operation::Seek(SeekTo::ShiftBy(0)), 0, 0),
+        (Operation::Seek(SeekTo::ShiftBy(1)), 1, 0),
+        (Operation::Seek(at(2)), 2, 0),
+        (Operation::Seek(at(END as i64)), END, 0),
+        (Operation::Seek(SeekTo::Latest), END, 0),
+        (Operation::Trim(3), 3, 3),
+        (Operation::LimitDelay(Duration::from_secs(86_400)), 0, 0),
+        (Operation::LimitDelay(Duration::from_secs(1)), END, JOBS),
+    ] {
+        let node = node_with_passed_jobs().await;
+        let broker = &node.broker;
+        match operation.clone() {
+            Operation::Seek(to) => {
+                for validate_only in [true, false] {
+                    let moves = seek(broker, seek_request(group(), to.clone(), validate_only)).await.moves;
+                    assert_eq!((moves[0].from, moves[0].to), (Some(0), start), "{operation:?}");
+                }
+            }
+            Operation::Trim(before) => {
+                let trim = Trim { topic: topic(), partition: PartitionId(0), before: Some(Offset(before)) };
+                assert!(broker.trim(&context(), vec![trim]).await.unwrap().is_empty());
+            }
+            Operation::LimitDelay(delay) => limit_delay(broker, delay).await,
+        }
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let (found, left) = (summary(broker).await, Vec::from_iter(start..JOBS));
+        let expected = (Offset(start), left.len() as u64, dropped);
+        assert_eq!((found.start, found.depth.total(), found.dropped), expected, "{operation:?}");
+        node.skip(Duration::from_secs(3_600));
+        if !left.is_empty() {
+            let delivered = take(broker, 10).await.into_iter().map(|delivery| delivery.offset.get());
+            assert_eq!(Vec::from_iter(delivered), left, "{operation:?}");
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Native,
+    Replayed,
+    /// Its header has a null value, which the native format lacks.
+    Kafka(Codec),
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    for kind in [Kind::Native, Kind::Replayed, Kind::Kafka(Codec::None), Kind::Kafka(Codec::Gzip)] {
+        let node = start().await;
+        let (broker, values) = (&node.broker, [b"a", b"b", b"c", b"d"]);
+        if let Kind::Kafka(codec) = kind {
+            let mut builder = Builder::new(1000);
+            for (index, value) in (0..).zip(values) {
+                builder.push(index, 0, None, Some(value), &[(b"null", None)]);
+            }
+            produce_kafka(&node, &testing::compressed(&builder.finish(), codec)).await;
+        } else {
+            append(&node, &values.map(|value| record(value, None))).await;
+        }
+        let shard = first_shard(broker);
+        let queue = broker.queues.serve(shard.id(), &group(), true).await.unwrap();
+        let mut jobs = take(broker, 4).await;
+        assert_eq!(settle(broker, says(&jobs.remove(2), Outcome::Acknowledge)).await, None);
+        if let Kind::Replayed = kind {
+            assert_eq!(settle(broker, says(&jobs[0], Outcome::Reject)).await, None);
+            until_letters(broker, 1).await;
+            replay_letter(&node, 0).await;
+            jobs[0] = take(broker, 1).await.remove(0);
+        }
+        let mut expected = Vec::new();
+        for job in &jobs {
+            expected.extend(queue.kafka_batches(std::slice::from_ref(job)).await.unwrap());
+            assert_eq!(
+                settle(broker, Settlement { delay: Some(HOUR), ..says(job, Outcome::Retry) }).await,
+                None
+            );
+        }
+        pass_jobs(&node, 8, &format!("{kind:?}")).await;
+        pass_jobs(&node, 1, &format!("{kind:?} and a few more records")).await;
+
+        node.skip(HOUR);
+        let mut again = Vec::new();
+        while again.len() < jobs.len() {
+            again.extend(take(broker, 4).await);
+        }
+        again.sort_by_key(|job| job.offset);
+        let content = |jobs: &[Delivery]| {
+            Vec::from_iter(jobs.iter().map(|job| (job.offset, job.record.to_vec(), job.timestamp)))
+        };
+        assert_eq!(content(&again), content(&jobs), "{kind:?}");
+        let bodies = |batches: Vec<crate::fetch::FetchedBatch>| {
+            Vec::from_iter(
+                batches.into_iter().map(|batch| (batch.base_offset, batch.end_offset(), batch.body)),
+            )
+        };
+        assert_eq!(bodies(queue.kafka_batches(&again).await.unwrap()), bodies(expected), "{kind:?}");
+    }
+}
