@@ -39,8 +39,10 @@ impl QueuePartition {
             (backlog.relocation, backlog.copy_after, backlog.local.is_some())
         };
         let (has_jobs, has_voids) = self.read_state(|state| {
+            // A replayed job is never parked.
+            let has_replayed = || state.replayed(Offset(u64::MAX)).next().is_some();
             (
-                state.parking().written_after().is_some() || !state.residents().is_empty(),
+                state.parking().written_after().is_some() || !state.residents().is_empty() || has_replayed(),
                 !state.parking().voids().is_empty(),
             )
         })?;

@@ -10,7 +10,7 @@ use crate::fetch::kafka::tests::produce_kafka;
 use crate::groups::SeekTo;
 use crate::testing::record;
 use flotilla_types::Clock;
-use flotilla_types::record::field::DELIVER_AT_MS;
+use flotilla_types::record::field::{DELIVER_AT_MS, OFFSET_DELTA};
 use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::topic::Retention;
 
@@ -109,6 +109,11 @@ async fn an_operation_removes_only_the_jobs_before_its_target() {
     }
 }
 
+/// As in a compacted topic, a record that is not the first of its batch has an offset delta.
+fn without_delta(record: &[u8]) -> Vec<u8> {
+    flotilla_types::record::without(record, |field, _| field == OFFSET_DELTA).unwrap()
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Native,
@@ -138,6 +143,9 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
         assert_eq!(settle(broker, says(&jobs.remove(2), Outcome::Acknowledge)).await, None);
         if let Kind::Replayed = kind {
             assert_eq!(settle(broker, says(&jobs[0], Outcome::Reject)).await, None);
+            for job in jobs.split_off(1) {
+                assert_eq!(settle(broker, says(&job, Outcome::Acknowledge)).await, None);
+            }
             until_letters(broker, 1).await;
             replay_letter(&node, 0).await;
             jobs[0] = take(broker, 1).await.remove(0);
@@ -160,7 +168,7 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
         }
         again.sort_by_key(|job| job.offset);
         let content = |jobs: &[Delivery]| {
-            Vec::from_iter(jobs.iter().map(|job| (job.offset, job.record.to_vec(), job.timestamp)))
+            Vec::from_iter(jobs.iter().map(|job| (job.offset, without_delta(&job.record), job.timestamp)))
         };
         assert_eq!(content(&again), content(&jobs), "{kind:?}");
         let bodies = |batches: Vec<crate::fetch::FetchedBatch>| {
@@ -169,5 +177,13 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
             )
         };
         assert_eq!(bodies(queue.kafka_batches(&again).await.unwrap()), bodies(expected), "{kind:?}");
+        let last = again.last().unwrap();
+        assert_eq!(settle(broker, says(last, Outcome::Reject)).await, None);
+        until("the dead letter", async || {
+            let page = letters(broker, "").await.unwrap();
+            let value = flotilla_types::record::find_value;
+            page.letters.iter().any(|letter| value(&letter.record) == value(&last.record))
+        })
+        .await;
     }
 }
