@@ -98,13 +98,12 @@ async fn an_operation_removes_only_the_jobs_before_its_target() {
             Operation::LimitDelay(delay) => limit_delay(broker, delay).await,
         }
         tokio::time::sleep(Duration::from_secs(10)).await;
-        let (found, left) = (summary(broker).await, Vec::from_iter(start..JOBS));
+        let (found, left) = (summary(broker).await, (start..JOBS).collect::<Vec<_>>());
         let expected = (Offset(start), left.len() as u64, dropped);
         assert_eq!((found.start, found.depth.total(), found.dropped), expected, "{operation:?}");
         node.skip(Duration::from_secs(3_600));
         if !left.is_empty() {
-            let delivered = take(broker, 10).await.into_iter().map(|delivery| delivery.offset.get());
-            assert_eq!(Vec::from_iter(delivered), left, "{operation:?}");
+            assert_eq!(offsets(&take(broker, 10).await), left, "{operation:?}");
         }
     }
 }
@@ -168,13 +167,14 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
         }
         again.sort_by_key(|job| job.offset);
         let content = |jobs: &[Delivery]| {
-            Vec::from_iter(jobs.iter().map(|job| (job.offset, without_delta(&job.record), job.timestamp)))
+            jobs.iter().map(|job| (job.offset, without_delta(&job.record), job.timestamp)).collect::<Vec<_>>()
         };
         assert_eq!(content(&again), content(&jobs), "{kind:?}");
         let bodies = |batches: Vec<crate::fetch::FetchedBatch>| {
-            Vec::from_iter(
-                batches.into_iter().map(|batch| (batch.base_offset, batch.end_offset(), batch.body)),
-            )
+            batches
+                .into_iter()
+                .map(|batch| (batch.base_offset, batch.end_offset(), batch.body))
+                .collect::<Vec<_>>()
         };
         assert_eq!(bodies(queue.kafka_batches(&again).await.unwrap()), bodies(expected), "{kind:?}");
         let last = again.last().unwrap();
