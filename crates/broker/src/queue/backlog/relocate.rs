@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// No pass starts for less.
 const GAIN_MIN_BYTES: u64 = 512 << 10;
+/// A page ends once it has decoded this many bytes, because deliveries wait for it. Each copy may need a whole batch.
+const PAGE_READ_BYTES: usize = 4 << 20;
 /// The backoff after a pass that could not copy every record.
 const COPY_BACKOFF: Duration = Duration::from_secs(600);
 
@@ -29,6 +31,14 @@ const COPY_BACKOFF: Duration = Duration::from_secs(600);
 enum Item {
     Parked(Box<Job>),
     Open { fields: Fields, has_copy: bool },
+}
+
+/// What a page has read from the log.
+#[derive(Default)]
+struct Reads {
+    /// The batch of the previous job.
+    last: Option<Arc<DecodedBatch>>,
+    bytes: usize,
 }
 
 impl QueuePartition {
@@ -77,9 +87,9 @@ impl QueuePartition {
         let (jobs, mut end) = self.read_rows(move |rows| rows.page((from, to), PAGE, |_| true)).await?;
         let mut items = self.open_items((from, end), copies)?;
         items.extend(jobs.into_iter().map(|job| (job.offset, Item::Parked(Box::new(job)))));
-        let (mut changes, mut bytes, mut last) = (Vec::new(), 0, None);
+        let (mut changes, mut bytes, mut reads) = (Vec::new(), 0, Reads::default());
         for (offset, item) in items {
-            if bytes >= COMMAND_BYTES {
+            if bytes >= COMMAND_BYTES || reads.bytes >= PAGE_READ_BYTES {
                 end = offset;
                 break;
             }
@@ -91,14 +101,14 @@ impl QueuePartition {
                 continue;
             }
             let copy =
-                if has_copy || copies { self.copy_record(offset, has_copy, &mut last).await? } else { None };
+                if has_copy || copies { self.copy_record(offset, has_copy, &mut reads).await? } else { None };
             bytes += copy.as_ref().map_or(0, Bytes::len);
             changes.push(match item {
                 Item::Parked(job) => Change::Move { fields: job.fields, place: job.place, job, copy },
                 Item::Open { fields, .. } => Change::Keep { offset, fields, copy },
             });
         }
-        drop(last);
+        drop(reads);
         let mut park = self.new_park(&self.table.lock())?;
         // A job without a copy may have been parked behind the pass.
         let is_contiguous = from == Offset(0) || self.with_parking(|parking| parking.copied_to() >= from)?;
@@ -137,12 +147,12 @@ impl QueuePartition {
         })
     }
 
-    /// A job's existing copy, or a new one. `last` is the batch of the previous job.
+    /// A job's existing copy, or a new one.
     async fn copy_record(
         &self,
         offset: Offset,
         has_copy: bool,
-        last: &mut Option<Arc<DecodedBatch>>,
+        Reads { last, bytes }: &mut Reads,
     ) -> Result<Option<Bytes>, Error> {
         if has_copy {
             return self.read_rows(move |rows| rows.copy(offset)).await;
@@ -151,10 +161,14 @@ impl QueuePartition {
             // The batch holds memory, for which the next read may wait.
             *last = None;
             *last = self.batch_of(offset, false).await?;
+            *bytes += last.as_ref().map_or(0, |batch| batch.size_from(batch.base_offset));
         }
         match last {
             Some(batch) if batch.is_lossless(offset) => Ok(encode_copy(batch, offset)),
-            Some(_) => self.copy_kafka_record(offset).await,
+            Some(batch) => {
+                *bytes += batch.size_from(batch.base_offset);
+                self.copy_kafka_record(offset).await
+            }
             None => Ok(None),
         }
     }

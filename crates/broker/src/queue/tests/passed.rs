@@ -187,3 +187,34 @@ async fn retention_passes_every_kind_of_job_and_keeps_up_afterwards() {
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn deliveries_do_not_wait_for_all_copies_of_a_large_batch() {
+    const RETRIED: usize = 20;
+    let node = start().await;
+    let broker = &node.broker;
+    let mut builder = Builder::new(1000);
+    for index in 0..900 {
+        builder.push(index, 0, None, Some(&[7; 1_000]), &[(b"null", None)]);
+    }
+    produce_kafka(&node, &testing::compressed(&builder.finish(), Codec::None)).await;
+    for job in take(broker, RETRIED as u32).await {
+        let retry = Settlement { delay: Some(Duration::from_secs(3_600)), ..says(&job, Outcome::Retry) };
+        assert_eq!(settle(broker, retry).await, None);
+    }
+    work(broker, 900 - RETRIED, 1_000).await;
+
+    // The lock is fair, so this task runs between any two pages.
+    let queue = broker.queues.serve(first_shard(broker).id(), &group(), true).await.unwrap();
+    let mut positions = std::collections::BTreeSet::new();
+    let mut progress = queue.shard.watch_progress();
+    let watch = async {
+        while positions.last().is_none_or(|to| *to < Offset(RETRIED as u64)) {
+            progress.changed().await.unwrap();
+            let _delivering = queue.delivery_lock.lock().await;
+            positions.insert(queue.read_state(|state| state.parking().copied_to()).unwrap());
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), watch).await.expect("the copies of all jobs");
+    assert!(positions.range(Offset(1)..).count() >= 4, "{positions:?}");
+}
