@@ -68,6 +68,8 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<delivery::isolation::GetLoad>(),
     Handler::of::<delivery::priorities::GetPriorities>(),
     Handler::of::<ReleaseUnsent>(),
+    Handler::of::<delivery::fairness::GetTenants>(),
+    Handler::of::<delivery::cancelled::FindCancelled>(),
     Handler::of::<manager::sync::SyncGroup>(),
     Handler::of::<manager::message_ids::FindMessageIds>(),
     Handler::of::<admin::list::GetUsed>(),

@@ -7,7 +7,7 @@
 use crate::command::Command;
 use crate::controller::topic_config;
 use crate::encoding::{Field, Reader, Variants};
-use crate::queue::settings_level_after;
+use crate::queue::{Policy, settings_level_after};
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
 use flotilla_types::{FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName, TransactionalId, WriteSet};
 
@@ -24,6 +24,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         // `Init` and `InitKafka` start with a transactional id and a timeout.
         [1, 96 | 105, fields @ ..] if has_long_timeout(fields) => FeatureLevel::V0_2,
         [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
+        [1, 125, fields @ ..] => settings_level_after::<(GroupId, Policy)>(fields).max(FeatureLevel::V0_3),
         [1, kind, ..] => Command::level_of_kind(*kind).unwrap_or(FeatureLevel::UNASSIGNED),
         _ => FeatureLevel::UNASSIGNED,
     }

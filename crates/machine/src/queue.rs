@@ -10,6 +10,7 @@
 //!   therefore requires no lease, no clock and none of the leader's memory.
 //! - The state is sparse: a start offset, the ranges of settled offsets above it, and a row for each requeued record. A
 //!   settled job is finished unless it is listed as cancelled, skipped or dead, or the filter excludes it.
+//! - An expired lease ends its delivery, but the record remembers it, so a late acknowledgement counts until the next lease.
 //! - Jobs that only wait are [`parked`] in the store, so the state in memory follows the number of jobs in flight.
 //! - The leader computes a backoff, including its jitter. Each replica adds it to the entry's timestamp.
 //! - The leader derives key order, priorities and tenants from the records, and enforces them.

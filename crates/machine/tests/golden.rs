@@ -597,6 +597,7 @@ fn level_16_partition_commands() -> Vec<Command> {
         until: 2_000,
         duration_ms: 1_100,
         is_unconfirmed: true,
+        sequence: 0,
     };
     let rejected =
         End::Rejected { cause: Cause::Rejected, reason: "bad".to_owned(), delivered_at: Some(900) };
@@ -645,6 +646,49 @@ fn commands_and_rows_of_level_16_keep_their_bytes_and_their_level() {
     golden("level-16.golden", &text);
 }
 
+/// They leave a lease with a sequence, an expired delivery, a late acknowledgement and a duplicate.
+fn level_17_queue_commands() -> [Command; 2] {
+    use flotilla_machine::queue::{
+        Command as Queue, Definition, End, LEASE_EXPIRED, Lease, Setting, Settings, Settlement,
+    };
+    let (group, now, since) = (GroupId::new("workers").unwrap(), 1_000, LogIndex(0));
+    let settings = Settings::default().with(&[
+        Setting::Unique(Some(true)),
+        Setting::UnlimitedAttempts(Some(true)),
+        Setting::ImmediateReleases(Some(1)),
+        Setting::MaxReleases(Some(2)),
+        Setting::IsolateAfter(Some(4)),
+    ]);
+    let definition = Box::new(Definition { settings, ..Definition::default() });
+    let lease = Lease {
+        term: Term(1),
+        holder: 7,
+        worker: "w".to_owned(),
+        delivered_at: 900,
+        until: 2_000,
+        duration_ms: 1_100,
+        is_unconfirmed: false,
+        sequence: 3,
+    };
+    let end = |offset, how| Settlement::End { offset: Offset(offset), since, how };
+    let expired = End::Failed { delay_ms: 0, reason: LEASE_EXPIRED.to_owned(), delivered_at: 900 };
+    let settlements = vec![
+        Settlement::Lease {
+            records: (0..3).map(|offset| (Offset(offset), since)).collect(),
+            lease: lease.into(),
+        },
+        end(1, expired.clone()),
+        end(2, expired),
+        end(2, End::Acknowledged),
+        Settlement::Duplicates { from: Offset(0), to: Offset(4) },
+    ];
+    [
+        Queue::Define { group: group.clone(), definition, start: Offset(0), now },
+        Queue::Settle { group, settlements, reach: Offset(10), now },
+    ]
+    .map(Command::Queue)
+}
+
 #[test]
 fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
     use flotilla_machine::level::{of_changes, of_command};
@@ -664,6 +708,19 @@ fn commands_and_rows_of_level_17_keep_their_bytes_and_their_level() {
         let (key, value) = checked.shard.rows().into_iter().find(|(key, _)| key[0] == kind).unwrap();
         writeln!(text, "command {} {}\nrow {kind} {} {}", bytes[1], hex(&bytes), hex(&key), hex(&value))
             .unwrap();
+    }
+    let mut partition = Checked::new(Kind::Partition);
+    partition.apply(&Command::AdoptLevel(FeatureLevel::V0_4)).unwrap();
+    partition.apply(&Command::Append(crate::harness::append(10, 0))).unwrap();
+    for command in level_17_queue_commands() {
+        let bytes = command.encode();
+        partition.apply(&command).unwrap();
+        assert_eq!((Command::decode(&bytes), of_command(&bytes)), (Ok(command), FeatureLevel::V0_4));
+        writeln!(text, "command {} {}", bytes[1], hex(&bytes)).unwrap();
+    }
+    for (key, value) in partition.shard.rows().iter().filter(|(key, _)| [27, 31, 120, 121].contains(&key[0]))
+    {
+        writeln!(text, "row {} {} {}", key[0], hex(key), hex(value)).unwrap();
     }
     golden("level-17.golden", &text);
     cluster.apply(&Command::Controller(controller::Command::DeleteTopic { topic })).unwrap();

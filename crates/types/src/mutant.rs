@@ -86,6 +86,7 @@ mutants! {
     FindingsIgnored = "findings_ignored": "the damage that a verification of the archive finds is not stored",
     AckIdsRepeat = "ack_ids_repeat": "every subscription numbers its records from the same ID",
     LeasesForgotten = "leases_forgotten": "a new leader ignores the leases that its predecessor granted",
+    LateOpenAccepted = "late_open_accepted": "a delayed stream of a worker replaces its later one",
     ParkedRowsPurged = "parked_rows_purged": "the log is purged although it has the only write of a parked job's rows",
     VoteDuringSupport = "vote_during_support": "a replica votes for another leader without withdrawing its support",
     SupportOutlivesRestart = "support_outlives_restart": "a leader relies on acknowledgements from before a follower's restart",

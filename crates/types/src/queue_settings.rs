@@ -33,6 +33,16 @@ macro_rules! with_queue_settings {
             9, DeadLetters, dead_letters: bool, V0_3, "true", "true or false";
             /// Whether a share consumer that closes uses an attempt of each record that it has not acknowledged.
             10, CloseUsesAttempt, close_uses_attempt: bool, V0_3, "false", "true or false";
+            /// Whether a job is skipped if an earlier one with its key is waiting, delayed or retrying.
+            11, Unique, unique: bool, V0_4, "false", "true or false";
+            /// Whether failed jobs are retried regardless of `max_deliveries`.
+            12, UnlimitedAttempts, unlimited_attempts: bool, V0_4, "false", "true or false";
+            /// The number of a job's releases that no backoff follows.
+            13, ImmediateReleases, immediate_releases: u32, V0_4, "3", "a number from 0";
+            /// The number of a job's releases that use no attempt.
+            14, MaxReleases, max_releases: u32, V0_4, "20", "a number from 0";
+            /// The number of crashes or expired leases after which a job is delivered alone.
+            15, IsolateAfter, isolate_after: u32, V0_4, "3", "a number from 1";
         }
     };
 }
@@ -174,6 +184,16 @@ impl Settings {
         self.priority_by.is_some() || self.fair_by.is_some()
     }
 
+    /// Whether a job is skipped while another with its key waits.
+    pub fn is_unique(&self) -> bool {
+        self.unique == Some(true)
+    }
+
+    /// The number of failed attempts after which a job is dead-lettered, given the policy's `max_deliveries`.
+    pub fn max_attempts(&self, max_deliveries: u32) -> u32 {
+        if self.unlimited_attempts == Some(true) { u32::MAX } else { max_deliveries }
+    }
+
     /// Whether retention by time waits for the group.
     pub fn holds_retention(&self) -> bool {
         self.hold_retention != Some(false)
@@ -186,7 +206,8 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_text_form() {
-        let samples = ["key == \"a\"", "50/s", "5%", "header:p", "key", "3", "false", "false", "true"];
+        let released = ["key == \"a\"", "50/s", "5%", "header:p", "key", "3", "false", "false", "true"];
+        let samples = [&released[..], &["true", "true", "0", "5", "1"]].concat();
         assert_eq!(Setting::all().count(), samples.len());
         for (SettingInfo { name, expected, .. }, text) in Setting::all().zip(samples) {
             let settings = Settings::default().with(&[Setting::parse(name, Some(text)).unwrap()]);

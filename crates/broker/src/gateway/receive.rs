@@ -34,6 +34,8 @@ pub(crate) struct DeliveryId(#[serde(with = "crate::forward::as_text")] Bytes);
 pub(crate) enum EventDto {
     Records(Vec<Delivery>),
     Lost(Vec<DeliveryId>),
+    Cancelled(Vec<DeliveryId>),
+    Empty,
     Idle(bool),
     Group { created: bool, policy: PolicyDto },
 }
@@ -220,6 +222,8 @@ impl Gateway {
         Ok(Some(match event {
             Event::Records(deliveries) => EventDto::Records(deliveries),
             Event::Lost(ids) => EventDto::Lost(ids.into_iter().map(DeliveryId).collect()),
+            Event::Cancelled(ids) => EventDto::Cancelled(ids.into_iter().map(DeliveryId).collect()),
+            Event::Empty => EventDto::Empty,
             Event::Idle(is_idle) => EventDto::Idle(is_idle),
             Event::Group { created, policy, settings } => {
                 let mut policy = PolicyDto::from(&policy);
@@ -276,10 +280,10 @@ impl RemoteStream {
             if state.response.is_none() {
                 *state = self.start_poll(state.number + 1, room, has_room);
             }
-            let (lacks_room, is_interrupted) = (has_room && !state.has_room, state.is_interrupted);
+            let (has_other_room, is_interrupted) = (has_room != state.has_room, state.is_interrupted);
             let mut must_reset_idle = self.must_reset_idle.subscribe();
             let outdated =
-                async { must_reset_idle.wait_for(|must_reset| *must_reset || lacks_room).await.is_ok() };
+                async { must_reset_idle.wait_for(|must_reset| *must_reset || has_other_room).await.is_ok() };
             let response = tokio::select! {
                 biased;
                 response = state.response.as_mut().expect("a poll was started") => Some(response),
@@ -299,6 +303,8 @@ impl RemoteStream {
                     Event::Records(self.gateway.queues.deliver(&self.context, &self.group, deliveries)?)
                 }
                 Some(EventDto::Lost(ids)) => Event::Lost(ids.into_iter().map(|id| id.0).collect()),
+                Some(EventDto::Cancelled(ids)) => Event::Cancelled(ids.into_iter().map(|id| id.0).collect()),
+                Some(EventDto::Empty) => Event::Empty,
                 Some(EventDto::Group { created, policy }) => {
                     Event::Group { created, settings: policy.settings(), policy: policy.into() }
                 }
@@ -340,11 +346,13 @@ impl RemoteStream {
 impl Drop for RemoteStream {
     fn drop(&mut self) {
         let PollState { response, number, .. } = std::mem::take(self.poll.get_mut());
-        let Some(response) = response.filter(|_| self.gateway.core.recheck(&self.context).is_err()) else {
+        let may_be_last = self.options.credit_limits || self.gateway.core.recheck(&self.context).is_err();
+        let Some(response) = response.filter(|_| may_be_last) else {
             self.notify_leader(CloseStream { stream: self.id });
             return;
         };
-        // The worker cannot reconnect, so the records of the poll in flight would stay leased until they expire.
+        // The worker has lost its access, or may have closed after withdrawing its credit. The records of the poll in flight
+        // would then stay leased until they expire.
         let (gateway, node, stream, group) =
             (Arc::clone(&self.gateway), self.node, self.id, self.group.clone());
         self.notify_leader(InterruptStream { stream, number });

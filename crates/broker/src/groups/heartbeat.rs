@@ -92,6 +92,15 @@ impl GroupCoordinator {
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group, super::instead::OF_JOIN).await?;
+        let config = &self.config.groups;
+        let patience = (config.reconnect_timeout, config.heartbeat_interval * SILENT_INTERVALS);
+        // A delayed join would fence the member and free partitions that it still reads. A restarted client can wait.
+        if self.local.memory.is_overtaken(key, heartbeat.number)
+            && !self.local.memory.is_gone(key, self.clock.monotonic(), patience)
+        {
+            let why = format!("member {} is still sending heartbeats with higher numbers", key.member);
+            return Err(Error::Loading { group: key.group.clone(), why });
+        }
         let converts = kafka.is_some() && self.has_level(FeatureLevel::V0_3);
         if !converts && look(shard, |groups| groups.classic(&key.group).is_some())? {
             // Checked early, because the next steps would fail with a less specific error.
@@ -108,8 +117,6 @@ impl GroupCoordinator {
                 let holder = look(shard, |groups| {
                     groups.get(&key.group).and_then(|group| group.instance(instance).cloned())
                 })?;
-                let config = &self.config.groups;
-                let patience = (config.reconnect_timeout, config.heartbeat_interval * SILENT_INTERVALS);
                 holder.is_some_and(|holder| {
                     let holder = MemberKey { shard: key.shard, group: key.group.clone(), member: holder };
                     self.local.memory.is_gone(&holder, self.clock.monotonic(), patience)

@@ -14,6 +14,7 @@
 
 mod advance;
 mod command;
+mod duplicates;
 mod expiry;
 mod fields;
 mod fill;

@@ -2,8 +2,11 @@
 //! then commits the leases.
 
 mod canary;
+pub(crate) mod cancelled;
+pub(crate) mod fairness;
 pub(super) mod filter;
 pub(crate) mod isolation;
+mod late;
 mod offer;
 pub(crate) mod priorities;
 pub(crate) mod pull;
@@ -28,6 +31,7 @@ use flotilla_types::trace::correlation_of;
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use futures::future::{BoxFuture, FutureExt};
 use offer::{Offer, Sampled};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +45,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 const DEAD_LETTER_STALL: Duration = Duration::from_secs(2);
 
 /// A worker's request for records of one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct AcquireRequest {
     pub holder: Holder,
     pub records: usize,
@@ -57,6 +61,8 @@ pub(super) struct AcquireRequest {
     pub lease: Option<Duration>,
     /// See [`Acquire::min_priority`].
     pub min_priority: u8,
+    /// See [`Acquire::left_out`].
+    pub left_out: BTreeSet<u64>,
     pub options: StreamOptions,
 }
 
@@ -88,7 +94,7 @@ impl QueueManager {
         let version = queue.prepare_delivery((side, wanted)).await?;
         let records = self.permitted(queue, &queue.acquire(request).0).await;
         let now = queue.now();
-        let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..*request });
+        let (acquire, expires) = queue.acquire(&AcquireRequest { records, ..request.clone() });
         let picked = queue.table.lock().pick(&acquire, now);
         if !picked.records.is_empty() {
             queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
@@ -238,7 +244,18 @@ impl QueuePartition {
         let lease_until = self.env.clock.monotonic().plus(lease);
         let AcquireRequest { holder, records, is_idle, min_priority, options, .. } = *request;
         let expires = self.env.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
-        (Acquire { holder, records, is_idle, min_priority, lease_until, options }, expires)
+        (
+            Acquire {
+                holder,
+                records,
+                is_idle,
+                min_priority,
+                left_out: request.left_out.clone(),
+                lease_until,
+                options,
+            },
+            expires,
+        )
     }
 
     /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.

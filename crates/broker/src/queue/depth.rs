@@ -15,6 +15,7 @@ mod age;
 use super::QueueManager;
 use super::partition::{QueuePartition, read_queue};
 use super::table::Counts;
+use super::types::request::is_default;
 use super::types::run::Run;
 use aborted::Aborted;
 use flotilla_machine::queue::Queue;
@@ -50,11 +51,6 @@ pub struct Depth {
     /// aborted or excluded by the filter. The counts are exact if this is 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unscanned: u64,
-}
-
-/// Lets serde omit a field that older nodes do not send.
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 impl Depth {

@@ -83,6 +83,8 @@ pub(crate) struct Local {
     pub(super) sync_locks: [tokio::sync::Mutex<()>; 32],
     /// When each node last failed to report its priorities.
     pub(super) silent_nodes: Mutex<BTreeMap<NodeId, Monotonic>>,
+    /// When the tenants of each group were last found to wait in equally many partitions.
+    pub(super) even_groups: Mutex<BTreeMap<GroupId, Monotonic>>,
     pub(super) counters: Counters,
     pub(super) suspensions: Suspensions,
 }

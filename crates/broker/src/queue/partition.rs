@@ -31,7 +31,8 @@ use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
-    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, ShardId, Term, TimestampMs, TopicId, TopicName,
+    Clock, FeatureLevel, GroupId, LogIndex, Monotonic, Offset, PartitionId, ShardId, Term, TimestampMs,
+    TopicId, TopicName,
 };
 use history::History;
 use limiter::Permits;
@@ -365,6 +366,11 @@ impl QueuePartition {
         self.read_state(|state| state.tracking().is_some()).unwrap_or(false)
     }
 
+    /// Whether the partition has adopted a feature level.
+    pub(super) fn has_level(&self, level: FeatureLevel) -> bool {
+        self.shard.read(flotilla_machine::Shard::level) >= level
+    }
+
     /// Whether the partition would refuse the acknowledgements that leave too many gaps.
     pub(super) fn limits_gaps(&self) -> bool {
         limits_results(self.shard.read(flotilla_machine::Shard::level))
@@ -461,6 +467,12 @@ impl QueuePartition {
                     Settlement::End { offset, since, .. },
                     Ok(Settled::Done | Settled::Dead) | Err(Refusal::Settled { .. } | Refusal::Dead { .. }),
                 ) if table.known(*offset).is_some_and(|(known, ..)| known <= *since) => {
+                    table.settled(*offset, now);
+                }
+                // A late acknowledgement.
+                (Settlement::End { offset, how: End::Acknowledged, .. }, Ok(_))
+                    if self.read_state(|state| state.is_closed(*offset)) == Ok(true) =>
+                {
                     table.settled(*offset, now);
                 }
                 (Settlement::End { offset, since, .. }, Err(Refusal::Stale { .. }))
@@ -590,7 +602,7 @@ fn last_of(settlement: &Settlement) -> u64 {
         Settlement::Lease { records, .. } => {
             records.iter().map(|(offset, _)| offset.get().saturating_add(1)).max().unwrap_or(0)
         }
-        Settlement::Finish { .. } | Settlement::Reopen { .. } => 0,
+        Settlement::Finish { .. } | Settlement::Duplicates { .. } | Settlement::Reopen { .. } => 0,
     }
 }
 

@@ -19,6 +19,7 @@ mod ranking;
 mod sources;
 mod split;
 mod tenants;
+mod unique;
 mod window;
 
 pub(super) use lines::FirstParked;
@@ -39,13 +40,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Identifies a lease holder: the hash of a worker's member id, or a random number.
 pub(super) type Holder = u64;
 
+/// Two independent hashes of a key. With only one, a collision would occasionally skip a unique job.
+pub(super) type UniqueKey = (u64, u64);
+
 /// The holder of a lease that was restored without a stream.
 pub(super) const NO_STREAM: Holder = 0;
 
 /// The default of a table's window: twice the largest delivery.
 pub(super) const WINDOW: usize = 2_048;
-/// After this many crashes, a record is delivered alone, so that it cannot fail other records by crashing its worker.
-const ALONE_FROM: u32 = 3;
+/// The default of `isolate_after`. A record that is delivered alone cannot fail others by crashing its worker.
+const ISOLATE_AFTER: u32 = 3;
 
 /// A worker's exclusive, time-limited hold on a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +96,13 @@ struct Entry {
     state: State,
 }
 
+/// The failures after which a record is dead-lettered, and the crashes after which it is delivered alone.
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    attempts: u32,
+    crashes: u32,
+}
+
 /// The state that an earlier leader left behind.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Takeover {
@@ -113,6 +124,8 @@ struct Stream {
     breakers: breakers::Breakers,
     /// Expired leases that have not been reported to the worker yet.
     lost: Vec<(Offset, LogIndex)>,
+    /// The same for the leases of cancelled jobs.
+    cancelled: Vec<(Offset, LogIndex)>,
 }
 
 /// The records that are not leased and cannot be delivered now, by state.
@@ -159,6 +172,8 @@ pub(super) struct Table {
     crowded: BTreeSet<Holder>,
     /// The records of each key, if the group orders by key.
     keys: BTreeMap<u64, BTreeSet<Offset>>,
+    /// The records by the two hashes of their key, if the group skips duplicates.
+    unique: BTreeSet<(UniqueKey, Offset)>,
     /// The leased record of each key.
     out: BTreeMap<u64, Offset>,
     streams: BTreeMap<Holder, Stream>,
@@ -213,6 +228,7 @@ impl Table {
             held_alone: BTreeSet::new(),
             crowded: BTreeSet::new(),
             keys: BTreeMap::new(),
+            unique: BTreeSet::new(),
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
             closed_breakers: VecDeque::new(),
@@ -239,6 +255,11 @@ impl Table {
         &self.settings
     }
 
+    fn limits(&self) -> Limits {
+        let attempts = self.settings.max_attempts(self.policy.max_deliveries);
+        Limits { attempts, crashes: self.settings.isolate_after.unwrap_or(ISOLATE_AFTER) }
+    }
+
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
     }
@@ -246,6 +267,12 @@ impl Table {
     /// Sets the settings of a table that has not scanned any record.
     pub fn with_settings(mut self, settings: Settings) -> Self {
         self.settings = settings;
+        // These settings may isolate other records.
+        let leased: Vec<_> =
+            self.leased().filter_map(|offset| Some((offset, self.lease(offset)?.0))).collect();
+        let limits = self.limits();
+        let alone = leased.into_iter().filter(|(offset, _)| self.entries[offset].goes_alone(limits));
+        self.held_alone = alone.map(|(offset, lease)| (lease.holder, offset)).collect();
         if self.is_ranked() {
             // The tenants of the leased records are unknown until they are scanned.
             self.count_lease(Class::default().tenant, self.leases.len() as i32);
@@ -324,6 +351,7 @@ impl Table {
         }
         fields.deliver_at = due_of(record).or(fields.deliver_at);
         self.expires_from = self.expires_from.min(fields.expire_at.unwrap_or(TimestampMs::MAX));
+        self.unique.extend(self.unique_key(&fields).map(|key| (key, offset)));
         let key = self.key_of(&fields);
         if let Some(key) = key {
             self.keys.entry(key).or_default().insert(offset);
@@ -402,8 +430,9 @@ impl Table {
     }
 
     fn set(&mut self, offset: Offset, state: State) {
+        let limits = self.limits();
         let Some(entry) = self.entries.get_mut(&offset) else { return };
-        let goes_alone = entry.goes_alone(self.policy.max_deliveries);
+        let goes_alone = entry.goes_alone(limits);
         let key = entry.fields.key.filter(|_| self.policy.order_by_key);
         let (offer, delays) = ((entry.offered_at, offset), usize::from(entry.is_replayed));
         let (class, previous) = (entry.class(), std::mem::replace(&mut entry.state, state));
@@ -565,7 +594,11 @@ impl Table {
     fn remove(&mut self, offset: Offset, now: TimestampMs) {
         self.set(offset, State::Blocked);
         self.outgoing.remove(&offset);
-        if let Some(key) = self.entries.remove(&offset).and_then(|entry| self.key_of(&entry.fields)) {
+        let Some(Entry { fields, .. }) = self.entries.remove(&offset) else { return };
+        if let Some(key) = self.unique_key(&fields) {
+            self.unique.remove(&(key, offset));
+        }
+        if let Some(key) = self.key_of(&fields) {
             self.forget_key(offset, key, now);
         }
     }
@@ -655,8 +688,8 @@ impl Entry {
     }
 
     /// Whether it must be delivered alone. After any crash, this includes its last attempt.
-    const fn goes_alone(&self, max_deliveries: u32) -> bool {
-        self.crashes >= ALONE_FROM || (self.crashes > 0 && self.failures + 1 >= max_deliveries)
+    const fn goes_alone(&self, Limits { attempts, crashes }: Limits) -> bool {
+        self.crashes >= crashes || (self.crashes > 0 && self.failures + 1 >= attempts)
     }
 }
 

@@ -18,6 +18,7 @@ mod gaps;
 mod input;
 mod jobs;
 mod kafka;
+mod late;
 mod leaders;
 mod leases;
 mod limits;
@@ -33,7 +34,9 @@ mod retention;
 mod spans;
 mod sweeps;
 mod transactions;
+mod unique;
 mod waiting;
+mod workers;
 
 use super::*;
 use crate::Broker;

@@ -389,7 +389,7 @@ flotilla_types::metrics! {
     queue_transaction_settlements: Family<OutcomeLabel, Counter> =
         register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome: `added` or `refused`, and later `committed` or `aborted`. Committed ones are also counted as ordinary settlements");
     queue_group_outcomes: Family<GroupOutcomeLabels, Counter> =
-        register("flotilla_queue_group_outcomes", "Outcomes of the jobs of a queue group: `ack`, `release`, `retry`, `reject`, `lease_expired`, `dead_letter`, `discarded` (failed in a group without dead letters) or `cancelled`. Beyond 1,000 groups on a node, `group` is empty");
+        register("flotilla_queue_group_outcomes", "Outcomes of the jobs of a queue group: `ack`, `release`, `retry`, `reject`, `lease_expired`, `dead_letter`, `discarded` (failed in a group without dead letters), `cancelled` or `duplicate` (skipped in a group with unique jobs). Beyond 1,000 groups on a node, `group` is empty");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
         register("flotilla_queue_canary_outcomes", "Completed deliveries of a group with a canary. `side` is `stable` or `canary`; `outcome` is `ack`, `release`, `retry`, `reject` or `lease_expired`");
     queue_cancelled: Counter = register("flotilla_queue_cancelled_records", "Records that were cancelled before their delivery");

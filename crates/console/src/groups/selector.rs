@@ -17,6 +17,7 @@ use maud::{Markup, html};
 const KEY: &str = "key";
 const MESSAGE_ID: &str = "message_id";
 const FILTER: &str = "where";
+const LEASES: &str = "leases";
 pub(super) const OFFSET: &str = "offset";
 /// The name, the label and an example of each field.
 const FIELDS: [(&str, &str, &str); 4] = [
@@ -48,9 +49,12 @@ pub(super) fn fields(params: &Params) -> Markup {
 pub(super) async fn action_fields(request: &Request) -> Result<Markup, Error> {
     let group = load_group(request).await?;
     let topic = request.params.text(TOPIC).or_else(|| Some(group.partitions.first()?.topic.as_str()));
-    Ok(
-        html! { (ui::field(TOPIC, "Topic").value(topic.unwrap_or_default()).required()) (fields(&request.params)) },
-    )
+    let leases = [("keep", "Keep their leases"), ("revoke", "Revoke their leases")];
+    Ok(html! {
+        (ui::field(TOPIC, "Topic").value(topic.unwrap_or_default()).required())
+        (fields(&request.params))
+        (ui::select(LEASES, "Running jobs", &leases, request.params.text(LEASES).unwrap_or("keep")))
+    })
 }
 
 pub(super) fn parse(params: &Params) -> Result<Option<JobSelector>, Error> {
@@ -71,6 +75,7 @@ pub(super) fn parse_selection(params: &Params) -> Result<JobSelection, Error> {
         group: group_page::id(params)?,
         topic: params.required_with(TOPIC, TopicName::new)?,
         validate_only: false,
+        revoke_leases: params.choice(LEASES, &[("keep", false), ("revoke", true)])?,
         page_token: String::new(),
     })
 }
@@ -93,6 +98,7 @@ pub(super) fn command(name: &str, jobs: &JobSelection, more: &[(&str, Option<&st
     let (_, flag, value) = to_text(&jobs.target);
     let mut options = vec![("--group", Some(jobs.group.as_str())), (flag, Some(value.as_str()))];
     options.extend_from_slice(more);
+    options.extend(jobs.revoke_leases.then_some(("--revoke-leases", None)));
     shell::command(name, &[jobs.topic.as_str()], &options)
 }
 

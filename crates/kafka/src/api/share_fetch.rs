@@ -179,7 +179,7 @@ fn encode_partition(call: &mut Call<'_>, index: i32, fetched: Fetched) -> Partit
             AcquiredRecords::default()
                 .with_first_offset(first.get() as i64)
                 .with_last_offset(last.get() as i64)
-                .with_delivery_count(count as i16)
+                .with_delivery_count(i16::try_from(count).unwrap_or(i16::MAX))
         }));
     });
     (partition.error_code, partition.error_message) = share::status(call, encoded);

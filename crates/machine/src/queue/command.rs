@@ -15,6 +15,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Variants)]
 pub enum Command {
     /// Settlements of many workers, and what the leader decided in their place.
+    #[kind(147, V0_4, if needs_level_17)]
     #[kind(126, V0_3, if needs_tracking)]
     #[kind(112, BASE)]
     Settle {
@@ -201,6 +202,9 @@ pub enum Settlement {
     /// Makes a record that no worker holds due at this log time, regardless of its earlier delay or backoff.
     #[kind(5)]
     Reschedule { offset: Offset, ready_at: TimestampMs },
+    /// Skips the records of a range that have never been delivered, because other jobs with their keys are waiting.
+    #[kind(6)]
+    Duplicates { from: Offset, to: Offset },
     /// A settled record is handed out again, with no failures.
     #[kind(3)]
     Reopen {
@@ -280,5 +284,13 @@ fn needs_tracking(command: &Command) -> bool {
                 | Settlement::Reschedule { .. }
                 | Settlement::End { how: End::Suspected { .. }, .. }
         )
+    })
+}
+
+fn needs_level_17(command: &Command) -> bool {
+    let Command::Settle { settlements, .. } = command else { return false };
+    settlements.iter().any(|settlement| match settlement {
+        Settlement::Lease { lease, .. } => lease.sequence != 0,
+        other => matches!(other, Settlement::Duplicates { .. }),
     })
 }

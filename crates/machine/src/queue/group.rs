@@ -26,7 +26,7 @@ use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::row::{self, RowKind};
 use bytes::Bytes;
-use flotilla_types::{GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
+use flotilla_types::{FeatureLevel, GroupId, JobWrite, LogIndex, Offset, TimestampMs, WriteSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -251,7 +251,7 @@ impl Queue {
                 if *offset >= step.next_offset {
                     return Err(Refusal::NotThere { offset: *offset });
                 }
-                let record = self.held(*offset, *since)?;
+                let record = self.endable(*offset, *since, how)?;
                 if self.pending.contains_key(offset) {
                     return Err(Refusal::Pending { offset: *offset });
                 }
@@ -259,6 +259,7 @@ impl Queue {
                 Ok(self.end(step, (*offset, record), how, touched))
             }
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),
+            Settlement::Duplicates { from, to } => Ok(self.skip_duplicates(step, (*from, *to), touched)),
             Settlement::Reopen { offset } => self.reopen(step, *offset, touched),
             Settlement::Lease { records, lease } => self.grant(step, records, lease, touched),
             Settlement::Reschedule { offset, ready_at } => self.reschedule(step, *offset, *ready_at, touched),
@@ -304,6 +305,14 @@ impl Queue {
         }
     }
 
+    /// Like `held`, but a delivery whose lease has expired can be acknowledged until the record is delivered again.
+    fn endable(&self, offset: Offset, since: LogIndex, how: &End) -> Result<Record, Refusal> {
+        let is_late = |record: &&Record| {
+            *how == End::Acknowledged && record.expired == Some(since) && self.lease(offset).is_none()
+        };
+        self.held(offset, self.record(offset).filter(is_late).map_or(since, |record| record.since))
+    }
+
     /// Ends a delivery. The caller has checked the limits.
     fn end(
         &mut self,
@@ -312,9 +321,13 @@ impl Queue {
         how: &End,
         touched: &mut Touched,
     ) -> Settled {
+        let delivery = record.expired.filter(|_| self.lease(offset).is_none()).unwrap_or(record.since);
         self.end_lease(step, (offset, &mut record), how, touched);
         match how {
             End::Acknowledged => {
+                if step.level >= FeatureLevel::V0_4 && record.crashes() > 0 {
+                    self.add_fate((offset, offset.next()), Fate::Finished(delivery), touched);
+                }
                 self.close((offset, offset.next()), touched);
                 Settled::Done
             }
@@ -327,7 +340,7 @@ impl Queue {
             End::Failed { delay_ms, reason, delivered_at } => {
                 record.failures = record.failures.saturating_add(1);
                 record.first_delivery = record.first_delivery.or(Some(*delivered_at));
-                if record.failures >= self.policy.max_deliveries {
+                if record.failures >= self.settings.max_attempts(self.policy.max_deliveries) {
                     return self.bury(
                         step,
                         (offset, record),

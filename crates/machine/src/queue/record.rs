@@ -25,10 +25,13 @@ pub struct Record {
     pub is_replayed: bool,
     /// Absent unless the group is tracked.
     pub details: Option<Arc<Details>>,
+    /// The `since` of the last delivery, if its lease expired. Its worker can still acknowledge the job.
+    pub expired: Option<LogIndex>,
 }
 
-/// Precedes the details, which older formats lack. A record is therefore always the last field of its row.
+/// These precede the fields that older formats lack. A record is therefore always the last field of its row.
 const DETAILS: u8 = 1;
+const EXPIRED: u8 = 2;
 
 impl Record {
     /// See [`Details::due`].
@@ -72,6 +75,9 @@ impl Field for Record {
             out.push(DETAILS);
             details.put(out);
         }
+        if let Some(since) = self.expired {
+            (EXPIRED, since).put(out);
+        }
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
@@ -84,6 +90,7 @@ impl Field for Record {
             dead: Field::take(reader)?,
             is_replayed: Field::take(reader)?,
             details: reader.skip(DETAILS).then(|| Field::take(reader)).transpose()?,
+            expired: reader.skip(EXPIRED).then(|| Field::take(reader)).transpose()?,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The state that a group has in a partition from its first [`super::Command::Define`] on: leases, and the details of jobs.
 
 use super::Record;
-use crate::encoding::{Variants, fields};
+use crate::encoding::{Bad, Field, Reader, Variants, fields};
 use flotilla_types::{LogIndex, Offset, Term, TimestampMs};
 use std::sync::Arc;
 
@@ -45,8 +45,35 @@ pub struct Lease {
     pub duration_ms: u64,
     /// The worker has yet to confirm that it starts the job.
     pub is_unconfirmed: bool,
+    /// The sequence of the worker's stream that received the job, or 0. Streams with a lower one are refused.
+    pub sequence: u64,
 }
-fields!(Lease { term, holder, worker, delivered_at, until, duration_ms, is_unconfirmed });
+
+/// Precedes a sequence, which older formats lack. They have a flag in this place.
+const SEQUENCE: u8 = 2;
+
+impl Field for Lease {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.term, self.holder).put(out);
+        self.worker.put(out);
+        ((self.delivered_at, self.until), self.duration_ms).put(out);
+        if self.sequence != 0 {
+            (SEQUENCE, self.sequence).put(out);
+        }
+        self.is_unconfirmed.put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        let ((term, holder), worker) = Field::take(reader)?;
+        let ((delivered_at, until), duration_ms) = Field::take(reader)?;
+        let sequence = match reader.skip(SEQUENCE).then(|| u64::take(reader)).transpose()? {
+            Some(0) => return Err(Bad("a stream sequence of zero")),
+            sequence => sequence.unwrap_or(0),
+        };
+        let is_unconfirmed = Field::take(reader)?;
+        Ok(Self { term, holder, worker, delivered_at, until, duration_ms, is_unconfirmed, sequence })
+    }
+}
 
 /// The part of a [`Record`] that only a tracked group stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,15 +91,18 @@ pub struct Details {
 }
 fields!(Details { crashes, last_error, worker, due, is_cancelled });
 
-/// How a record was settled, unless it was acknowledged, aborted or excluded by the filter.
+/// How a record was settled, unless it was aborted, excluded by the filter, or acknowledged without any crash.
 #[derive(Clone, Debug, PartialEq, Eq, Variants)]
 pub enum Fate {
     #[kind(1)]
     Cancelled,
-    /// It precedes the group's start, or a seek has passed it.
+    /// It precedes the group's start, a seek has passed it, or another job with its key was waiting.
     #[kind(2)]
     Skipped,
     /// With its last state.
     #[kind(3)]
     Dead(Arc<Record>),
+    /// It was acknowledged after a crash, so several workers may try to. This identifies the delivery that did.
+    #[kind(4)]
+    Finished(LogIndex),
 }

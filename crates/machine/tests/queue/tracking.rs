@@ -23,6 +23,7 @@ fn lease(records: Vec<(Offset, LogIndex)>, term: Term) -> Settlement {
         until: 2,
         duration_ms: 1,
         is_unconfirmed: false,
+        sequence: 0,
     };
     Settlement::Lease { records, lease: lease.into() }
 }

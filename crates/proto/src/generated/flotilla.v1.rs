@@ -8891,11 +8891,22 @@ pub struct Rate {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveRequest {
-    #[prost(oneof = "receive_request::Request", tags = "1, 2, 3")]
+    #[prost(oneof = "receive_request::Request", tags = "1, 2, 3, 4")]
     pub request: ::core::option::Option<receive_request::Request>,
 }
 /// Nested message and enum types in `ReceiveRequest`.
 pub mod receive_request {
+    /// Replaces the stream's credit, so that a worker can also withdraw it. If it gives credit to a
+    /// stream that had none, the leader responds with `deliveries` or with `empty`. Deliveries that are
+    /// in transit still arrive. Before closing the stream, a worker can wait for them by sending an
+    /// empty `settle` and reading up to its response.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct CreditLimit {
+        /// The total number of records that the stream may deliver, including those that it has already
+        /// delivered. Bytes are not limited.
+        #[prost(int64, tag = "1")]
+        pub records: i64,
+    }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Open {
         #[prost(string, tag = "1")]
@@ -8946,6 +8957,18 @@ pub mod receive_request {
         /// consecutive failures. Delivery.tenant is set if it does so.
         #[prost(message, optional, tag = "14")]
         pub tenant_breaker: ::core::option::Option<TenantBreaker>,
+        /// Increases with each stream that this member opens. A stream fails without any effect if the
+        /// leader knows a higher one, so a delayed request cannot release running jobs. With 0, the
+        /// stream that arrives last replaces the others.
+        #[prost(uint64, tag = "15")]
+        pub sequence: u64,
+        /// If true, the worker sends CreditLimit instead of Credit, and grants credit to its other
+        /// streams after `empty`. Older nodes ignore this field, so check GroupState.credit_limits.
+        #[prost(bool, tag = "16")]
+        pub credit_limits: bool,
+        /// If true, the server sends ReceiveResponse.cancelled. Older nodes ignore this field.
+        #[prost(bool, tag = "17")]
+        pub report_cancelled: bool,
     }
     /// A circuit breaker for each tenant and partition. After a pause, one record is the probe.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9012,15 +9035,27 @@ pub mod receive_request {
         Credit(super::Credit),
         #[prost(message, tag = "3")]
         Settle(super::SettleRequest),
+        /// Requires GroupState.credit_limits.
+        #[prost(message, tag = "4")]
+        CreditLimit(CreditLimit),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub response: ::core::option::Option<receive_response::Response>,
 }
 /// Nested message and enum types in `ReceiveResponse`.
 pub mod receive_response {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Empty {}
+    /// Leased jobs that have been cancelled. Their leases remain valid. Release those that have not
+    /// started, and signal the handlers of the others. Any outcome except ACK cancels them.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Cancelled {
+        #[prost(bytes = "bytes", repeated, tag = "1")]
+        pub delivery_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct GroupState {
         /// True if this stream created the group with the default policy.
@@ -9055,6 +9090,9 @@ pub mod receive_response {
             ::prost::alloc::string::String,
             ::prost::alloc::string::String,
         >,
+        /// Confirms Open.credit_limits.
+        #[prost(bool, tag = "12")]
+        pub credit_limits: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -9073,6 +9111,12 @@ pub mod receive_response {
         /// `idle` is false, which means that the leader is scanning a new backlog.
         #[prost(bool, tag = "5")]
         Idle(bool),
+        /// Responds to a CreditLimit for which the leader has no record now. The credit remains.
+        #[prost(message, tag = "6")]
+        Empty(Empty),
+        /// Sent only if Open.report_cancelled is set, and again on each stream that names them in `held`.
+        #[prost(message, tag = "7")]
+        Cancelled(Cancelled),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9199,7 +9243,8 @@ pub mod settle_request {
     #[repr(i32)]
     pub enum Outcome {
         Unspecified = 0,
-        /// The record was processed successfully.
+        /// The record was processed successfully. From feature level 17, this also succeeds after the
+        /// lease has expired, until the record is delivered again or dead-lettered. So does repeating it.
         Ack = 1,
         /// Return the record to the queue. This does not count as a failed attempt.
         Release = 2,
@@ -9249,6 +9294,9 @@ pub struct SettleResult {
     /// took effect, "false" if none did, and absent if the leader cannot determine this.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
+    /// Set in the result of an extension if the job has been cancelled, so its handler may stop.
+    #[prost(bool, tag = "3")]
+    pub cancel_requested: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleResponse {
@@ -9279,6 +9327,11 @@ pub struct CancelRequest {
     /// Requires feature level 16.
     #[prost(string, tag = "8")]
     pub message_id: ::prost::alloc::string::String,
+    /// If true, leased jobs lose their leases and are cancelled at once. Their handlers may still be
+    /// running when the next job of a key is delivered. Requires feature level 17. Older nodes ignore
+    /// this field, and count the jobs as `leased`.
+    #[prost(bool, tag = "9")]
+    pub revoke_leases: bool,
 }
 /// Nested message and enum types in `CancelRequest`.
 pub mod cancel_request {
@@ -9403,7 +9456,8 @@ pub mod job {
         Finished = 7,
         /// Its expiry time passed before it was processed.
         Expired = 8,
-        /// The group's filter excludes it, or the group started or was moved after it.
+        /// The group's filter excludes it, the group started or was moved after it, or the group has the
+        /// setting `unique` and another job with its key was waiting.
         Skipped = 9,
         /// It is not delivered again, but the partition no longer knows why.
         Settled = 10,
@@ -9517,6 +9571,10 @@ pub struct RescheduleRequest {
     pub validate_only: bool,
     #[prost(string, tag = "7")]
     pub page_token: ::prost::alloc::string::String,
+    /// If true, leased jobs lose their leases and are rescheduled too, without using an attempt. As in
+    /// CancelRequest.
+    #[prost(bool, tag = "8")]
+    pub revoke_leases: bool,
 }
 /// The unsettled jobs that this call has matched.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10159,8 +10217,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "ListJobs"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the due time of jobs that no worker holds. Repeat the call with each next_page_token.
-        /// Requires feature level 16.
+        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
+        /// level 16.
         pub async fn reschedule(
             &mut self,
             request: impl tonic::IntoRequest<super::RescheduleRequest>,
@@ -10436,8 +10494,8 @@ pub mod queue_server {
             tonic::Response<super::ListJobsResponse>,
             tonic::Status,
         >;
-        /// Changes the due time of jobs that no worker holds. Repeat the call with each next_page_token.
-        /// Requires feature level 16.
+        /// Changes the due time of jobs. Repeat the call with each next_page_token. Requires feature
+        /// level 16.
         async fn reschedule(
             &self,
             request: tonic::Request<super::RescheduleRequest>,
@@ -11344,8 +11402,8 @@ pub struct HeartbeatRequest {
     #[prost(int32, tag = "9")]
     pub max_wait_ms: i32,
     /// Sequence number that increases with each heartbeat of a member. A heartbeat that arrives after
-    /// a later one receives no updates, because the client is no longer waiting for its response. 0
-    /// disables this check.
+    /// a later one receives no updates, because the client is no longer waiting for its response. Such a
+    /// join fails with a retriable error until the member is silent. 0 disables these checks.
     #[prost(int64, tag = "10")]
     pub heartbeat_number: i64,
     /// Set in every heartbeat of a member that skips existing records. The coordinator then stores

@@ -13,6 +13,10 @@ pub(super) struct Credit {
 }
 
 impl Credit {
+    pub fn of_records(records: usize) -> Self {
+        Self { records: Some(records as i64), bytes: None }
+    }
+
     pub fn add(&mut self, more: v1::Credit) -> Result<(), Invalid> {
         let units = [
             (&mut self.records, more.records, "credit.records"),

@@ -10,7 +10,7 @@ use super::transport::frames;
 use crate::grpc::call::Changes;
 use crate::grpc::{Api, size};
 use crate::shutdown::Phase;
-use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement, check_settlement_count};
+use flotilla_broker::queue::{Error, LetterPage, LetterRun, Outcome, Settlement, check_settlement_count};
 use flotilla_broker::schedules::ScheduleChange;
 use flotilla_broker::{Context, admin};
 use flotilla_proto::convert::{Invalid, errors};
@@ -21,6 +21,7 @@ use flotilla_types::GroupId;
 use flotilla_types::error::Describe;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -253,7 +254,12 @@ impl Api {
         let ids: Vec<_> = settlements.iter().map(|settlement| settlement.delivery_id.clone()).collect();
         let read: Vec<_> = settlements.into_iter().map(wire::settlement).collect();
         let sound: Vec<Settlement> = read.iter().filter_map(|read| read.clone().ok()).collect();
+        let extensions: Vec<_> = sound.iter().filter(|of| of.outcome == Outcome::Extend).cloned().collect();
         let mut answers = self.broker.settle(context, group, sound).await?.into_iter();
+        let mut cancelled = BTreeSet::new();
+        if !extensions.is_empty() {
+            cancelled = self.broker.find_cancelled(context, group, &extensions).await.unwrap_or_default();
+        }
         let result = |(delivery_id, read): (_, Result<Settlement, Invalid>)| {
             let failure = match read {
                 Ok(_) => answers.next().flatten(),
@@ -262,7 +268,8 @@ impl Api {
             if let Some(failure) = &failure {
                 self.calls.count("Settle", failure);
             }
-            v1::SettleResult { delivery_id, error: failure.as_ref().map(errors::to_wire) }
+            let cancel_requested = failure.is_none() && cancelled.contains(&delivery_id);
+            v1::SettleResult { delivery_id, cancel_requested, error: failure.as_ref().map(errors::to_wire) }
         };
         Ok(size::fit(v1::SettleResponse { results: ids.into_iter().zip(read).map(result).collect() }))
     }

@@ -174,7 +174,11 @@ mod tests {
         let error = Some(v1::Error { reason, message: "x".repeat(600), ..Default::default() });
         let failed = v1::PartitionError { topic: "t".repeat(249), partition: 9_999, error: error.clone() };
         let errors = || vec![failed.clone(); 10_000];
-        let results = vec![v1::SettleResult { delivery_id: vec![0_u8; 41].into(), error }; 10_000];
+        let results =
+            vec![
+                v1::SettleResult { cancel_requested: false, delivery_id: vec![0_u8; 41].into(), error };
+                10_000
+            ];
         let commit = fit(v1::CommitOffsetsResponse { errors: errors() });
         for (call, bytes) in [
             ("CommitOffsets", commit.encoded_len()),

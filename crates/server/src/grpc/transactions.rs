@@ -142,6 +142,7 @@ impl Api {
         let work = async {
             self.broker.add_settlements(context, &holder, &group, settlements).await.map(|failures| {
                 let results = ids.into_iter().zip(failures).map(|(delivery_id, failure)| v1::SettleResult {
+                    cancel_requested: false,
                     delivery_id,
                     error: failure.as_ref().map(errors::to_wire),
                 });

@@ -92,6 +92,17 @@ impl Broker {
         self.queues.settle(context, group_id, settlements).await
     }
 
+    /// The delivery IDs of the cancelled jobs among the extensions in `settlements`.
+    #[gate(needs = [group(Permission::Read, group_id)])]
+    pub async fn find_cancelled(
+        &self,
+        context: &Context,
+        group_id: &GroupId,
+        settlements: &[Settlement],
+    ) -> Result<std::collections::BTreeSet<bytes::Bytes>, Error> {
+        Ok(self.queues.find_cancelled(group_id, settlements).await)
+    }
+
     /// Adds settlements to a transaction. Also requires read access to the records' topics. Returns one entry per
     /// settlement. Unless all are `None`, the transaction cannot commit.
     #[gate(needs = [group(Permission::Read, group_id), transactional_id(Permission::Write, &holder.id)],

@@ -280,6 +280,8 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::manager::sync::SyncGroup>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::ReleaseUnsent>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::admin::jobs::FindJobs>(), &QUEUE_IDEMPOTENT).await;
+    table.row(queues, sample::<queue::delivery::cancelled::FindCancelled>(), &QUEUE).await;
+    table.one_node::<queue::delivery::fairness::GetTenants>(queues).await;
     table.one_node::<queue::delivery::isolation::GetLoad>(queues).await;
     table.one_node::<queue::admin::list::GetUsed>(queues).await;
     table.one_node::<queue::delivery::priorities::GetPriorities>(queues).await;

@@ -374,6 +374,7 @@ impl Samples {
         use queue::{admin::list, admin::stats, delivery::pull, delivery::settle, manager::append_once};
         let (group, shard) = (|| of("g"), of(1024));
         let take = pull::Take {
+            spread: Default::default(),
             group: group(),
             shards: vec![shard],
             records: 10,
@@ -399,9 +400,14 @@ impl Samples {
                 holder: 7,
                 except: Some(shard),
                 suspend: Some(Duration::ZERO),
+                since: 0,
             },
             "Isolated",
         );
+        let find = queue::delivery::cancelled::FindCancelled { group: group(), shard, offsets: of([3, 4]) };
+        self.add("Queue.FindCancelled", find, [4]);
+        let tenants = json!({"group": "g", "shards": [shard], "side": "Stable", "holder": 7});
+        self.add("Queue.Tenants", of::<queue::delivery::fairness::GetTenants>(tenants), json!([[4, [1, 2]]]));
         self.add("Queue.Used", list::GetUsed { groups: of(["g"]) }, ["g"]);
         let find = queue::manager::message_ids::FindMessageIds { shard, ids: of(["a", "b"]) };
         self.add("Queue.FindMessageIds", find, [Some(7), None]);

@@ -1,6 +1,7 @@
 //! Members: they join, are held, hear, acknowledge, leave.
 
 use super::*;
+use flotilla_testkit::until;
 
 #[tokio::test(start_paused = true)]
 async fn members_join_share_acknowledge_and_leave() {
@@ -77,6 +78,21 @@ async fn a_heartbeat_that_was_overtaken_takes_no_news() {
     send(&node, join("b", &["orders"])).await.unwrap();
     assert_eq!(send(&node, numbered(2, SOON)).await.unwrap().assignment, None, "it was on its way for long");
     assert_eq!(owned(&send(&node, numbered(4, SOON)).await.unwrap()).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overtaken_join_counts_only_once_the_member_is_silent() {
+    let node = with_topic(4).await;
+    let numbered = |number| Heartbeat { number, ..join("a", &["orders"]) };
+    let epoch = send(&node, numbered(2)).await.unwrap().member_epoch;
+    let renew = |number| send(&node, Heartbeat { number, ..beat("a", epoch, Duration::ZERO) });
+    renew(3).await.unwrap();
+    let refusal = node.broker.heartbeat(&context(), numbered(1)).await.unwrap_err().describe();
+    assert_eq!(refusal.reason, Reason::CoordinatorLoading);
+    assert_eq!(renew(4).await.unwrap().member_epoch, epoch);
+    // Its process has restarted with the same member ID.
+    let joined = until("a join", async || node.broker.heartbeat(&context(), numbered(1)).await).await;
+    assert!(joined.member_epoch > epoch && owned(&joined).len() == 4, "{joined:?}");
 }
 
 #[tokio::test(start_paused = true)]

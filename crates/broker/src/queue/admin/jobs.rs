@@ -37,6 +37,8 @@ pub struct JobSelection {
     pub target: JobSelector,
     /// Only counts them.
     pub validate_only: bool,
+    /// Leased jobs lose their leases, and are changed too.
+    pub revoke_leases: bool,
     /// From the previous response; empty in the first request.
     pub page_token: String,
 }
@@ -185,10 +187,10 @@ impl QueueManager {
         jobs: &JobSelection,
         due: Option<TimestampMs>,
     ) -> Result<CancelPage, Error> {
-        let JobSelection { group, topic, target, validate_only, page_token } = jobs;
+        let JobSelection { group, topic, target, validate_only, revoke_leases, page_token } = jobs;
         let is_new = due.is_some() || matches!(target, JobSelector::MessageId(_));
-        self.require_level(if is_new { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 })
-            .map_err(Error::remote)?;
+        let level = if is_new { FeatureLevel::V0_3 } else { FeatureLevel::V0_2 };
+        self.require_level(if *revoke_leases { FeatureLevel::V0_4 } else { level }).map_err(Error::remote)?;
         let covers_leased = self.has_level(FeatureLevel::V0_3);
         let parts = self.split_selection(group, topic, Some(target), page_token).await?;
         self.recheck(context)?;
@@ -202,6 +204,7 @@ impl QueueManager {
                 range: part.range,
                 validate_only: *validate_only,
                 due,
+                revoke_leases: *revoke_leases,
             });
         }
         let (mut counts, mut next) = (Cancelled::default(), Remaining::new());

@@ -92,12 +92,12 @@ impl QueuePartition {
         Ok(is_loaded && self.has_parked_jobs()? && self.current_layout()? != layout)
     }
 
-    /// Whether every record passes through the table. Only that finds the urgent and the blocked ones, but workers find the
-    /// latter without parking the others.
+    /// Whether every record passes through the table. Only that finds the urgent, the duplicate and the blocked ones, but
+    /// workers find the latter without parking the others.
     fn scans_all(&self) -> bool {
         let is_polled = self.is_polled();
         let table = self.table.lock();
-        table.is_ranked() || (table.policy().order_by_key && !is_polled)
+        table.reads_ahead() || (table.policy().order_by_key && !is_polled)
     }
 
     /// The first open record that `read_on` would read.

@@ -13,8 +13,8 @@ use std::time::Duration;
 const SCANS_MAX: usize = 32;
 const STEPS_MAX: usize = 256;
 const TIME_MAX: Duration = Duration::from_millis(250);
-/// A ranked group that is at most this far behind reads the whole log before a delivery, so that an urgent job at the end of
-/// a burst is delivered first.
+/// A group that reads ahead and is at most this far behind reads the whole log before a delivery, so that an urgent job at
+/// the end of a burst is delivered first, and a duplicate is skipped.
 const BURST_RECORDS: u64 = 128 * WINDOW as u64;
 
 impl QueuePartition {
@@ -26,7 +26,7 @@ impl QueuePartition {
         let mut is_refilling = self.take_for_worker(has_time).await?;
         let (mut scans, mut steps, mut is_stuck) = (0, 0, false);
         let is_complete = loop {
-            let (source, is_ranked, is_held) = {
+            let (source, reads_ahead, is_held) = {
                 let (now, is_limited) = (self.now(), self.limits_gaps());
                 let has_blocked = self.with_parking(|parking| parking.totals().blocked > 0)?;
                 let mut table = self.table.lock();
@@ -34,24 +34,24 @@ impl QueuePartition {
                     table.skip_known(state, end);
                     table.check_ranges(state, is_limited);
                 })?;
-                let is_ranked = table.is_ranked();
-                let is_burst = is_ranked && end.get().saturating_sub(table.cursor().get()) <= BURST_RECORDS;
+                let reads_ahead = table.reads_ahead();
+                let is_burst = reads_ahead && end.get().saturating_sub(table.cursor().get()) <= BURST_RECORDS;
                 // A backlog with few keys never has enough ready records, and the search for other keys must not delay them.
                 // On a full disk, no more is parked than the workers need.
                 let may_stop = (has_blocked && scans > 0)
-                    || (is_ranked && self.env.core.disk.state() == DiskState::Full);
+                    || (reads_ahead && self.env.core.disk.state() == DiskState::Full);
                 let is_served = may_stop && table.has_ready(side, now);
                 let may_scan =
                     !is_stuck && !is_served && (is_burst || scans == 0 || (scans < SCANS_MAX && has_time()));
                 let is_held = !may_scan && !is_stuck && !is_served && table.cursor() < end;
-                (table.next_source((side, wanted), may_scan), is_ranked, is_held)
+                (table.next_source((side, wanted), may_scan), reads_ahead, is_held)
             };
             match source {
                 None => break !is_held,
                 Some(Source::Log(cursor)) => {
                     // The first records usually suffice, and each costs memory.
-                    let records = if scans == 0 && !is_ranked { WINDOW / 2 } else { READ_RECORDS };
-                    is_stuck = !self.scan(cursor, records, !is_ranked).await?;
+                    let records = if scans == 0 && !reads_ahead { WINDOW / 2 } else { READ_RECORDS };
+                    is_stuck = !self.scan(cursor, records, !reads_ahead).await?;
                     scans += 1;
                 }
                 Some(_) if steps >= STEPS_MAX + scans => {

@@ -38,9 +38,11 @@ impl QueuePartition {
         if self.limits_gaps() && !self.table.lock().may_scan(from, pieces) {
             return Ok(false);
         }
-        let Some(Read { jobs, end }) = self.read_log((cursor, Offset(u64::MAX)), records, true).await? else {
+        let Some(Read { mut jobs, end }) = self.read_log((cursor, Offset(u64::MAX)), records, true).await?
+        else {
             return Ok(false);
         };
+        self.skip_duplicates(&mut jobs).await?;
         self.learn(
             jobs,
             |table, offset, now| table.limit(offset, is_needed, now),

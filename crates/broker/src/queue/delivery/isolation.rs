@@ -10,7 +10,8 @@ use crate::forward::{Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::suspensions::Suspension;
 use crate::queue::table::Holder;
-use flotilla_types::{FeatureLevel, GroupId, ShardId};
+use crate::queue::types::request::is_default;
+use flotilla_types::{FeatureLevel, GroupId, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) enum Load {
     #[default]
     Idle,
-    /// All its leases are recent.
+    /// It has received all its jobs since the isolated one became ready.
     Quick,
     Slow,
     Isolated,
@@ -33,14 +34,22 @@ pub(crate) enum Load {
 declare_request! {
     /// A worker's load in the partitions that a node leads. With `suspend`, the node first suspends the worker's streams
     /// for at least that long.
-    struct GetLoad { group: GroupId, holder: Holder, except: Option<ShardId>, suspend: Option<Duration> }
+    struct GetLoad {
+        group: GroupId,
+        holder: Holder,
+        except: Option<ShardId>,
+        suspend: Option<Duration>,
+        /// When the isolated job became ready.
+        #[serde(default, skip_serializing_if = "is_default")]
+        since: TimestampMs,
+    }
     wire: Wire::queue("GetLoad", "Load"),
     handle: |request, queues: &QueueManager| -> Load { Ok(queues.load_here(request)) }
 }
 
 impl GetLoad {
     pub(in crate::queue) fn new(group: &GroupId, holder: Holder) -> Self {
-        Self { group: group.clone(), holder, except: None, suspend: None }
+        Self { group: group.clone(), holder, except: None, suspend: None, since: 0 }
     }
 }
 
@@ -65,7 +74,7 @@ impl QueueManager {
         self.local.suspensions.update(group, holder, found.number, poll_at)
     }
 
-    fn load_here(&self, GetLoad { group, holder, except, suspend }: GetLoad) -> Load {
+    fn load_here(&self, GetLoad { group, holder, except, suspend, since }: GetLoad) -> Load {
         let mut load = Load::Idle;
         if let Some(duration) = suspend {
             let (number, poll_at) = (self.local.next_number(), self.clock.monotonic().plus(duration));
@@ -73,12 +82,12 @@ impl QueueManager {
         }
         for queue in self.local.all() {
             if queue.group == group && Some(queue.id()) != except && queue.is_current() {
-                let (now, table) = (queue.now(), queue.table.lock());
+                let table = queue.table.lock();
                 load = load.max(match table.holdings(holder) {
                     (0, _) => Load::Idle,
                     (_, true) => Load::Isolated,
-                    _ if table.is_quick(holder, now) => Load::Quick,
-                    _ => Load::Slow,
+                    _ if table.has_older_lease(holder, since) => Load::Slow,
+                    _ => Load::Quick,
                 });
             }
         }

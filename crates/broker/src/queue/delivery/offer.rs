@@ -13,7 +13,7 @@ use crate::queue::types::request::{Delivery, ReleaseUnsent};
 use flotilla_machine::queue::{Lease, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext};
-use flotilla_types::{Action, LogIndex, Offset, TimestampMs};
+use flotilla_types::{Action, FeatureLevel, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,6 +32,8 @@ pub(in crate::queue) struct Worker {
     pub holder: Holder,
     /// Its member ID or address.
     pub name: String,
+    /// That of its stream, or 0.
+    pub sequence: u64,
     /// Some Kafka clients discard their acknowledgements when the leader changes, which must not cost an attempt.
     pub is_share_consumer: bool,
 }
@@ -70,7 +72,9 @@ declare_request! {
     handle: |request, queues: &QueueManager| -> () {
         let queue = queues.serve(request.shard, &request.group, false).await?;
         queue.confirm_led().await?;
-        queue.settle_all(request.settlements(&queue)).await
+        let settlements = request.settlements(&queue);
+        queue.refund_permits(&settlements);
+        queue.settle_all(settlements).await
     }
 }
 
@@ -134,6 +138,7 @@ impl Offer {
                 until,
                 duration_ms: until.abs_diff(delivered_at),
                 is_unconfirmed: confirm_start || worker.is_share_consumer,
+                sequence: if self.queue.has_level(FeatureLevel::V0_4) { worker.sequence } else { 0 },
             };
             (!records.is_empty()).then(|| Settlement::Lease { records, lease: Arc::new(lease()) })
         };

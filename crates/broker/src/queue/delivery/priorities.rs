@@ -1,15 +1,18 @@
 //! Compares the next jobs of a worker's partitions, also across nodes. A partition delivers only the jobs that no other
 //! one outranks. This costs a request to each other leader per delivery, in groups with priorities.
 
-use crate::forward::{Component, Wire, declare_request};
+use crate::forward::{self, Component, Request, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::manager::routing::Leaders;
+use crate::queue::partition::QueuePartition;
 use crate::queue::table::Holder;
+use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
 use flotilla_types::{FeatureLevel, GroupId, NodeId, ShardId};
 use futures::future::join_all;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A leader that does not respond within the timeout is not queried during the backoff, and its jobs outrank none.
@@ -26,15 +29,9 @@ declare_request! {
     wire: Wire::queue("Priorities", "Priorities"),
     handle: |GetPriorities { group, shards, side, holder }, queues: &QueueManager| -> Vec<(ShardId, u8)> {
         let mut found = Vec::new();
-        for shard in shards {
-            // The delivery reports the error of a partition.
-            if let Ok(queue) = queues.queue_partition(shard, &group, false).await
-                && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
-                && queues.has_records(&queue, side).await == Ok(true)
-            {
-                let now = queue.now();
-                found.extend(queue.table.lock().top_priority(holder, side, now).map(|priority| (shard, priority)));
-            }
+        for queue in queues.with_records(&group, shards, side, holder).await {
+            let now = queue.now();
+            found.extend(queue.table.lock().top_priority(holder, side, now).map(|priority| (queue.id(), priority)));
         }
         Ok(found)
     }
@@ -87,6 +84,16 @@ impl QueueManager {
         side: Side,
         holder: Option<Holder>,
     ) -> Priorities {
+        let request = |shards| GetPriorities { group: group.clone(), shards, side, holder };
+        Priorities(self.query_leaders(leaders, request).await.into_iter().flatten().collect())
+    }
+
+    /// The responses of the leaders that respond in time.
+    pub(super) async fn query_leaders<R: Request<Component = Self>>(
+        &self,
+        leaders: Leaders,
+        request: impl Fn(Vec<ShardId>) -> R,
+    ) -> Vec<R::Response> {
         let now = self.clock.monotonic();
         self.local.silent_nodes.lock().retain(|_, at| now.since(*at) < BACKOFF);
         let may_query = |node: NodeId| {
@@ -96,19 +103,37 @@ impl QueueManager {
         let (mut nodes, mut requests) = (Vec::new(), Vec::new());
         for (node, shards) in leaders.into_iter().filter(|(node, _)| may_query(*node)) {
             nodes.push(node);
-            requests.push(self.send_within(
-                node,
-                GetPriorities { group: group.clone(), shards, side, holder },
-                TIMEOUT,
-            ));
+            requests.push(self.send_within(node, request(shards), TIMEOUT));
         }
-        let mut priorities = Priorities::default();
+        let mut responses = Vec::new();
         for (node, response) in nodes.into_iter().zip(join_all(requests).await) {
             match response {
-                Ok(found) => priorities.0.extend(found),
+                Ok(found) => responses.push(found),
+                Err(Error::Request(forward::Error::Unsupported(_))) => {}
                 Err(_) => _ = self.local.silent_nodes.lock().insert(node, now),
             }
         }
-        priorities
+        responses
+    }
+
+    /// Those of the partitions that have a job now and, with a `holder`, a stream of that worker.
+    pub(super) async fn with_records(
+        &self,
+        group: &GroupId,
+        shards: Vec<ShardId>,
+        side: Side,
+        holder: Option<Holder>,
+    ) -> Vec<Arc<QueuePartition>> {
+        let mut found = Vec::new();
+        for shard in shards {
+            // The delivery reports the error of a partition.
+            if let Ok(queue) = self.queue_partition(shard, group, false).await
+                && holder.is_none_or(|holder| queue.table.lock().has_stream(holder))
+                && self.has_records(&queue, side).await == Ok(true)
+            {
+                found.push(queue);
+            }
+        }
+        found
     }
 }

@@ -5,20 +5,22 @@
 //! is something.
 
 use super::AcquireRequest;
+use super::fairness::Spread;
 use super::offer::{Offer, Worker};
 use super::priorities::{Priorities, Turn};
 use crate::access::quotas::Used;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::depth::is_default;
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::leases::checked_lease;
 use crate::queue::partition::watch::Watch;
 use crate::queue::partition::{QueuePartition, read_queue};
 use crate::queue::types::error::Error;
 use crate::queue::types::names::check_group;
-use crate::queue::types::request::{Delivery, Pull, ReleaseUnsent, Settlement, Side, StreamOptions};
+use crate::queue::types::request::{
+    Delivery, Pull, ReleaseUnsent, Settlement, Side, StreamOptions, is_default,
+};
 use crate::telemetry::metrics;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, FeatureLevel, GroupId, Reason, ShardId, limits};
@@ -64,6 +66,8 @@ declare_request! {
         worker: String,
         #[serde(default, skip_serializing_if = "is_default")]
         min_priority: u8,
+        #[serde(default, skip_serializing_if = "is_default")]
+        spread: Spread,
     }
     wire: Wire::queue("Take", "Taken"),
     handle: |request, queues: &QueueManager| -> Vec<Delivery> { queues.take_here(request).await }
@@ -162,9 +166,13 @@ impl QueueManager {
         pull: &Pull,
         records: usize,
     ) -> Result<Vec<Delivery>, Error> {
-        let mut priorities = Priorities::default();
-        if leaders.len() > 1 && self.queue_record(&pull.group).definition.settings.priority_by.is_some() {
+        let (mut priorities, mut spread) = (Priorities::default(), Spread::default());
+        let settings = self.queue_record(&pull.group).definition.settings;
+        if leaders.len() > 1 && settings.priority_by.is_some() {
             priorities = self.priorities(&pull.group, leaders.clone(), pull.side, None).await;
+        }
+        if settings.fair_by.is_some() {
+            spread = self.spread(&pull.group, leaders.clone(), pull.side, None).await;
         }
         let (nodes, first) =
             (leaders.keys().copied().collect(), self.random.below(leaders.len() as u64) as usize);
@@ -180,6 +188,7 @@ impl QueueManager {
                 holder: Some(self.random.bits()),
                 worker: context.client.to_string(),
                 min_priority,
+                spread: spread.clone(),
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
@@ -301,6 +310,7 @@ impl QueueManager {
             if count >= records || (count > 0 && size + RECORD_ENCODED_MAX > take.bytes) {
                 break;
             }
+            let (left_out, priority) = take.spread.draw(&*self.random);
             let request = AcquireRequest {
                 holder,
                 records: records - count,
@@ -309,7 +319,8 @@ impl QueueManager {
                 is_idle: count == 0,
                 stream: None,
                 lease: take.lease,
-                min_priority: take.min_priority.max(min_priority),
+                min_priority: take.min_priority.max(min_priority).max(priority),
+                left_out,
                 options: StreamOptions { side, ..StreamOptions::default() },
             };
             let offered = async {
@@ -336,7 +347,7 @@ impl QueueManager {
             }
         }
         let (worker, mut taken) =
-            (Worker { holder, name: take.worker, is_share_consumer: false }, Vec::new());
+            (Worker { holder, name: take.worker, sequence: 0, is_share_consumer: false }, Vec::new());
         offers.iter_mut().for_each(|offer| offer.propose(&worker));
         for mut offer in offers {
             match offer.complete(self).await {

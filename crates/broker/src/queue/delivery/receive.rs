@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_64;
@@ -46,11 +46,16 @@ pub struct Room {
 
 /// Something for the worker.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a stream has one event at a time")]
 pub enum Event {
     /// Records that are its own until it settles them.
     Records(Vec<Delivery>),
     /// Delivery ids of records that are not its own any more.
     Lost(Vec<Bytes>),
+    /// Delivery ids of leased jobs that have been cancelled, if [`StreamOptions::report_cancelled`] requests them.
+    Cancelled(Vec<Bytes>),
+    /// New credit has found no record, if [`StreamOptions::credit_limits`] requests that.
+    Empty,
     /// Whether the scan is complete and has found no record for the worker, if [`StreamOptions::report_idle`] requests
     /// it. Records and [`Receiver::reset_idle`] end the idle state without this event.
     Idle(bool),
@@ -102,6 +107,8 @@ pub struct Receiver {
     reported: Mutex<Option<(Policy, Settings)>>,
     /// Whether the worker regards the stream as idle.
     is_idle: watch::Sender<bool>,
+    /// The worker has been without credit since it last received records or [`Event::Empty`].
+    had_no_credit: AtomicBool,
 }
 
 impl QueueManager {
@@ -134,6 +141,8 @@ impl QueueManager {
         }
         let mut receiver = Receiver::new(self, context, open.group, open.member.as_ref(), open.options);
         (receiver.queues, receiver.created_group) = (queues, created_group);
+        // A delayed request must change none of its partitions.
+        receiver.queues.iter().try_for_each(|queue| receiver.check_sequence(queue))?;
         let mut kept = BTreeSet::new();
         for queue in &receiver.queues {
             kept.extend(receiver.join(queue, &open.held).await?);
@@ -166,6 +175,7 @@ impl Receiver {
                 holder: member
                     .map_or_else(|| manager.random.bits(), |member| xxh3_64(member.as_str().as_bytes())),
                 name: member.map_or_else(|| context.client.to_string(), ToString::to_string),
+                sequence: options.sequence,
                 is_share_consumer: false,
             },
             offer: tokio::sync::Mutex::default(),
@@ -180,6 +190,7 @@ impl Receiver {
             created_group: false,
             reported: Mutex::default(),
             is_idle: watch::Sender::new(false),
+            had_no_credit: AtomicBool::new(true),
         }
     }
 
@@ -229,16 +240,23 @@ impl Receiver {
     async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
         // From here on nothing is handed out to the stream before.
         let _delivering = queue.delivery_lock.lock().await;
+        self.check_sequence(queue)?;
         queue.table.lock().join(self.worker.holder, self.number, self.options, queue.now());
         queue.notify_all();
         let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
         let kept: BTreeMap<Offset, Bytes> = claimed.collect();
+        queue.report_cancelled(kept.keys().copied())?;
         let all = queue.table.lock().held_by(self.worker.holder);
         let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
         let release =
             |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
         queue.settle_all(others.map(release).collect()).await?;
         Ok(kept.into_values().collect())
+    }
+
+    fn check_sequence(&self, queue: &QueuePartition) -> Result<(), Error> {
+        let is_late = queue.knows_later_stream(self.worker.holder, self.options.sequence)?;
+        if is_late { Err(Error::Replaced) } else { Ok(()) }
     }
 
     /// Gives the worker a record back that it says it has; `None` if it is not its own any more.
@@ -266,6 +284,11 @@ impl Receiver {
     pub(crate) async fn next(&self, room: Room) -> Result<Event, Error> {
         let is_hungry = room.records > 0 && room.bytes > 0;
         let mut first = None;
+        if !is_hungry {
+            // The worker has withdrawn its credit, so an unfinished delivery goes to another worker.
+            *self.offer.lock().await = None;
+            self.had_no_credit.store(true, Ordering::Relaxed);
+        }
         loop {
             let watch = Watch::new(&self.queues, self.options.side);
             if self.manager.is_draining() {
@@ -287,6 +310,10 @@ impl Receiver {
             if !lost.is_empty() {
                 return Ok(Event::Lost(lost));
             }
+            let cancelled = self.take_cancelled();
+            if !cancelled.is_empty() {
+                return Ok(Event::Cancelled(cancelled));
+            }
             if !is_hungry {
                 watch.changed_otherwise(LOOK_EVERY).await;
                 continue;
@@ -294,6 +321,9 @@ impl Receiver {
             let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
             match self.take_in_turn(first.take(), room, |_| true).await {
                 Ok(records) if records.is_empty() => {
+                    if self.options.credit_limits && self.had_no_credit.swap(false, Ordering::Relaxed) {
+                        return Ok(Event::Empty);
+                    }
                     if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
                         let is_idle = !self.is_scanning(&scans) && self.outranked_backoff().is_none();
                         if is_idle != *self.is_idle.borrow() {
@@ -309,6 +339,7 @@ impl Receiver {
                 }
                 Ok(records) => {
                     self.reset_idle();
+                    self.had_no_credit.store(records.len() >= room.records, Ordering::Relaxed);
                     return Ok(Event::Records(records));
                 }
                 Err(error) if error.lacks_memory() => {}
@@ -370,6 +401,16 @@ impl Receiver {
         let (policy, settings) = (table.policy().clone(), table.settings().clone());
         let is_first = reported.replace((policy.clone(), settings.clone())).is_none();
         Some(Event::Group { created: is_first && self.created_group, policy, settings })
+    }
+
+    /// Those of one partition, which fit in a response.
+    fn take_cancelled(&self) -> Vec<Bytes> {
+        let of_queue = |queue: &Arc<QueuePartition>| {
+            let cancelled = queue.table.lock().take_cancelled(self.worker.holder);
+            cancelled.into_iter().map(|delivery| queue.delivery_id(delivery).encode()).collect::<Vec<_>>()
+        };
+        let queues = self.queues.iter().filter(|_| self.options.report_cancelled);
+        queues.map(of_queue).find(|ids| !ids.is_empty()).unwrap_or_default()
     }
 
     /// As many lost leases as fit in one response.

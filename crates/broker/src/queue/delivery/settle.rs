@@ -98,8 +98,11 @@ impl QueueManager {
             Err(error) => return Err(error),
         };
         let begun = self.clock.monotonic();
+        queue.take_acknowledged(settlements).await?;
         let prepared: Vec<_> = settlements.iter().map(|(id, said)| queue.prepare(id, said)).collect();
         let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
+        let unprocessed = prepared.iter().zip(settlements).filter(|(_, (_, said))| said.is_unprocessed());
+        queue.refund_permits(unprocessed.filter_map(|(prepared, _)| prepared.as_ref().ok()?.as_ref()));
         let decisions = prepared.iter().filter_map(|one| one.as_ref().ok()?.clone()).collect();
         let mut decided = queue.settle(decisions).await.into_iter();
         let is_repeatable = settlements.iter().all(|(_, said)| said.outcome == Outcome::Extend);
@@ -145,7 +148,7 @@ impl QueueManager {
             if let Err(error) = answer
                 && id.incarnation == queue.incarnation()
             {
-                *error = queue.history.lock().explain((id.offset, id.since), said.outcome, error.clone());
+                *answer = queue.review_refusal(id, said.outcome, error.clone());
             }
         }
         for (outcome, count) in counts {

@@ -73,6 +73,7 @@ impl QueueManager {
     ) -> Result<Results, Error> {
         let queue = self.queue_partition(shard, group, false).await?;
         let started = self.clock.monotonic();
+        queue.take_acknowledged(batch).await?;
         let prepared: Vec<_> = batch.iter().map(|named| queue.prepare_staged(named)).collect();
         let settlements = prepared.iter().flatten().cloned().collect();
         let mut staged = queue.propose_staged(holder, settlements).await?.into_iter();

@@ -6,10 +6,11 @@
 use crate::forward::{Component, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::partition::QueuePartition;
-use crate::queue::partition::limiter::Grant;
+use crate::queue::partition::limiter::{Grant, TOLERANCE};
 use crate::queue::table::Acquire;
 use crate::queue::types::error::Error;
 use crate::queue::types::request::Side;
+use flotilla_machine::queue::Settlement;
 use flotilla_types::{GroupId, Monotonic, NodeId, Rate, ShardId};
 use std::time::Duration;
 
@@ -65,6 +66,21 @@ impl QueueManager {
 }
 
 impl QueuePartition {
+    /// Called for releases of unprocessed jobs. A worker that has just become full returns the jobs that crossed the withdrawal
+    /// of its credit, and those must not use up the rate.
+    pub(in crate::queue) fn refund_permits<'a>(&self, releases: impl IntoIterator<Item = &'a Settlement>) {
+        let (now, table) = (self.now(), self.table.lock());
+        for release in releases.into_iter().take_while(|_| table.settings().max_rate.is_some()) {
+            if let Settlement::End { offset, since, .. } = release
+                && let Some((lease, _)) = table.lease(*offset).filter(|(_, of)| of == since)
+                && let Some(options) = table.stream_options(lease.holder).filter(|of| of.credit_limits)
+                && u128::from(now.abs_diff(lease.delivered_at)) < TOLERANCE.as_millis()
+            {
+                self.permits(options.side).refund(self.env.clock.monotonic());
+            }
+        }
+    }
+
     /// When a side may request permits again, if it has to wait.
     pub(in crate::queue) fn throttled_until(&self, side: Side) -> Option<Monotonic> {
         self.permits(side).retry_at.filter(|at| *at > self.env.clock.monotonic())

@@ -8,8 +8,17 @@ use prometheus_client::metrics::counter::Counter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(in crate::queue) const OUTCOMES: [&str; 8] =
-    ["ack", "retry", "reject", "release", "lease_expired", "dead_letter", "discarded", "cancelled"];
+pub(in crate::queue) const OUTCOMES: [&str; 9] = [
+    "ack",
+    "retry",
+    "reject",
+    "release",
+    "lease_expired",
+    "dead_letter",
+    "discarded",
+    "cancelled",
+    "duplicate",
+];
 /// Further groups share the series whose label is empty.
 const GROUPS_MAX: usize = 1_000;
 

@@ -1,11 +1,8 @@
-//! How recent deliveries ended. The replicated state keeps no delivery id of a settled record, so it refuses a repeated
+//! How recent deliveries ended. The replicated state keeps no delivery id of most settled records, so it refuses a repeated
 //! settlement and a late one alike. The leader's memory distinguishes them, until it is overwritten or the leader changes.
 
-use crate::forward::RequestError;
-use crate::queue::types::error::Error;
 use crate::queue::types::request::Outcome;
-use flotilla_machine::queue::{Cause, End, Refusal, TRANSACTION_ABORTED};
-use flotilla_types::error::Describe;
+use flotilla_machine::queue::{Cause, End, TRANSACTION_ABORTED};
 use flotilla_types::{LogIndex, Offset};
 use std::collections::VecDeque;
 
@@ -18,6 +15,12 @@ const KEPT_MAX: usize = 4_000;
 
 /// A record, and the entry by which it was available.
 type Name = (Offset, LogIndex);
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queue) enum Ended {
+    ByWorker(Outcome),
+    ByCluster,
+}
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct History {
@@ -35,23 +38,12 @@ impl History {
         }
     }
 
-    /// Adds to the refusal of a settlement whether an earlier request for the same outcome was applied, if that is known.
-    pub fn explain(&self, name: Name, outcome: Outcome, error: Error) -> Error {
-        let Error::Rules(refusal) = &error else { return error };
-        if !matches!(**refusal, Refusal::Stale { .. } | Refusal::Settled { .. } | Refusal::Dead { .. }) {
-            return error;
-        }
-        let stale = || Refusal::Stale { offset: name.0 }.describe();
-        let ended = self.settled.iter().rev().find(|(known, _)| *known == name).map(|(_, ended)| *ended);
-        let (failure, applied) = match ended {
-            Some(ended) if ended == outcome => (error.describe(), true),
-            Some(Outcome::Acknowledge | Outcome::Reject) => (error.describe(), false),
-            // The delivery had ended before the record was settled, by whichever worker.
-            Some(_) => (stale(), false),
-            None if self.expired.contains(&name) => (stale(), false),
-            None => return error,
-        };
-        Error::remote(failure.with("applied", applied))
+    /// `None` if the delivery is unknown.
+    pub fn ended(&self, name: Name) -> Option<Ended> {
+        let settled = self.settled.iter().rev().find(|(known, _)| *known == name);
+        settled
+            .map(|(_, outcome)| Ended::ByWorker(*outcome))
+            .or_else(|| self.expired.contains(&name).then_some(Ended::ByCluster))
     }
 }
 

@@ -8,7 +8,7 @@
 //! `Settle` waits for two commits per batch, while a stream with spare credit overlaps them.
 //!
 //! The commit is refused outside its leader's term. A later leader converts the end of a lease with its own clock and
-//! `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only the *reach*
+//! twice `max_clock_skew`, limits it to the lease's duration, and adds `reconnect_grace`. Below feature level 16, only the *reach*
 //! is replicated, an upper bound on the delivered offsets. A new leader then releases the records below it that no worker
 //! claims within that grace.
 
@@ -27,11 +27,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl QueuePartition {
-    /// Adds the replicated leases to a new table. This node's clock may be ahead of the grantor's by `skew`. The grace
-    /// period lets a worker extend a lease that ended during the election.
+    /// Adds the replicated leases to a new table. This node's clock and the grantor's may each be off by `skew`. The
+    /// grace period lets a worker extend a lease that ended during the election.
     pub(in crate::queue) fn inherit_leases(&self, skew: Duration) -> Result<(), Error> {
         let (now, monotonic) =
-            (self.now().saturating_sub_unsigned(skew.as_millis() as u64), self.env.clock.monotonic());
+            (self.now().saturating_sub_unsigned(2 * skew.as_millis() as u64), self.env.clock.monotonic());
         let mut table = self.table.lock();
         self.read_state(|state| {
             for (offset, stored) in state.leases(state.start()).filter(|_| !planted(Mutant::LeasesForgotten))
@@ -71,6 +71,19 @@ impl QueuePartition {
             self.enqueue(table.leased().filter_map(grant).collect())
         };
         join_all(responses).await;
+    }
+
+    /// Whether a worker has opened a stream with a higher sequence, here or with an earlier leader that gave it jobs.
+    pub(in crate::queue) fn knows_later_stream(&self, holder: Holder, sequence: u64) -> Result<bool, Error> {
+        let table = self.table.lock();
+        let (open, held) =
+            (table.stream_options(holder).map(|options| options.sequence), table.held_by(holder));
+        self.read_state(|state| {
+            let stored = held.iter().filter_map(|(offset, _)| Some(state.lease(*offset)?.sequence));
+            sequence != 0
+                && !planted(Mutant::LateOpenAccepted)
+                && stored.chain(open).any(|known| known > sequence)
+        })
     }
 
     /// The records and delivery ids that a worker has received from earlier leaders.
@@ -132,6 +145,7 @@ impl QueuePartition {
                 until: now.saturating_add_unsigned(duration_ms),
                 duration_ms,
                 is_unconfirmed,
+                sequence: state.lease(offset).map_or(0, |stored| stored.sequence),
             };
             Some(Settlement::Lease { records: vec![(offset, since)], lease: Arc::new(lease) })
         })

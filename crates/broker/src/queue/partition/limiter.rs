@@ -11,7 +11,7 @@ use std::time::Duration;
 /// One grant covers the deliveries of this time, and at least one record.
 const SLICE: Duration = Duration::from_millis(50);
 /// A partition that returns this late keeps its turn, and the group loses no throughput.
-const TOLERANCE: Duration = Duration::from_millis(200);
+pub(in crate::queue) const TOLERANCE: Duration = Duration::from_millis(200);
 /// A waiting partition repeats its request at least this often, which shows that it still has a worker.
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
@@ -98,6 +98,11 @@ impl Permits {
 
     pub fn spend(&mut self, records: usize) {
         self.unused = self.unused.saturating_sub(records);
+    }
+
+    /// Returns the permit of a job that its worker did not start.
+    pub fn refund(&mut self, now: Monotonic) {
+        (self.unused, self.expires, self.retry_at) = (self.available(now) + 1, now.plus(TOLERANCE), None);
     }
 
     /// Applies the result of a request. A failure stops deliveries, so that the limit is never exceeded.

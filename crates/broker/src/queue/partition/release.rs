@@ -9,9 +9,9 @@ use super::history::TOO_MANY_RELEASES;
 use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{LogIndex, Offset};
 
-/// Releases of a record after which it is available at once. Later ones are delayed by the group's backoff.
+/// The default of `immediate_releases`.
 pub(in crate::queue) const IMMEDIATE_MAX: u32 = 3;
-/// Releases of a record that count no attempt.
+/// The default of `max_releases`.
 pub(in crate::queue) const RELEASES_MAX: u32 = 20;
 
 impl QueuePartition {
@@ -23,13 +23,13 @@ impl QueuePartition {
         }
         let mut table = self.table.lock();
         let releases = table.count_release(offset, since);
-        if releases <= IMMEDIATE_MAX {
-            return End::Released { delay_ms };
-        }
-        let backoff_ms =
-            table.policy().backoff.delay_ms(releases - IMMEDIATE_MAX, self.env.core.random.bits());
-        let delay_ms = delay_ms.max(backoff_ms);
-        if releases <= RELEASES_MAX {
+        let delay_ms = match releases
+            .saturating_sub(table.settings().immediate_releases.unwrap_or(IMMEDIATE_MAX))
+        {
+            0 => delay_ms,
+            further => delay_ms.max(table.policy().backoff.delay_ms(further, self.env.core.random.bits())),
+        };
+        if releases <= table.settings().max_releases.unwrap_or(RELEASES_MAX) {
             return End::Released { delay_ms };
         }
         let lease = table.lease(offset);

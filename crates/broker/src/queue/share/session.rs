@@ -141,6 +141,8 @@ impl ShareSession {
         requests: BTreeMap<SharePartition, Vec<AckBatch>>,
     ) -> Results<()> {
         let (mut results, mut settled, mut settlements) = (Results::new(), Vec::new(), Vec::new());
+        // Kafka's clients expect an error if they acknowledge a record after its lock has expired.
+        self.remove_lost(&self.receiver.take_lost());
         for (partition, batches) in requests {
             let mut result = self.permit(context, &partition).map_err(|error| error.describe());
             if self.partitions.get(&partition).is_some_and(|state| state.shard.is_none()) {
@@ -289,7 +291,7 @@ impl ShareSession {
                 match self.receiver.next(room).await? {
                     Event::Records(deliveries) => return Ok(deliveries),
                     Event::Lost(ids) => self.remove_lost(&ids),
-                    Event::Idle(_) | Event::Group { .. } => {}
+                    Event::Cancelled(_) | Event::Empty | Event::Idle(_) | Event::Group { .. } => {}
                 }
             }
         };

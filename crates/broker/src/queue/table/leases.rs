@@ -45,7 +45,7 @@ impl Table {
     /// Whether a crash during this delivery would dead-letter a record that was not isolated from the worker's others.
     pub fn may_be_bystander(&self, offset: Offset) -> bool {
         self.entries.get(&offset).is_some_and(|entry| {
-            let is_last_retry = entry.failures > 0 && entry.failures + 1 >= self.policy.max_deliveries;
+            let is_last_retry = entry.failures > 0 && entry.failures + 1 >= self.limits().attempts;
             is_last_retry
                 && entry.crashes == 0
                 && matches!(entry.state, State::Leased(lease) if self.crowded.contains(&lease.holder))
@@ -153,7 +153,8 @@ impl Table {
         self.close_stream(holder);
         let breakers =
             self.take_breakers(holder).filter(|_| options.tenant_breaker.is_some()).unwrap_or_default();
-        self.streams.insert(holder, Stream { number, options, polled_at: now, breakers, lost: Vec::new() });
+        let (lost, cancelled) = Default::default();
+        self.streams.insert(holder, Stream { number, options, polled_at: now, breakers, lost, cancelled });
     }
 
     /// Unregisters a worker's stream. Its leases remain valid.
@@ -169,6 +170,11 @@ impl Table {
     /// Whether this is the worker's most recent stream.
     pub fn is_latest(&self, holder: Holder, number: u64) -> bool {
         self.streams.get(&holder).is_some_and(|stream| stream.number == number)
+    }
+
+    /// The options of a worker's most recent stream.
+    pub fn stream_options(&self, holder: Holder) -> Option<StreamOptions> {
+        self.streams.get(&holder).map(|stream| stream.options)
     }
 
     pub fn has_stream(&self, holder: Holder) -> bool {
@@ -191,6 +197,20 @@ impl Table {
         if let Some(stream) = self.streams.get_mut(&holder) {
             stream.lost.push((offset, since));
         }
+    }
+
+    /// Queues a notification that a leased job is cancelled, if its worker has requested those.
+    pub fn report_cancelled(&mut self, offset: Offset) {
+        if let Some((lease, since)) = self.lease(offset)
+            && let Some(stream) = self.streams.get_mut(&lease.holder).filter(|of| of.options.report_cancelled)
+        {
+            stream.cancelled.push((offset, since));
+        }
+    }
+
+    /// Takes a worker's pending notifications of cancelled jobs.
+    pub fn take_cancelled(&mut self, holder: Holder) -> Vec<(Offset, LogIndex)> {
+        self.streams.get_mut(&holder).map(|stream| std::mem::take(&mut stream.cancelled)).unwrap_or_default()
     }
 
     /// Takes a worker's pending notifications of expired leases.

@@ -12,15 +12,12 @@ use std::collections::BTreeSet;
 pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
 /// The number of ready records among which a probe is chosen.
 pub(in crate::queue) const PROBE_WINDOW: usize = 10_000;
-/// A worker drains for an isolated record only while all its leases are younger than this, so a long job idles no slots.
-const QUICK_MS: i64 = 2_000;
-/// After an isolated record has waited this long for a free worker, one drains regardless.
-const ALONE_WAIT_MS: i64 = 300_000;
-/// Other partitions stop deferring to a stream that has requested no records for this long.
+/// Other partitions stop deferring to a stream that has requested no records for this long, unless its worker moves its
+/// credit between its streams.
 const POLLED_MS: u64 = 10_000;
 
 /// A worker's request for records.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::queue) struct Acquire {
     pub holder: Holder,
     pub records: usize,
@@ -28,6 +25,8 @@ pub(in crate::queue) struct Acquire {
     pub is_idle: bool,
     /// Another partition has a record of this priority for the worker, so lower ones must wait.
     pub min_priority: u8,
+    /// The tenants whose turn goes to those of other partitions.
+    pub left_out: BTreeSet<u64>,
     pub lease_until: Monotonic,
     pub options: StreamOptions,
 }
@@ -57,7 +56,7 @@ impl Table {
     pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
         self.lanes[acquire.options.side as usize].reserved.take_if(|reserved| *reserved == acquire.holder);
-        let has_one_attempt = self.policy.max_deliveries == 1;
+        let has_one_attempt = self.limits().attempts == 1;
         for offset in self.select(acquire, now) {
             let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
             else {
@@ -116,7 +115,16 @@ impl Table {
         side: Side,
         now: TimestampMs,
     ) -> impl Iterator<Item = (Offset, &Entry)> {
-        let offsets = self.ready(side, self.paused_tenants(holder, now)).chain(self.overdue_for(side, now));
+        self.candidates_except(self.paused_tenants(holder, now), side, now)
+    }
+
+    fn candidates_except(
+        &self,
+        tenants: BTreeSet<u64>,
+        side: Side,
+        now: TimestampMs,
+    ) -> impl Iterator<Item = (Offset, &Entry)> {
+        let offsets = self.ready(side, tenants).chain(self.overdue_for(side, now));
         // A replayed record may have the key of a later one that is leased.
         let may_overlap =
             move |entry: &Entry| self.has_unknown_keys() && entry.since > LogIndex(0) && entry.returns == 0;
@@ -137,7 +145,7 @@ impl Table {
         let mut places =
             (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
         let candidates = || {
-            self.candidates(holder, side, now)
+            self.candidates_except(&self.paused_tenants(holder, now) | &acquire.left_out, side, now)
                 .take_while(move |(_, entry)| entry.fields.priority >= min_priority)
         };
         if let Some(probe) = probe {
@@ -149,7 +157,7 @@ impl Table {
                 return fresh.into_iter().collect();
             }
         }
-        if self.policy.max_deliveries == 1 && !confirms_start {
+        if self.limits().attempts == 1 && !confirms_start {
             // A record that only waited at this worker would be dead-lettered if the worker died.
             places = places.min(usize::from(is_idle));
         }
@@ -164,7 +172,7 @@ impl Table {
                 selected.push(offset);
                 continue;
             }
-            let goes_alone = entry.goes_alone(self.policy.max_deliveries);
+            let goes_alone = entry.goes_alone(self.limits());
             if (goes_alone && (!is_idle || leased > 0))
                 || probed.contains(&class.tenant)
                 || !is_within_limit(&offset)
@@ -205,17 +213,30 @@ impl Table {
             Some(holder) => self
                 .streams
                 .get(&holder)
-                .filter(|of| now.abs_diff(of.polled_at) < POLLED_MS)?
+                .filter(|of| of.options.credit_limits || now.abs_diff(of.polled_at) < POLLED_MS)?
                 .options
                 .probe
                 .is_some(),
             None => false,
         };
         let mut entries = self.candidates(holder.unwrap_or(NO_STREAM), side, now).map(|(_, entry)| entry);
-        let best = entries.find(|entry| {
-            !entry.goes_alone(self.policy.max_deliveries) && (!is_probing || entry.is_fresh(now))
-        });
+        let best =
+            entries.find(|entry| !entry.goes_alone(self.limits()) && (!is_probing || entry.is_fresh(now)));
         best.filter(|_| self.has_room()).map(|entry| entry.fields.priority)
+    }
+
+    /// The priority of the next job, and the tenants of the next `jobs` at that priority.
+    pub fn next_tenants(
+        &self,
+        holder: Option<Holder>,
+        side: Side,
+        jobs: usize,
+        now: TimestampMs,
+    ) -> Option<(u8, BTreeSet<u64>)> {
+        let priority = self.top_priority(holder, side, now)?;
+        let entries = self.candidates(holder.unwrap_or(NO_STREAM), side, now).map(|(_, entry)| entry);
+        let next = entries.filter(|entry| !entry.goes_alone(self.limits())).take(jobs).map(Entry::class);
+        Some((priority, next.filter(|class| class.priority == priority).map(|class| class.tenant).collect()))
     }
 
     /// Records that a worker's stream requests records.
@@ -234,22 +255,20 @@ impl Table {
             return None;
         }
         let (_, entry) = self.candidates(holder, side, now).next()?;
-        entry.goes_alone(self.policy.max_deliveries).then_some(entry.ready_at)
+        entry.goes_alone(self.limits()).then_some(entry.ready_at)
     }
 
-    /// Whether all leases of a worker are recent.
-    pub fn is_quick(&self, holder: Holder, now: TimestampMs) -> bool {
+    /// Whether a worker holds a job that it received before this time.
+    pub fn has_older_lease(&self, holder: Holder, time: TimestampMs) -> bool {
         let mut leases =
             self.held.get(&holder).into_iter().flatten().filter_map(|offset| self.lease(*offset));
-        leases.all(|(lease, _)| now.saturating_sub(lease.delivered_at) < QUICK_MS)
+        leases.any(|(lease, _)| lease.delivered_at < time)
     }
 
     /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
-    /// Only one worker at a time is reserved for that.
-    pub fn must_drain(&mut self, holder: Holder, side: Side, is_quick: bool, now: TimestampMs) -> bool {
-        let is_needed = self
-            .isolated_since(holder, side, now)
-            .is_some_and(|since| is_quick || now.saturating_sub(since) >= ALONE_WAIT_MS);
+    /// Only one worker at a time is reserved for that. A worker with an older job is not, because that may run for long.
+    pub fn must_drain(&mut self, holder: Holder, side: Side, has_older: bool, now: TimestampMs) -> bool {
+        let is_needed = !has_older && self.isolated_since(holder, side, now).is_some();
         let reserved = &mut self.lanes[side as usize].reserved;
         reserved.take_if(|reserved| *reserved == holder && !is_needed);
         is_needed && *reserved.get_or_insert(holder) == holder

@@ -96,7 +96,7 @@ impl Table {
             None if self.is_ranked() => {
                 self.lines_to_count().or(log).or_else(|| self.ranked_source(side, wanted))
             }
-            None if self.has_unknown_keys() && log.is_some() => log,
+            None if (self.has_unknown_keys() || self.reads_ahead()) && log.is_some() => log,
             None if self.has_room() && self.needs_records(side, wanted) => {
                 let line = self.lines(PLAIN.priority).starts.get(&PLAIN.tenant).copied();
                 match line.filter(|start| *start <= self.unread_from) {

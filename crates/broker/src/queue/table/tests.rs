@@ -32,6 +32,7 @@ fn acquire(holder: Holder, records: usize, is_idle: bool) -> Acquire {
         records,
         is_idle,
         min_priority: 0,
+        left_out: BTreeSet::new(),
         lease_until: at(30),
         options: StreamOptions::default(),
     }
@@ -171,13 +172,14 @@ fn only_crashes_isolate_a_record() {
 }
 
 #[test]
-fn one_worker_with_quick_jobs_drains_for_an_isolated_record() {
+fn one_worker_without_older_jobs_drains_for_an_isolated_record() {
     let mut table = plain(6);
     table.returned(Offset(0), &failed(10, 4, NOW), NOW);
     assert_eq!(take(&mut table, acquire(3, 2, false)), [1, 2], "a busy worker skips it");
     let drains = |table: &mut Table, holder, now| {
-        let is_quick = table.is_quick(holder, now);
-        table.must_drain(holder, Side::Stable, is_quick, now)
+        let since = table.isolated_since(holder, Side::Stable, now).unwrap();
+        let has_older = table.has_older_lease(holder, since);
+        table.must_drain(holder, Side::Stable, has_older, now)
     };
     assert!(drains(&mut table, 2, NOW) && !drains(&mut table, 3, NOW));
     table.join(2, 8, StreamOptions::default(), NOW);
@@ -185,8 +187,9 @@ fn one_worker_with_quick_jobs_drains_for_an_isolated_record() {
     assert!(!drains(&mut table, 3, NOW), "that was an earlier stream");
     table.leave(2, 8);
     assert!(drains(&mut table, 3, NOW));
-    assert!(!drains(&mut table, 3, NOW + 5_000), "a long job idles no slots");
-    assert!(drains(&mut table, 3, NOW + 300_000), "the record does not starve");
+    table.returned(Offset(0), &failed(11, 4, NOW + 1), NOW + 1);
+    assert!(!drains(&mut table, 3, NOW + 300_000), "a long job idles no slots");
+    assert!(drains(&mut table, 2, NOW + 1), "the record does not starve");
     assert_eq!(take(&mut table, acquire(4, 10, true)), [0]);
     assert_eq!(take(&mut table, acquire(5, 10, true)), [3, 4, 5]);
 }

@@ -104,8 +104,8 @@ async fn received_within(stream: &Receiver, seconds: u64) -> Vec<Delivery> {
 
 #[tokio::test(start_paused = true)]
 async fn an_isolated_job_shares_its_worker_with_no_job_of_another_leader() {
-    // The age of the worker's ordinary job in seconds, and whether the worker drains for the isolated one.
-    for (age, drains) in [(0, true), (10, false), (400, true)] {
+    // How long the worker's ordinary job has run, and whether it started after the isolated one became ready.
+    for (age, drains) in [(0, true), (10, true), (10, false), (400, false)] {
         let (cluster, broker) = registry::two_topics().await;
         let (other, scratch) = (cluster.broker(NodeId(3)), TopicName::new("scratch").unwrap());
         let request = batch(&scratch, &["a", "b", "c"], None);
@@ -119,7 +119,7 @@ async fn an_isolated_job_shares_its_worker_with_no_job_of_another_leader() {
         };
         let short = Pull { lease: Some(Duration::from_secs(1)), ..pull(2) };
         acknowledge(&broker.pull(&context(), short).await.unwrap()[1..]).await;
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        tokio::time::sleep(Duration::from_secs(if drains { 10 } else { 0 })).await;
 
         let isolated = broker.receive(&context(), open("a", Vec::new())).await.unwrap();
         let request = Open { partitions: vec![(scratch, PartitionId(0))], ..open("a", Vec::new()) };

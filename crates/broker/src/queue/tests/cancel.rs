@@ -10,7 +10,14 @@ use flotilla_types::{FeatureLevel, LevelRange, Random};
 use std::collections::BTreeSet;
 
 fn request(target: JobSelector) -> JobSelection {
-    JobSelection { group: group(), topic: topic(), target, validate_only: false, page_token: String::new() }
+    JobSelection {
+        group: group(),
+        topic: topic(),
+        target,
+        validate_only: false,
+        revoke_leases: false,
+        page_token: String::new(),
+    }
 }
 
 fn key(key: &str) -> JobSelection {

@@ -44,7 +44,14 @@ fn log_reads(broker: &Broker) -> u64 {
 }
 
 fn selection(target: JobSelector) -> JobSelection {
-    JobSelection { group: group(), topic: topic(), target, validate_only: false, page_token: String::new() }
+    JobSelection {
+        group: group(),
+        topic: topic(),
+        target,
+        validate_only: false,
+        revoke_leases: false,
+        page_token: String::new(),
+    }
 }
 
 async fn state_of(broker: &Broker, offset: u64) -> JobState {

@@ -6,12 +6,19 @@ use JobState::{Dead, Delayed, Deleted, Expired, Finished, Retrying, Running, Unc
 use flotilla_filter::Filter;
 use flotilla_types::Clock;
 
-fn at(offset: u64) -> JobSelection {
+pub(super) fn at(offset: u64) -> JobSelection {
     let target = JobSelector::Offsets(vec![(PartitionId(0), Offset(offset))]);
-    JobSelection { group: group(), topic: topic(), target, validate_only: false, page_token: String::new() }
+    JobSelection {
+        group: group(),
+        topic: topic(),
+        target,
+        validate_only: false,
+        revoke_leases: false,
+        page_token: String::new(),
+    }
 }
 
-async fn get(node: &Node, offset: u64) -> Job {
+pub(super) async fn get(node: &Node, offset: u64) -> Job {
     node.broker.get_job(&context(), &group(), &topic(), (PartitionId(0), Offset(offset))).await.unwrap()
 }
 

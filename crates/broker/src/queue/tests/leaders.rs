@@ -128,11 +128,11 @@ async fn a_settlement_whose_answer_was_lost_is_sent_again_and_does_no_harm() {
     let held = take(&others[0], 1).await.remove(0);
     cluster.lose_next_answer();
     let (reason, may_be_done) = settle_surely(&others[0], says(&held, Outcome::Acknowledge)).await;
-    assert_eq!((reason, may_be_done), (Some(Reason::InvalidRecordState), true));
-    let repeated = others[0].settle(&context(), &group(), vec![says(&held, Outcome::Acknowledge)]).await;
+    assert_eq!((reason, may_be_done), (None, true));
+    let repeated = others[0].settle(&context(), &group(), vec![says(&held, Outcome::Reject)]).await;
     let failure = repeated.unwrap().remove(0).unwrap();
     assert!(
-        failure.metadata.contains(&("applied", "true".to_owned())),
+        failure.metadata.contains(&("applied", "false".to_owned())),
         "also through another node: {failure:?}"
     );
     assert_eq!(offsets(&take(&others[0], 10).await), [1]);

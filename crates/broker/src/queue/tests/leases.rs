@@ -21,7 +21,9 @@ async fn a_record_goes_to_one_worker_and_is_settled_once() {
     for delivery in first.iter().chain(&second) {
         assert_eq!(settle(&node.broker, says(delivery, Outcome::Acknowledge)).await, None);
         let again = settle(&node.broker, says(delivery, Outcome::Acknowledge)).await;
-        assert_eq!(again, Some(Reason::InvalidRecordState));
+        assert_eq!(again, None, "repeating an acknowledgement succeeds");
+        let other = settle(&node.broker, says(delivery, Outcome::Retry)).await;
+        assert_eq!(other, Some(Reason::InvalidRecordState));
     }
     let stats = node.broker.queue_stats(&context(), &group(), None).await.unwrap();
     let summary = stats[0].summary.clone().unwrap();

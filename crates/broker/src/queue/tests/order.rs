@@ -111,13 +111,21 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
         (true, Some((Outcome::Extend, None)), true),
         (true, Some((Outcome::Retry, delayed)), true),
         (true, Some((Outcome::Acknowledge, None)), false),
+        (true, Some((Outcome::Reject, None)), true),
+        (false, Some((Outcome::Reject, None)), false),
         (false, None, false),
     ] {
-        let node = node_with(&["a"]).await;
+        let node = node_with(&[]).await;
+        append(&node, &[super::filters::keyed("a")]).await;
+        let is_dead = matches!(outcome, Some((Outcome::Reject, _)));
         configure(&node.broker, Policy { order_by_key, ..Policy::default() }).await;
         if let Some((outcome, delay)) = outcome {
             let held = take(&node.broker, 1).await.remove(0);
             assert_eq!(settle(&node.broker, Settlement { delay, ..says(&held, outcome) }).await, None);
+        }
+        if is_dead {
+            until_letters(&node.broker, 1).await;
+            until("no job", async || super::backlogs::summary(&node.broker).await.depth.total() == 0).await;
         }
         for (partition_count, validate_only) in [(1, false), (6, true), (6, false)] {
             let update = crate::admin::UpdateTopic {
@@ -135,8 +143,9 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
             assert_eq!(refusal.is_some(), is_refused && partition_count > 1, "{outcome:?}: {refusal:?}");
             if let Some(refusal) = refusal {
                 assert_eq!(refusal.reason, Reason::InvalidArgument);
+                let jobs = if is_dead { "dead letters; replay or purge them" } else { "1 unsettled" };
                 assert!(
-                    refusal.message.contains("group workers orders by key and has 1 unsettled"),
+                    refusal.message.contains(&format!("group workers orders by key and has {jobs}")),
                     "{refusal:?}"
                 );
             }

@@ -156,6 +156,7 @@ impl History {
             topic: topic(),
             target,
             validate_only: false,
+            revoke_leases: false,
             page_token: String::new(),
         };
         let (mut changed, due) = (0, self.node.clock.wall() + self.random.below(2) as i64 * 60_000);

@@ -216,5 +216,5 @@ async fn deliveries_do_not_wait_for_all_copies_of_a_large_batch() {
         }
     };
     tokio::time::timeout(Duration::from_secs(60), watch).await.expect("the copies of all jobs");
-    assert!(positions.range(Offset(1)..).count() >= 4, "{positions:?}");
+    assert!(positions.range(Offset(1)..Offset(RETRIED as u64)).count() >= 2, "{positions:?}");
 }

@@ -42,13 +42,16 @@ async fn a_repeat_reads_as_applied_only_with_the_same_outcome_and_the_same_leade
         assert_eq!(settle(&node.broker, says(&held, first)).await, None);
         let is_final = matches!(first, Outcome::Acknowledge | Outcome::Reject);
         let reason = if is_final { Reason::InvalidRecordState } else { Reason::LeaseExpired };
-        for second in ENDINGS {
+        // `late` has the repeated acknowledgement, which succeeds.
+        let is_refused = |second: &Outcome| [first, *second] != [Outcome::Acknowledge; 2];
+        for second in ENDINGS.into_iter().filter(is_refused) {
             let found = refusal(&node, &held, second).await;
             assert_eq!(found, (reason, Some(first == second)), "{second:?} after {first:?}");
         }
         // A new leader has none of this memory.
         let served = node.broker.queues.local.find_any(&group()).unwrap();
         node.broker.queues.forget_queue(&served).await;
-        assert_eq!(refusal(&node, &held, first).await, (reason, None), "{first:?}");
+        let second = if is_refused(&first) { first } else { Outcome::Retry };
+        assert_eq!(refusal(&node, &held, second).await, (reason, None), "{first:?}");
     }
 }

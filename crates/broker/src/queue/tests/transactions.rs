@@ -35,7 +35,7 @@ fn acks(deliveries: &[Delivery]) -> Vec<Settlement> {
     deliveries.iter().map(|delivery| says(delivery, Outcome::Acknowledge)).collect()
 }
 
-async fn add(
+pub(super) async fn add(
     broker: &Broker,
     holder: &Holder,
     settlements: Vec<Settlement>,
@@ -53,7 +53,7 @@ pub(super) async fn ack_next(broker: &Broker, holder: &Holder) -> Vec<Delivery> 
     held
 }
 
-async fn end(broker: &Broker, holder: &Holder, commit: bool) -> Result<Holder, Reason> {
+pub(super) async fn end(broker: &Broker, holder: &Holder, commit: bool) -> Result<Holder, Reason> {
     let result = broker.end_transaction(&context(), holder.clone(), commit).await;
     let (producer, epoch) = result.map_err(|error| error.describe().reason)?;
     Ok(Holder { producer, epoch, ..holder.clone() })
@@ -138,7 +138,7 @@ async fn every_outcome_is_reported_while_pending_and_applied_on_commit() {
 #[tokio::test(start_paused = true)]
 async fn a_refused_settlement_prevents_the_commit() {
     for (event, expected) in [
-        ("expired", Reason::LeaseExpired),
+        ("redelivered", Reason::LeaseExpired),
         ("acknowledged", Reason::InvalidRecordState),
         ("rejected", Reason::InvalidRecordState),
         ("other transaction", Reason::InvalidRecordState),
@@ -149,7 +149,7 @@ async fn a_refused_settlement_prevents_the_commit() {
         let (broker, holder) = (&node.broker, init(&node.broker, "t").await);
         let held = take(broker, 1).await;
         match event {
-            "expired" => sleep(LEASE_OVER).await,
+            "redelivered" => drop(take(broker, 1).await),
             "acknowledged" => assert_eq!(settle(broker, says(&held[0], Outcome::Acknowledge)).await, None),
             "rejected" => assert_eq!(settle(broker, says(&held[0], Outcome::Reject)).await, None),
             "other transaction" => {

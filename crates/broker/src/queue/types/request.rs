@@ -81,6 +81,15 @@ pub struct StreamOptions {
     pub tenant_breaker: Option<TenantBreaker>,
     /// The worker's side.
     pub side: Side,
+    /// Increases with each stream of the worker, unless it is 0. A stream is refused once a later one is known.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sequence: u64,
+    /// The worker moves its credit between its streams, so each reports when new credit finds no record.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub credit_limits: bool,
+    /// The stream reports the cancellation of leased jobs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub report_cancelled: bool,
 }
 
 /// The settings of a worker's circuit breaker for each tenant.
@@ -92,6 +101,11 @@ pub struct TenantBreaker {
     pub pause: Duration,
     /// The longest pause.
     pub pause_max: Duration,
+}
+
+/// Lets serde omit a field that older nodes do not send.
+pub(in crate::queue) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The highest priority.
@@ -189,6 +203,10 @@ pub enum Outcome {
 }
 
 impl Settlement {
+    pub(in crate::queue) fn is_unprocessed(&self) -> bool {
+        self.unprocessed && self.outcome == Outcome::Release
+    }
+
     /// The reason, cut between two characters.
     pub(in crate::queue) fn short_reason(&self) -> String {
         let end = (0..=REASON_MAX.min(self.reason.len())).rev().find(|at| self.reason.is_char_boundary(*at));

@@ -40,7 +40,7 @@ impl Queue {
         if offset >= step.next_offset {
             return Err(Refusal::NotThere { offset });
         }
-        let record = self.held(offset, since)?;
+        let record = self.endable(offset, since, &on_commit)?;
         if let Some(known) = self.pending(offset) {
             let is_retry = known.producer == stage.producer
                 && discriminant(&known.on_commit) == discriminant(&on_commit);

@@ -2,8 +2,10 @@
 
 use super::{Queue, Touched, limits_results};
 use crate::queue::runs::Run;
-use crate::queue::{End, Fate, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash};
-use flotilla_types::{LogIndex, Offset, TimestampMs};
+use crate::queue::{
+    End, Fate, LEASE_EXPIRED, Lease, Outcome, Record, Refusal, Settled, Step, Tracking, is_crash,
+};
+use flotilla_types::{FeatureLevel, LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -43,7 +45,8 @@ impl Queue {
 
     /// The first offset from `from` on that is leased, has returned, was cancelled or is dead.
     pub fn next_tracked(&self, from: Offset) -> Option<Offset> {
-        let fate = self.fates.iter_from(from).find(|(_, fate)| **fate != Fate::Skipped);
+        let fate =
+            self.fates.iter_from(from).find(|(_, fate)| matches!(fate, Fate::Cancelled | Fate::Dead(_)));
         let found = [
             self.leases(from).next().map(|(offset, _)| offset),
             self.returned.range(from..).next().map(|(offset, _)| *offset),
@@ -69,7 +72,13 @@ impl Queue {
         touched: &mut Touched,
     ) -> Result<Settled, Refusal> {
         for &(offset, since) in records {
-            self.held(offset, since)?;
+            // A transaction has a late acknowledgement of the previous delivery.
+            if self.held(offset, since)?.expired.is_some()
+                && self.pending(offset).is_some()
+                && self.lease(offset).is_none()
+            {
+                return Err(Refusal::Pending { offset });
+            }
             if lease.term != step.term || offset >= step.next_offset {
                 return Err(Refusal::Stale { offset });
             }
@@ -92,6 +101,10 @@ impl Queue {
         how: &End,
         touched: &mut Touched,
     ) {
+        let has_expired =
+            matches!(how, End::Failed { reason, .. } | End::Suspected { reason } if reason == LEASE_EXPIRED);
+        let is_kept = has_expired && step.level >= FeatureLevel::V0_4 && self.tracking.is_some();
+        record.expired = is_kept.then_some(record.since);
         match how {
             _ if self.tracking.is_none() => {}
             End::Released { delay_ms: delay_ms @ 1.. } => {
@@ -167,6 +180,29 @@ impl Queue {
             }
         }
         Outcome::Skipped { records }
+    }
+
+    pub(super) fn skip_duplicates(
+        &mut self,
+        step: &Step<'_>,
+        (from, to): Run,
+        touched: &mut Touched,
+    ) -> Settled {
+        let to = to.min(step.next_offset);
+        let leased = self.leases(from).map(|(offset, _)| offset).take_while(|offset| *offset < to).collect();
+        for part in self.split((from, to), &leased, |_| true) {
+            self.close_as(part, &Fate::Skipped, touched);
+        }
+        Settled::Done
+    }
+
+    /// Whether a settled job is known to be finished by this delivery, or without any crash. Its other deliveries have then
+    /// ended with a result or a release.
+    pub fn was_acknowledged(&self, offset: Offset, since: LogIndex) -> bool {
+        match self.fate(offset) {
+            Some(fate) => *fate == Fate::Finished(since),
+            None => self.tracking.is_some_and(|start| offset >= start.fates_from),
+        }
     }
 
     /// Settles a range. Its unsettled records get this fate.

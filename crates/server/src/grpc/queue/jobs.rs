@@ -55,12 +55,22 @@ pub(super) fn cancel(wire: v1::CancelRequest) -> Result<JobSelection, Invalid> {
         group: group_id(&wire.group_id)?,
         topic: convert::topic_name(&wire.topic)?,
         validate_only: wire.validate_only,
+        revoke_leases: wire.revoke_leases,
         page_token: wire.page_token,
     })
 }
 
 pub(super) fn reschedule(wire: v1::RescheduleRequest) -> Result<(JobSelection, Due), Invalid> {
-    let v1::RescheduleRequest { group_id, topic, selector, due, delay, validate_only, page_token } = wire;
+    let v1::RescheduleRequest {
+        group_id,
+        topic,
+        selector,
+        due,
+        delay,
+        validate_only,
+        page_token,
+        revoke_leases,
+    } = wire;
     let due = match (due, delay) {
         (Some(time), None) => Due::At(timestamp_from_wire("due", time)?),
         (None, Some(delay)) => Due::After(duration_from_wire("delay", delay)?),
@@ -77,6 +87,7 @@ pub(super) fn reschedule(wire: v1::RescheduleRequest) -> Result<(JobSelection, D
             validate_only,
             page_token,
             message_id,
+            revoke_leases,
         })?,
         due,
     ))

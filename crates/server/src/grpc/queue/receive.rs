@@ -6,7 +6,7 @@
 
 use super::wire;
 use crate::grpc::credit::Credit;
-use crate::grpc::{Api, STOPPING};
+use crate::grpc::{Api, STOPPING, count};
 use crate::shutdown::Phase;
 use flotilla_broker::gateway::WorkerStream;
 use flotilla_broker::queue::{Error, Event, Policy, Room};
@@ -56,6 +56,8 @@ struct Stream {
 struct Worker {
     receiver: Arc<WorkerStream>,
     credit: Credit,
+    /// The number of records that the stream has delivered.
+    delivered: usize,
     /// What comes next for it. It goes on while messages are read: begun anew each time, it might never end.
     event: Option<BoxFuture<'static, Result<Event, Error>>>,
     settling: FuturesOrdered<BoxFuture<'static, Result<v1::SettleResponse, Error>>>,
@@ -141,7 +143,7 @@ async fn open(api: &Api, context: &Context, first: v1::ReceiveRequest) -> Result
     let received = in_task(async move { broker.open_worker_stream(&caller, open).await }).await;
     let receiver = received.map_err(|error| refuse(api, context, &error))?;
     let (receiver, settling) = (Arc::new(receiver), FuturesOrdered::new());
-    Ok(Worker { receiver, credit, event: None, settling, has_half_closed: false, is_canary })
+    Ok(Worker { receiver, credit, delivered: 0, event: None, settling, has_half_closed: false, is_canary })
 }
 
 impl Worker {
@@ -161,10 +163,15 @@ impl Worker {
             Event::Records(records) => {
                 self.credit.spend(records.len(), records.iter().map(|delivery| delivery.record.len()).sum());
                 self.credit.clear_deficit();
+                self.delivered += records.len();
                 let deliveries = records.into_iter().map(wire::delivery_to_wire).collect();
                 Response::Deliveries(v1::Deliveries { deliveries })
             }
             Event::Lost(delivery_ids) => Response::LeaseLost(v1::LeaseLost { delivery_ids }),
+            Event::Cancelled(delivery_ids) => {
+                Response::Cancelled(v1::receive_response::Cancelled { delivery_ids })
+            }
+            Event::Empty => Response::Empty(v1::receive_response::Empty {}),
             Event::Idle(is_idle) => Response::Idle(is_idle),
             Event::Group { created, policy, settings } => {
                 let filter = settings.filter.as_ref().map(filter_to_wire);
@@ -181,6 +188,7 @@ impl Worker {
                     queue_settings: settings.texts().collect(),
                     canary: self.is_canary,
                     report_idle: self.receiver.options().report_idle,
+                    credit_limits: self.receiver.options().credit_limits,
                 })
             }
         }
@@ -192,6 +200,15 @@ impl Worker {
                 let had_room = self.credit.is_available();
                 self.credit.add(credit)?;
                 if !had_room {
+                    self.event = None;
+                }
+            }
+            Some(Request::CreditLimit(limit)) => {
+                let limit: usize = count("credit_limit.records", limit.records)?;
+                let (before, records) = (self.credit.remaining(), limit.saturating_sub(self.delivered));
+                self.credit = Credit::of_records(records);
+                // A higher limit takes effect with the next event.
+                if before.is_none_or(|(before, _)| records < before) {
                     self.event = None;
                 }
             }

@@ -72,6 +72,9 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
                 .transpose()?,
             probe,
             side: side(wire.canary),
+            sequence: wire.sequence,
+            credit_limits: wire.credit_limits,
+            report_cancelled: wire.report_cancelled,
         },
     })
 }

@@ -1,6 +1,6 @@
 //! Every kind of queue worker, against every event in the life of a job, on three nodes in this process.
 //!
-//! Each cell has its own topic and group. A lease outlasts the test, so a job that waits for one never arrives. Jobs are
+//! Each cell has its own topic and group. Unless it is the event, a lease outlasts the test, so a job that waits for one never arrives. Jobs are
 //! delivered in log order, so the arrival of a new job shows that no earlier one was available.
 
 mod cell;
@@ -39,10 +39,13 @@ enum Event {
     CancelBehindTransaction,
     AddedPartition,
     UrgentJobs,
+    ExpiredLease,
+    RevokedLease,
+    DuplicateJobs,
 }
 
 impl Event {
-    const WITH_ALL_NODES: [Self; 8] = [
+    const WITH_ALL_NODES: [Self; 11] = [
         Self::LeaderTransfer,
         Self::FailingJob,
         Self::FailingTenant,
@@ -51,6 +54,9 @@ impl Event {
         Self::CancelBehindTransaction,
         Self::AddedPartition,
         Self::UrgentJobs,
+        Self::ExpiredLease,
+        Self::RevokedLease,
+        Self::DuplicateJobs,
     ];
 
     /// Other topics have one replica, so that a slow machine causes no election.
@@ -106,6 +112,9 @@ fn check<'a>(cell: &'a Cell<'a>) -> LocalBoxFuture<'a, ()> {
         Event::CancelBehindTransaction => cancel_behind_transaction(cell).boxed_local(),
         Event::AddedPartition => added_partition(cell).boxed_local(),
         Event::UrgentJobs => urgent_jobs(cell).boxed_local(),
+        Event::ExpiredLease => expired_lease(cell).boxed_local(),
+        Event::RevokedLease => revoked_lease(cell).boxed_local(),
+        Event::DuplicateJobs => duplicate_jobs(cell).boxed_local(),
     }
 }
 
@@ -196,6 +205,8 @@ async fn cancel_leased(cell: &Cell<'_>) {
     let Held { mut holder, leased, successor, unrelated } = Held::new(cell).await;
     holder.expect(unrelated, 1).await;
     assert_eq!((cell.cancel("a").await, cell.cancel("b").await), ((1, 1), (0, 1)));
+    // Kafka's protocol cannot report it.
+    assert!(cell.api == Api::Share || holder.is_cancelled(leased).await);
     let (replacement, mut rival) = (cell.send("a").await, Worker::new(cell, "rival"));
     rival.process(cell.send("c").await).await;
     holder.fail(leased).await;
@@ -250,4 +261,40 @@ async fn urgent_jobs(cell: &Cell<'_>) {
         if received.starts_with(&sent[..URGENT - 1]) { Ok(()) } else { Err(format!("{received:?}")) }
     })
     .await;
+}
+
+/// Finished work counts, also if its acknowledgement is repeated. A share consumer gets the job again, as from Kafka.
+async fn expired_lease(cell: &Cell<'_>) {
+    let (job, mut worker) = (cell.send("a").await, Worker::new(cell, "worker"));
+    worker.expect(job, 1).await;
+    until("the end of the lease", async || cell.state(job).await != JobState::Running).await;
+    if cell.api == Api::Share {
+        assert!(worker.settle(job, Outcome::Ack).await.is_err());
+        return worker.expect(job, 2).await;
+    }
+    for _ in 0..2 {
+        worker.settle(job, Outcome::Ack).await.unwrap();
+        assert_eq!(cell.state(job).await, JobState::Finished);
+    }
+}
+
+async fn revoked_lease(cell: &Cell<'_>) {
+    let Held { mut holder, leased, successor, unrelated } = Held::new(cell).await;
+    cell.revoke(leased).await;
+    let mut rival = Worker::new(cell, "rival");
+    rival.process(successor).await;
+    rival.process(unrelated).await;
+    assert!(holder.settle(leased, Outcome::Ack).await.is_err());
+    assert_eq!(cell.state(leased).await, JobState::Cancelled);
+}
+
+/// A key's job is skipped while another waits, but not while that one runs.
+async fn duplicate_jobs(cell: &Cell<'_>) {
+    let (sent, mut worker) = (join_all([(); 5].map(|()| cell.send("a"))).await, Worker::new(cell, "worker"));
+    let first = *sent.iter().min().unwrap();
+    worker.expect(first, 1).await;
+    let next = cell.send("a").await;
+    worker.acknowledge(first).await;
+    worker.process(next).await;
+    assert_eq!(cell.state(*sent.iter().max().unwrap()).await, JobState::Skipped);
 }

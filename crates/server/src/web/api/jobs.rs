@@ -26,6 +26,7 @@ pub(super) struct JobsBody {
     due_ms: Option<TimestampMs>,
     delay: Option<String>,
     validate_only: Option<bool>,
+    revoke_leases: Option<bool>,
     page_token: Option<String>,
 }
 
@@ -116,6 +117,7 @@ impl JobsBody {
                 .selector()?
                 .ok_or_else(|| invalid("specify one of key, message_id, filter and positions"))?,
             validate_only: self.validate_only.unwrap_or(false),
+            revoke_leases: self.revoke_leases.unwrap_or(false),
             page_token: self.page_token.unwrap_or_default(),
         })
     }

@@ -111,9 +111,16 @@ pub(super) async fn settle(
             unprocessed: false,
         })
     };
-    let settlements = body.settlements.iter().enumerate().map(parse).collect::<Result<_, Error>>()?;
-    let failures = broker.settle(context, group, settlements).await.map_err(failed)?;
-    let results = body.settlements.iter().zip(&failures);
-    let results: Value = results.map(|(body, failure)| json!({"delivery_id": body.delivery_id, "error": failure.as_ref().map(to_json)})).collect();
+    let settlements: Vec<_> = body.settlements.iter().enumerate().map(parse).collect::<Result<_, Error>>()?;
+    let failures = broker.settle(context, group, settlements.clone()).await.map_err(failed)?;
+    let cancelled = broker.find_cancelled(context, group, &settlements).await.unwrap_or_default();
+    let result = |((body, settlement), failure): ((&SettlementBody, &Settlement), &Option<_>)| {
+        let mut result = json!({"delivery_id": body.delivery_id, "error": failure.as_ref().map(to_json)});
+        if settlement.outcome == Outcome::Extend {
+            result["cancel_requested"] = (failure.is_none() && cancelled.contains(&settlement.id)).into();
+        }
+        result
+    };
+    let results: Value = body.settlements.iter().zip(&settlements).zip(&failures).map(result).collect();
     Ok(format!("{}\n", json!({"failed": failures.iter().flatten().count(), "results": results})))
 }

@@ -6,10 +6,11 @@ use crate::forward::{RequestError, Retry, Wire, declare_request};
 use crate::queue::backlog::{Admission, GAPS_MAX};
 use crate::queue::manager::routing::PartitionLeader;
 use crate::queue::partition::{QueuePartition, configure};
+use crate::queue::types::request::is_default;
 use crate::queue::types::run::{AHEAD_PIECES_MAX, RUNS_MAX, Run};
 use crate::queue::{Error, QueueManager};
 use flotilla_machine::queue::parked::{Job, Place};
-use flotilla_machine::queue::{Command, Outcome, Queue, Refusal, Settlement};
+use flotilla_machine::queue::{Command, End, Outcome, Queue, Refusal, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, GroupId, Offset, Reason, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
@@ -58,6 +59,8 @@ declare_request! {
         /// Reschedules the jobs instead of cancelling them, and counts them as `cancelled`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         due: Option<TimestampMs>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        revoke_leases: bool,
     }
     wire: Wire::queue("Cancel", "Cancelled"),
     leader: PartitionLeader = |request| PartitionLeader(request.shard),
@@ -67,7 +70,7 @@ declare_request! {
 
 impl QueueManager {
     async fn change_jobs_here(&self, request: ChangeJobs) -> Result<(Cancelled, Option<Run>), Error> {
-        let ChangeJobs { group, shard, target, range, validate_only, due } = request;
+        let ChangeJobs { group, shard, target, range, validate_only, due, revoke_leases } = request;
         self.check_writable(shard)?;
         let queue = self.serve_jobs(shard, &group).await?;
         let start = queue.read_state(Queue::start)?;
@@ -103,6 +106,14 @@ impl QueueManager {
             None => queue.cancel_runs(&runs, validate_only).await?,
         };
         let next = stopped.unwrap_or(searched);
+        let leased = queue.leased_in(&runs, next)?;
+        if revoke_leases {
+            let revoked = if validate_only { leased.len() as u64 } else { queue.revoke(leased, due).await? };
+            (counts.cancelled, counts.leased) =
+                (counts.cancelled + revoked, counts.leased.saturating_sub(revoked));
+        } else if due.is_none() {
+            queue.report_cancelled(leased.into_iter())?;
+        }
         counts.cancelled += untaken.iter().filter(|offset| **offset < next).count() as u64;
         counts.archiving += dead.iter().filter(|job| job.offset < next).count() as u64;
         if !validate_only {
@@ -113,6 +124,42 @@ impl QueueManager {
 }
 
 impl QueuePartition {
+    /// The leased jobs of the runs below `end`, except for those with a settlement in an open transaction.
+    fn leased_in(&self, runs: &[Run], end: Offset) -> Result<Vec<Offset>, Error> {
+        let leased: BTreeSet<Offset> = self.table.lock().leased().filter(|offset| *offset < end).collect();
+        let selected = runs.iter().flat_map(|(from, to)| leased.range(from..to)).copied();
+        self.read_state(|state| {
+            selected.filter(|offset| !state.is_closed(*offset) && state.pending(*offset).is_none()).collect()
+        })
+    }
+
+    /// Ends leases without an attempt, and notifies their workers. Jobs that are not cancelled return at `due`.
+    async fn revoke(self: &Arc<Self>, leased: Vec<Offset>, due: Option<TimestampMs>) -> Result<u64, Error> {
+        let delay_ms = due.map_or(0, |due| due.saturating_sub(self.now()).max(0).unsigned_abs());
+        let lease_of = |offset| Some((offset, self.table.lock().lease(offset)?));
+        let leases: Vec<_> = leased.into_iter().filter_map(lease_of).collect();
+        let end =
+            |&(offset, (_, since)): &_| Settlement::End { offset, since, how: End::Released { delay_ms } };
+        let (results, mut revoked) = (self.settle(leases.iter().map(end).collect()).await, 0);
+        for ((offset, (lease, since)), result) in leases.into_iter().zip(results) {
+            match result {
+                Ok(_) => {
+                    revoked += 1;
+                    self.table.lock().lose(lease.holder, offset, since);
+                }
+                // Its worker has settled it in the meantime.
+                Err(Error::Rules(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.notify_all();
+        if due.is_none() {
+            self.env.core.metrics.queue_cancelled.inc_by(revoked);
+            self.count("cancelled", revoked);
+        }
+        Ok(revoked)
+    }
+
     /// Also returns the offset at which the limit of a request has stopped it.
     async fn reschedule(
         self: &Arc<Self>,

@@ -2,6 +2,7 @@
 
 use super::{Receiver, Room};
 use crate::queue::delivery::AcquireRequest;
+use crate::queue::delivery::fairness::Spread;
 use crate::queue::delivery::isolation::{GetLoad, Load};
 use crate::queue::delivery::offer::Offer;
 use crate::queue::delivery::priorities::{Priorities, Turn};
@@ -9,7 +10,9 @@ use crate::queue::delivery::pull::{RECORDS_MAX, record_budget};
 use crate::queue::manager::routing::Leaders;
 use crate::queue::partition::QueuePartition;
 use crate::queue::partition::watch::First;
+use crate::queue::table::Holder;
 use crate::queue::{Delivery, Error};
+use flotilla_types::TimestampMs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -70,7 +73,7 @@ impl Receiver {
         if !may_isolate {
             back_off();
         }
-        if queues.is_empty() || is_alone || (held > 0 && may_isolate && self.must_drain(true)) {
+        if queues.is_empty() || is_alone || (held > 0 && may_isolate && self.must_drain(false)) {
             return Ok(None);
         }
         let mut is_idle = held == 0 && may_isolate;
@@ -89,9 +92,14 @@ impl Receiver {
         let has_isolated =
             |queue: &Arc<QueuePartition>| held == 0 && queue.table.lock().has_isolated(self.options.side);
         let turns = priorities.turns(queues, first, |queue| [queue.id()], has_isolated);
+        let spread = self.spread().await?;
         for Turn { source: queue, min_priority, is_outranked } in turns {
+            let (left_out, priority) = spread.draw(&*self.manager.random);
             if is_outranked {
                 back_off();
+            } else if spread != Spread::default() {
+                // The next draw may admit a tenant.
+                self.outranked.fetch_max(1, Ordering::Relaxed);
             }
             let request = AcquireRequest {
                 holder: self.worker.holder,
@@ -101,7 +109,8 @@ impl Receiver {
                 is_idle,
                 stream: Some(self.number),
                 lease: None,
-                min_priority,
+                min_priority: min_priority.max(priority),
+                left_out,
                 options: self.options,
             };
             let (manager, source) = (Arc::clone(&self.manager), Arc::clone(&queue));
@@ -120,18 +129,28 @@ impl Receiver {
     }
 
     fn is_isolated_next(&self, queue: &QueuePartition) -> bool {
+        self.isolated_since(queue).is_some()
+    }
+
+    fn isolated_since(&self, queue: &QueuePartition) -> Option<TimestampMs> {
         let now = queue.now();
-        queue.table.lock().isolated_since(self.worker.holder, self.options.side, now).is_some()
+        queue.table.lock().isolated_since(self.worker.holder, self.options.side, now)
+    }
+
+    /// When the first isolated job that is next in its partition became ready.
+    fn first_isolated(&self) -> Option<TimestampMs> {
+        self.queues.iter().filter_map(|queue| self.isolated_since(queue)).min()
     }
 
     /// Returns whether the worker is idle in all partitions. If not, it may be suspended until it is.
     async fn drain_other_streams(&self) -> bool {
-        let request = || GetLoad::new(&self.group, self.worker.holder);
+        let since = self.first_isolated().unwrap_or(0);
+        let request = || GetLoad { since, ..GetLoad::new(&self.group, self.worker.holder) };
         let load = self.manager.worker_load(request()).await;
         if load == Load::Idle {
             return true;
         }
-        if load != Load::Isolated && self.must_drain(load == Load::Quick) {
+        if load != Load::Isolated && self.must_drain(load == Load::Slow) {
             self.manager.worker_load(GetLoad { suspend: Some(DRAIN_TIME), ..request() }).await;
         }
         self.postpone_isolation();
@@ -146,7 +165,7 @@ impl Receiver {
             return manager.local.suspensions.get(&self.group, holder).is_some();
         }
         let (except, suspend) = (Some(queue.id()), Some(Duration::ZERO));
-        manager.worker_load(GetLoad { group: self.group.clone(), holder, except, suspend }).await
+        manager.worker_load(GetLoad { except, suspend, ..GetLoad::new(&self.group, holder) }).await
             != Load::Idle
     }
 
@@ -156,16 +175,17 @@ impl Receiver {
         self.outranked.store(1, Ordering::Relaxed);
     }
 
-    fn must_drain(&self, is_quick_elsewhere: bool) -> bool {
+    fn must_drain(&self, has_older_elsewhere: bool) -> bool {
         let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
         self.queues.iter().any(|queue| queue.table.lock().has_isolated(side)) && {
-            let is_quick = is_quick_elsewhere
-                && self.queues.iter().all(|queue| queue.table.lock().is_quick(holder, now));
-            self.queues.iter().any(|queue| queue.table.lock().must_drain(holder, side, is_quick, now))
+            let since = self.first_isolated().unwrap_or(0);
+            let has_older = has_older_elsewhere
+                || self.queues.iter().any(|queue| queue.table.lock().has_older_lease(holder, since));
+            self.queues.iter().any(|queue| queue.table.lock().must_drain(holder, side, has_older, now))
         }
     }
 
-    /// Includes the worker's other streams, unless this one has no job that they could outrank.
+    /// Includes the worker's other streams in all topics of the group, unless this one has no job that they could outrank.
     async fn priorities(&self) -> Result<Priorities, Error> {
         if self.queues.first().is_none_or(|queue| queue.table.lock().settings().priority_by.is_none()) {
             return Ok(Priorities::default());
@@ -173,14 +193,14 @@ impl Receiver {
         let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
         let (holder, side, now) = (self.worker.holder, self.options.side, manager.clock.wall());
         self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
-        let all = manager.leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).collect())?;
+        let all = self.all_leaders()?;
         let count = all.values().map(Vec::len).sum::<usize>();
         if count < 2 {
             return Ok(Priorities::default());
         }
         let own = Leaders::from([(manager.info.id, self.queues.iter().map(|queue| queue.id()).collect())]);
         let has_others = count > self.queues.len();
-        let connected = (manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(holder);
+        let connected = self.connected();
         self.in_task(async move {
             match manager.priorities(&group, own, side, Some(holder)).await {
                 own if has_others && own.best().is_some() => {
@@ -190,6 +210,39 @@ impl Receiver {
             }
         })
         .await
+    }
+
+    /// Includes the worker's other streams, like `priorities`.
+    async fn spread(&self) -> Result<Spread, Error> {
+        let (holder, side, now) = (self.worker.holder, self.options.side, self.manager.clock.wall());
+        if self.queues.first().is_none_or(|queue| queue.table.lock().settings().fair_by.is_none()) {
+            return Ok(Spread::default());
+        }
+        self.queues.iter().for_each(|queue| queue.table.lock().record_demand(holder, now));
+        if self.manager.is_spread_evenly(&self.group) {
+            return Ok(Spread::default());
+        }
+        let own = self.queues.iter().map(|queue| queue.id()).collect();
+        let (manager, group) = (Arc::clone(&self.manager), self.group.clone());
+        let (leaders, connected) = (self.all_leaders()?, self.connected());
+        self.in_task(async move {
+            if manager.with_records(&group, own, side, Some(holder)).await.is_empty() {
+                return Spread::default();
+            }
+            manager.spread(&group, leaders, side, connected).await
+        })
+        .await
+    }
+
+    /// The leaders of the partitions of all the group's topics.
+    fn all_leaders(&self) -> Result<Leaders, Error> {
+        let topics = self.manager.topics_of(&self.manager.queue_record(&self.group));
+        self.manager.leaders_of(&self.queues.iter().map(|queue| &queue.place.topic).chain(&topics).collect())
+    }
+
+    /// The worker, once it has had time to open its other streams.
+    fn connected(&self) -> Option<Holder> {
+        (self.manager.clock.monotonic().since(self.opened_at) >= STARTUP).then_some(self.worker.holder)
     }
 
     /// Runs work that takes a delivery lock, which a worker that does not read its stream would otherwise keep from the

@@ -61,14 +61,15 @@ impl<'a> Cell<'a> {
             _ => None,
         };
         let policy = Policy {
-            lease_ms: LEASE_MS as u64,
+            lease_ms: if self.event == Event::ExpiredLease { 1_000 } else { LEASE_MS as u64 },
             max_deliveries: ATTEMPTS as u32,
             // Key order excludes a ranking by header, and adding partitions while a job is leased.
             order_by_key: ranking.is_none() && self.event != Event::AddedPartition,
             backoff: Backoff { initial_ms: 1, max_ms: 1, ..Backoff::default() },
             ..Policy::default()
         };
-        let settings = ranking.into_iter().chain([("dead_letters", "false")]);
+        let unique = (self.event == Event::DuplicateJobs).then_some(("unique", "true"));
+        let settings = ranking.into_iter().chain(unique).chain([("dead_letters", "false")]);
         let changes = settings.map(|(name, value)| Setting::parse(name, Some(value)).unwrap()).collect();
         let update = UpdateQueue { group: self.group(), topics: vec![self.topic()], changes, policy };
         until("a group", async || {
@@ -209,6 +210,16 @@ impl<'a> Cell<'a> {
         let response = QueueClient::new(self.channel.clone()).cancel(request).await.unwrap().into_inner();
         assert!(response.covers_leased && response.next_page_token.is_empty(), "{response:?}");
         (response.cancelled, response.leased)
+    }
+
+    /// Cancels a leased job at once.
+    pub async fn revoke(&self, (partition, offset): Position) {
+        let (group_id, topic) = (self.name.clone(), self.name.clone());
+        let positions = vec![v1::cancel_request::Position { partition, offset }];
+        let request =
+            v1::CancelRequest { group_id, topic, positions, revoke_leases: true, ..Default::default() };
+        let response = QueueClient::new(self.channel.clone()).cancel(request).await.unwrap().into_inner();
+        assert_eq!((response.cancelled, response.leased), (1, 0));
     }
 
     pub async fn get(&self, (partition, offset): Position) -> Job {

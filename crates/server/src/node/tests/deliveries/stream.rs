@@ -2,7 +2,7 @@
 
 use super::worker::POLL_MS;
 use super::*;
-use flotilla_proto::v1::receive_request::{Open, Request, TenantBreaker};
+use flotilla_proto::v1::receive_request::{CreditLimit, Open, Request, TenantBreaker};
 use flotilla_proto::v1::receive_response::Response;
 use futures::channel::mpsc;
 
@@ -10,6 +10,9 @@ pub(super) struct Stream {
     requests: mpsc::UnboundedSender<v1::ReceiveRequest>,
     responses: tonic::Streaming<v1::ReceiveResponse>,
     received: Vec<Leased>,
+    delivered: i64,
+    cancelled: Vec<Bytes>,
+    may_lose_leases: bool,
     has_credit: bool,
     pub has_ended: bool,
 }
@@ -32,6 +35,8 @@ impl Stream {
             partitions: vec![v1::TopicPartition { topic: cell.name.clone(), partition }],
             held,
             report_group: true,
+            credit_limits: true,
+            report_cancelled: true,
             tenant_breaker: Some(TenantBreaker { failures: BREAKER_FAILURES, pause, pause_max: pause }),
             ..Default::default()
         };
@@ -42,15 +47,23 @@ impl Stream {
             .await
             .map_err(grpc_error)?
             .into_inner();
-        let mut stream =
-            Self { requests, responses, received: Vec::new(), has_credit: false, has_ended: false };
+        let mut stream = Self {
+            requests,
+            responses,
+            received: Vec::new(),
+            delivered: 0,
+            cancelled: Vec::new(),
+            may_lose_leases: matches!(cell.event, Event::ExpiredLease | Event::RevokedLease),
+            has_credit: false,
+            has_ended: false,
+        };
         stream.read().await?;
         Ok(stream)
     }
 
     pub async fn receive(&mut self) -> Result<Vec<Leased>, String> {
         if !std::mem::replace(&mut self.has_credit, true) {
-            self.send(Request::Credit(v1::Credit { records: 1, bytes: 0 }));
+            self.send(Request::CreditLimit(CreditLimit { records: self.delivered + 1 }));
         }
         tokio::time::timeout(Duration::from_millis(POLL_MS as u64), self.read()).await.unwrap_or(Ok(None))?;
         self.has_credit = self.received.is_empty();
@@ -66,6 +79,12 @@ impl Stream {
         }
     }
 
+    pub async fn await_cancellation(&mut self, id: &Bytes) {
+        while !self.cancelled.contains(id) {
+            self.read().await.unwrap();
+        }
+    }
+
     /// If the stream has ended, the next read fails.
     fn send(&self, request: Request) {
         self.requests.unbounded_send(v1::ReceiveRequest { request: Some(request) }).ok();
@@ -76,9 +95,13 @@ impl Stream {
         self.has_ended = !matches!(message, Ok(Some(_)));
         match message.map_err(grpc_error)?.ok_or("the stream has ended")?.response.unwrap() {
             Response::Settled(response) => return Ok(Some(response)),
-            Response::Deliveries(sent) => self.received.extend(sent.deliveries.into_iter().map(Leased::from)),
-            Response::LeaseLost(lost) => panic!("{lost:?}"),
-            Response::Group(_) | Response::Idle(_) => {}
+            Response::Deliveries(sent) => {
+                self.delivered += sent.deliveries.len() as i64;
+                self.received.extend(sent.deliveries.into_iter().map(Leased::from));
+            }
+            Response::LeaseLost(lost) => assert!(self.may_lose_leases, "{lost:?}"),
+            Response::Cancelled(notice) => self.cancelled.extend(notice.delivery_ids),
+            Response::Group(_) | Response::Idle(_) | Response::Empty(_) => {}
         }
         Ok(None)
     }

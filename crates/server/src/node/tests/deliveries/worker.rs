@@ -160,7 +160,17 @@ impl<'a> Worker<'a> {
         http(self.cell.node, &format!("POST /v1/queues/{}/{call} {body}", self.cell.name), &[]).await
     }
 
-    async fn settle(&mut self, position: Position, outcome: Outcome) -> Result<(), String> {
+    /// Whether an extension reports a cancellation. A stream must also get a notice.
+    pub async fn is_cancelled(&mut self, position: Position) -> bool {
+        let is_reported = self.settle(position, Outcome::Extend).await.unwrap();
+        if let Some((_, stream)) = self.streams.get_mut(&position.0) {
+            stream.await_cancellation(&self.held[&position]).await;
+        }
+        is_reported
+    }
+
+    /// Returns whether the result reports a cancellation.
+    pub async fn settle(&mut self, position: Position, outcome: Outcome) -> Result<bool, String> {
         let id = self.held[&position].clone();
         let settlement = v1::settle_request::Settlement {
             delivery_id: id.clone(),
@@ -175,15 +185,18 @@ impl<'a> Worker<'a> {
                 .await
                 .map_err(grpc_error)?
                 .into_inner(),
-            Api::Share => return self.session(position.0).await?.settle(position.1, outcome).await,
+            Api::Share => {
+                return self.session(position.0).await?.settle(position.1, outcome).await.map(|()| false);
+            }
             Api::Http => {
-                let outcome = if outcome == Outcome::Ack { "ack" } else { "retry" };
+                let outcome = outcome.as_str_name().trim_start_matches("OUTCOME_").to_lowercase();
                 let settlement = json!({"delivery_id": BASE64_STANDARD.encode(&id), "outcome": outcome});
                 let response = self.post("settle", json!({"settlements": [settlement]})).await?;
-                return if response["failed"] == 0 { Ok(()) } else { Err(response.to_string()) };
+                let is_cancelled = response["results"][0]["cancel_requested"] == true;
+                return if response["failed"] == 0 { Ok(is_cancelled) } else { Err(response.to_string()) };
             }
         };
-        item_error(response.results[0].error.as_ref())
+        item_error(response.results[0].error.as_ref()).map(|()| response.results[0].cancel_requested)
     }
 
     async fn stream(&mut self, partition: i32) -> Result<&mut Stream, String> {

@@ -69,6 +69,7 @@ fn views() -> Vec<Row> {
     let stored = rows! { Stored, no_records, |cell, broker, caller|
         ["kafka:describe group", "kafka:describe_configs group"] => broker.view_group(caller, cell.queue.clone()).await;
         ["kafka:describe group", "kafka:describe_configs group"] => broker.get_queue_group(caller, &cell.queue).await;
+        ["read group"] => broker.find_cancelled(caller, &cell.queue, &[]).await;
         ["describe group", "read topic"] => broker.get_job(caller, &cell.queue, &cell.topic, (FIRST, Offset(0))).await;
         ["describe group", "read topic"] => broker.list_jobs(caller, &cell.queue, &cell.topic, &ListJobs::default()).await;
         ["read group", "read topic"] => broker.heartbeat(caller, native_join(cell)).await;
@@ -364,6 +365,7 @@ fn jobs(cell: &Cell) -> JobSelection {
         topic: cell.topic.clone(),
         target,
         validate_only: false,
+        revoke_leases: false,
         page_token: String::new(),
     }
 }

@@ -1,0 +1,95 @@
+//! Extends the fairness between tenants to all partitions of a group.
+//!
+//! Workers visit the partitions in turns, so a tenant that waits in six would get six times the share of one that waits in
+//! one. A partition therefore admits such a tenant to only a sixth of its deliveries, by a random draw. That needs no order
+//! between the leaders, and changes nothing while the tenants wait in equally many partitions.
+
+use crate::forward::{Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::manager::routing::Leaders;
+use crate::queue::table::Holder;
+use crate::queue::types::request::Side;
+use flotilla_types::{GroupId, Random, ShardId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// If a partition has more tenants, a share is so small that the partitions are not compared.
+const TENANTS_MAX: usize = 32;
+/// After a comparison that found the tenants spread evenly, a node makes no other for this long.
+const EVEN_FOR: Duration = Duration::from_millis(250);
+
+/// The priority of a partition's next job, and the tenants that are next at that priority.
+type Waiting = (u8, BTreeSet<u64>);
+
+declare_request! {
+    /// With a `holder`, only the partitions from which that worker's streams receive are reported.
+    struct GetTenants { group: GroupId, shards: Vec<ShardId>, side: Side, holder: Option<Holder> }
+    wire: Wire::queue("Tenants", "Tenants"),
+    handle: |GetTenants { group, shards, side, holder }, queues: &QueueManager| -> Vec<Waiting> {
+        let mut found = Vec::new();
+        for queue in queues.with_records(&group, shards, side, holder).await {
+            let now = queue.now();
+            found.extend(queue.table.lock().next_tenants(holder, side, TENANTS_MAX + 1, now));
+        }
+        Ok(found)
+    }
+}
+
+/// The number of partitions in which each tenant waits. Empty if it is the same for all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Spread {
+    /// The best priority of any partition. The others do not count.
+    priority: u8,
+    partitions: Vec<(u64, u32)>,
+}
+
+impl Spread {
+    fn of(waiting: &[Waiting]) -> Self {
+        let priority = waiting.iter().map(|(priority, _)| *priority).max().unwrap_or(0);
+        let mut counts = BTreeMap::<u64, u32>::new();
+        for (_, tenants) in waiting.iter().filter(|(other, _)| *other == priority) {
+            if tenants.len() > TENANTS_MAX {
+                return Self::default();
+            }
+            tenants.iter().for_each(|tenant| *counts.entry(*tenant).or_default() += 1);
+        }
+        let is_even = counts.values().min() == counts.values().max();
+        if is_even { Self::default() } else { Self { priority, partitions: counts.into_iter().collect() } }
+    }
+
+    /// Draws the tenants that one delivery leaves out. Also returns the priority below which no job may take their place.
+    pub(super) fn draw(&self, random: &dyn Random) -> (BTreeSet<u64>, u8) {
+        let fewest = self.partitions.iter().map(|(_, count)| u64::from(*count)).min().unwrap_or(0);
+        let left_out = self.partitions.iter().filter(|(_, count)| random.below((*count).into()) >= fewest);
+        (left_out.map(|(tenant, _)| *tenant).collect(), self.priority)
+    }
+}
+
+impl QueueManager {
+    /// Whether a recent comparison found that.
+    pub(super) fn is_spread_evenly(&self, group: &GroupId) -> bool {
+        let (now, mut even) = (self.clock.monotonic(), self.local.even_groups.lock());
+        even.retain(|_, at| now.since(*at) < EVEN_FOR);
+        even.contains_key(group)
+    }
+
+    #[crate::boxed]
+    pub(super) async fn spread(
+        &self,
+        group: &GroupId,
+        leaders: Leaders,
+        side: Side,
+        holder: Option<Holder>,
+    ) -> Spread {
+        if self.is_spread_evenly(group) || leaders.values().map(Vec::len).sum::<usize>() < 2 {
+            return Spread::default();
+        }
+        let request = |shards| GetTenants { group: group.clone(), shards, side, holder };
+        let spread = Spread::of(&self.query_leaders(leaders, request).await.concat());
+        if spread.partitions.is_empty() {
+            self.local.even_groups.lock().insert(group.clone(), self.clock.monotonic());
+        }
+        spread
+    }
+}
