@@ -1,6 +1,6 @@
 //! `flotilla queue cancel`: prevents future deliveries of jobs.
 
-use super::selection::{QueueArgs, SelectorArgs};
+use super::selection::{ChangeArgs, QueueArgs, SelectorArgs};
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -24,9 +24,8 @@ pub struct Arguments {
     queue: QueueArgs,
     #[command(flatten)]
     selector: SelectorArgs,
-    /// Count the matching records without cancelling them
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -47,13 +46,13 @@ pub(crate) const CANCELLED: Shape = Shape {
 };
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let Arguments { queue, dry_run, .. } = arguments;
+    let Arguments { queue, change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&CANCELLED)?;
     let target = arguments.selector.selector()?.expect("clap requires a selector");
     let admin = session.client().await?.admin();
     let mut progress = session.progress(if *dry_run { "matched" } else { "cancelled" });
     let total = admin
-        .cancel_records(&queue.group, &queue.topic, &target, *dry_run, |total| {
+        .cancel_records_with(&queue.group, &queue.topic, &target, change.options(), |total| {
             progress.tick_with(total.cancelled);
         })
         .await?;

@@ -1,6 +1,6 @@
 //! `flotilla queue reschedule`: changes the due time of jobs.
 
-use super::selection::{QueueArgs, SelectorArgs};
+use super::selection::{ChangeArgs, QueueArgs, SelectorArgs};
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -32,9 +32,8 @@ pub struct Arguments {
     /// Make the jobs due at this time, such as 2026-11-01T10:00Z. A time in the past makes them due now
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<String>,
-    /// Count the matching jobs without changing them
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -48,7 +47,7 @@ pub(crate) const RESCHEDULED: Shape = Shape {
 };
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let Arguments { queue, dry_run, .. } = arguments;
+    let Arguments { queue, change: change @ ChangeArgs { dry_run, .. }, .. } = arguments;
     let printer = arguments.output.printer(&RESCHEDULED)?;
     let selector = arguments.selector.selector()?.expect("clap requires a selector");
     let due = match &arguments.at {
@@ -61,15 +60,16 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let admin = session.client().await?.admin();
     let mut progress = session.progress(if *dry_run { "matched" } else { "rescheduled" });
     let on_progress = |total: Rescheduled| progress.tick_with(total.rescheduled);
-    let Rescheduled { rescheduled, leased, .. } =
-        admin.reschedule_jobs(&queue.group, &queue.topic, &selector, due, *dry_run, on_progress).await?;
+    let Rescheduled { rescheduled, leased, .. } = admin
+        .reschedule_jobs_with(&queue.group, &queue.topic, &selector, due, change.options(), on_progress)
+        .await?;
     printer.one(json!({ "rescheduled": rescheduled, "leased": leased }))?;
     if rescheduled + leased == 0 {
         return Err(queue.no_match("rescheduled"));
     }
     if leased > 0 {
         warn(&format!(
-            "{} running and cannot be rescheduled",
+            "{} running and cannot be rescheduled without --revoke-leases",
             counted_as(leased, "matching job is", "matching jobs are")
         ));
     }

@@ -4,7 +4,7 @@ use crate::args::non_blank;
 use crate::exit::Failed;
 use crate::record_filter::FilterArgs;
 use clap::{ArgGroup, Args};
-use flotilla_client::queue::admin::JobSelector;
+use flotilla_client::queue::admin::{ChangeOptions, JobSelector};
 use flotilla_input::position::partition_offset;
 use flotilla_types::{Offset, PartitionId};
 
@@ -63,5 +63,24 @@ impl SelectorArgs {
             self.filter.filter()?.map(JobSelector::Filter),
         ];
         Ok(specified.into_iter().flatten().next())
+    }
+}
+
+/// The options of the commands that change jobs.
+#[derive(Debug, Args)]
+pub(super) struct ChangeArgs {
+    /// Count the matching jobs without changing them
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Also change running jobs at once, such as those of a dead worker. They lose their leases, without using an attempt
+    #[arg(long)]
+    revoke_leases: bool,
+}
+
+impl ChangeArgs {
+    pub(super) fn options(&self) -> ChangeOptions {
+        let mut options = ChangeOptions::default();
+        (options.dry_run, options.revoke_leases) = (self.dry_run, self.revoke_leases);
+        options
     }
 }

@@ -25,6 +25,6 @@ pub use jobs::{Job, JobPage, JobQuery, JobState};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
 pub use reschedule::{Due, Rescheduled};
 pub use schedules::{Schedule, ScheduleSpec};
-pub use selector::{JobSelector, JobSelector as CancelTarget};
+pub use selector::{ChangeOptions, JobSelector, JobSelector as CancelTarget};
 pub use settings::{QueueChanges, QueueSettings};
 pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats, SideStats};

@@ -141,7 +141,7 @@ async fn keep(shared: Arc<Shared>) {
     let mut versions = shared.watch();
     loop {
         versions.borrow_and_update();
-        if shared.look(|inside| inside.leases.held()) == 0 {
+        if !shared.look(|inside| inside.leases.needs_checks()) {
             if versions.changed().await.is_err() {
                 return;
             }

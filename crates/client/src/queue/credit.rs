@@ -1,113 +1,186 @@
-//! How many records the partitions' leaders may send, so that workers are busy and no record waits here while
-//! another worker is idle.
+//! Divides a worker's capacity among its streams, so that it receives only the jobs that it can start soon.
 //!
-//! Leaders count down what they were granted, one for each record. So the sum of what is granted and of what this
-//! worker has stays near its capacity: its places, and as many records as are begun within [`AHEAD`]. Each partition
-//! is granted one at least, since any of them may be the one with records.
+//! The capacity is the worker's slots, plus the jobs that it starts within [`LOOKAHEAD`]. The partitions that have jobs share
+//! what is free, in turns. Each *dry* partition keeps some credit besides, because any of them may get the next job. A full
+//! worker withdraws all credit. The Python and TypeScript packages follow the same rule.
 
 use super::Key;
+use flotilla_types::Monotonic;
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-/// Records are asked for so long before there is a place for them. Longer than a round trip and a settlement.
-const AHEAD: Duration = Duration::from_millis(200);
+/// Jobs are requested this long before a slot is expected to be free. Longer than a round trip and a settlement.
+const LOOKAHEAD: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+struct Stream {
+    /// The number of records that its leader may still send.
+    credit: usize,
+    /// Its leader seems to have no job, so its credit does not count.
+    is_dry: bool,
+    /// When a check first found its credit without a response.
+    silent_since: Option<Monotonic>,
+    /// Its leader is too old to report that it has no job, or to take credit back.
+    is_legacy: bool,
+}
+
+impl Stream {
+    fn is_counted(&self) -> bool {
+        !self.is_dry && !self.is_legacy
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Credit {
     concurrency: usize,
     prefetch: usize,
-    /// The breaker's word on how many may be in work.
+    /// The number of slots that the circuit breaker allows.
     limit: Option<usize>,
-    /// Records have waited too long here. Until the application asks in vain, no more are asked for.
+    /// Jobs have waited too long here. None are requested until the application finds none.
     is_behind: bool,
-    /// How long the application works on a record, the last ones counting most.
+    /// All slots are busy, and no job has started within the lookahead.
+    is_stuck: bool,
+    started_at: Monotonic,
+    /// The moving average of the handler's duration.
     average: Option<Duration>,
-    /// What each open partition may still send.
-    granted: BTreeMap<Key, usize>,
+    streams: BTreeMap<Key, Stream>,
+    /// The stream that last had its turn.
+    last: Option<Key>,
 }
 
 impl Credit {
     pub(crate) fn new(concurrency: usize, prefetch: usize) -> Self {
-        Self { concurrency, prefetch, limit: None, is_behind: false, average: None, granted: BTreeMap::new() }
+        Self {
+            concurrency,
+            prefetch,
+            limit: None,
+            is_behind: false,
+            is_stuck: false,
+            started_at: Monotonic::default(),
+            average: None,
+            streams: BTreeMap::new(),
+            last: None,
+        }
     }
 
-    /// How many records may be in work at once.
+    /// The number of jobs that may run at once.
     pub(crate) fn places(&self) -> usize {
         self.limit.unwrap_or(self.concurrency)
     }
 
-    /// How many records the worker wants to have.
-    fn capacity(&self) -> usize {
-        if self.is_behind {
-            return 0;
-        }
-        if let Some(limit) = self.limit {
-            return limit;
-        }
-        let ahead = self.average.map_or(0, |average| {
-            let turns = AHEAD.as_nanos() / average.as_nanos().max(1);
-            usize::try_from(turns).unwrap_or(usize::MAX).saturating_mul(self.concurrency)
-        });
-        self.concurrency + ahead.min(self.prefetch)
+    /// The number of jobs that are expected to start within the lookahead.
+    fn turns(&self) -> usize {
+        let average = self.average.filter(|_| self.limit.is_none() && !self.is_stuck);
+        average.map_or(0, |average| {
+            let turns = LOOKAHEAD.as_nanos() * self.concurrency as u128 / average.as_nanos().max(1);
+            usize::try_from(turns).unwrap_or(usize::MAX)
+        })
     }
 
-    /// At most so many records in work; `None` = as configured.
+    fn capacity(&self) -> usize {
+        if self.is_behind { 0 } else { self.places() + self.turns().min(self.prefetch) }
+    }
+
+    /// Whether a worker with this many running and waiting jobs cannot start another one soon.
+    pub(crate) fn is_full(&self, jobs: usize) -> bool {
+        self.is_behind || (jobs >= self.places() && self.turns() == 0)
+    }
+
+    /// Sets the number of slots; `None` restores the configured one.
     pub(crate) fn limit(&mut self, limit: Option<usize>) {
         self.limit = limit;
     }
 
-    /// The application does not come to what it has.
+    /// The application does not take the jobs that are waiting.
     pub(crate) fn fall_behind(&mut self) {
         self.is_behind = true;
     }
 
-    /// The application wants a record, and there is none here.
+    /// The application wants a job, and there is none here.
     pub(crate) fn catch_up(&mut self) {
         self.is_behind = false;
     }
 
-    /// The application has worked on a record for so long.
+    pub(crate) fn started(&mut self, now: Monotonic) {
+        self.started_at = now;
+    }
+
+    /// A job has ended after this time.
     pub(crate) fn worked(&mut self, time: Duration) {
+        self.is_stuck = false;
         self.average = Some(self.average.map_or(time, |average| (average * 7 + time) / 8));
     }
 
-    /// A partition's stream begins: nothing is granted there yet.
+    /// Detects long jobs and leaders that do not respond. Called periodically.
+    pub(crate) fn check(&mut self, running: usize, now: Monotonic) {
+        self.is_stuck = running >= self.concurrency && now.since(self.started_at) >= LOOKAHEAD;
+        for stream in self.streams.values_mut().filter(|stream| stream.credit > 0 && !stream.is_dry) {
+            stream.is_dry = now.since(*stream.silent_since.get_or_insert(now)) >= LOOKAHEAD;
+        }
+    }
+
+    /// Whether any credit counts that has had no response.
+    pub(crate) fn is_awaiting(&self) -> bool {
+        self.streams.values().any(|stream| stream.credit > 0 && stream.is_counted())
+    }
+
+    /// A partition's stream starts, without credit.
     pub(crate) fn open(&mut self, key: &Key) {
-        self.granted.insert(key.clone(), 0);
+        self.streams.insert(key.clone(), Stream::default());
     }
 
-    /// It is over, and what was granted with it.
     pub(crate) fn close(&mut self, key: &Key) {
-        self.granted.remove(key);
+        self.streams.remove(key);
     }
 
-    /// Nothing more is to come from a partition. Gives how many records it could still send.
+    pub(crate) fn set_legacy(&mut self, key: &Key, is_legacy: bool) {
+        self.streams.entry(key.clone()).and_modify(|stream| stream.is_legacy = is_legacy);
+    }
+
+    /// Returns the number of records that the partition could still send.
     pub(crate) fn withdraw(&mut self, key: &Key) -> usize {
-        self.granted.get_mut(key).map_or(0, std::mem::take)
+        self.streams.get_mut(key).map_or(0, |stream| std::mem::take(&mut stream.credit))
     }
 
-    /// So many records came.
+    /// A partition has responded with this many records, which may be none.
     pub(crate) fn spent(&mut self, key: &Key, records: usize) {
-        if let Some(left) = self.granted.get_mut(key) {
-            *left = left.saturating_sub(records);
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.credit = stream.credit.saturating_sub(records);
+            (stream.is_dry, stream.silent_since) = (records == 0 || stream.credit > 0, None);
         }
     }
 
-    /// What to grant now that the worker has `held` records. Not worth a message for a few more.
+    /// The credit to add now that the worker has `held` records. A few more are not worth a message.
     pub(crate) fn grant(&mut self, held: usize) -> Vec<(Key, usize)> {
-        let free = self.capacity().saturating_sub(held);
-        if free == 0 || self.granted.is_empty() {
-            return Vec::new();
+        let (free, mut grants) = (self.capacity().saturating_sub(held), Vec::new());
+        if free == 0 || self.streams.is_empty() {
+            return grants;
         }
-        let share = free.div_ceil(self.granted.len());
-        let more = |(key, left): (&Key, &mut usize)| {
-            let short = share.saturating_sub(*left);
-            (short > 0 && *left * 2 <= share).then(|| {
-                *left = share;
-                (key.clone(), short)
-            })
-        };
-        self.granted.iter_mut().filter_map(more).collect()
+        let share = free.div_ceil(self.streams.len());
+        let counted = self.streams.values().filter(|stream| stream.is_counted());
+        let mut budget = free.saturating_sub(counted.map(|stream| stream.credit).sum());
+        let is_short = |(_, stream): &(&Key, &Stream)| stream.credit * 2 <= share;
+        let later = self.streams.range((self.last.as_ref().map_or(Unbounded, Excluded), Unbounded));
+        let earlier = self.streams.iter().take_while(|(key, _)| Some(*key) <= self.last.as_ref());
+        let mut last = None;
+        for (key, stream) in later.chain(earlier).filter(is_short) {
+            if stream.is_counted() {
+                if budget == 0 {
+                    continue;
+                }
+                (budget, last) = (budget.saturating_sub(share - stream.credit), Some(key));
+            }
+            grants.push((key.clone(), share - stream.credit));
+        }
+        self.last = last.cloned().or(self.last.take());
+        for (key, _) in &grants {
+            if let Some(stream) = self.streams.get_mut(key) {
+                stream.silent_since.take_if(|_| stream.credit == 0);
+                stream.credit = share;
+            }
+        }
+        grants
     }
 }
 
@@ -130,15 +203,51 @@ mod tests {
         granted.into_iter().map(|(_, count)| count).collect()
     }
 
+    fn at(ms: u64) -> Monotonic {
+        Monotonic(Duration::from_millis(ms))
+    }
+
     #[test]
-    fn places_are_shared_out_and_every_partition_may_send_one() {
+    fn partitions_with_jobs_share_the_free_slots_in_turns() {
         assert_eq!(counts(open(12, 0, 4).grant(0)), [3, 3, 3, 3]);
         let mut one = open(1, 0, 3);
-        assert_eq!(counts(one.grant(0)), [1, 1, 1]);
-        assert_eq!(counts(one.grant(0)), [0_usize; 0], "they may send one already");
-        one.spent(&key(1), 1);
-        assert_eq!(counts(one.grant(1)), [0_usize; 0], "the place is taken");
+        for partition in [0, 1, 2, 0] {
+            assert_eq!(one.grant(0), [(key(partition), 1)]);
+            assert_eq!(one.grant(0), [], "the slot is promised");
+            one.spent(&key(partition), 1);
+            assert_eq!(one.grant(1), [], "the slot is taken");
+        }
+    }
+
+    #[test]
+    fn empty_silent_and_old_leaders_keep_credit_without_holding_up_the_others() {
+        let mut one = open(1, 0, 4);
+        assert_eq!(one.grant(0), [(key(0), 1)]);
+        one.spent(&key(0), 0);
         assert_eq!(one.grant(0), [(key(1), 1)]);
+        one.check(0, at(1_000));
+        assert!(one.grant(0).is_empty() && one.is_awaiting());
+        one.check(0, at(1_200));
+        assert_eq!(one.grant(0), [(key(2), 1)]);
+        one.set_legacy(&key(2), true);
+        assert_eq!(one.grant(0), [(key(3), 1)]);
+        one.spent(&key(3), 1);
+        assert_eq!([0, 1].map(|partition| one.withdraw(&key(partition))), [1, 1]);
+        assert_eq!(one.grant(0), [(key(0), 1), (key(1), 1), (key(3), 1)], "dry ones need no turn");
+    }
+
+    #[test]
+    fn a_worker_is_full_unless_a_slot_is_about_to_be_free() {
+        let mut credit = open(2, 100, 1);
+        assert_eq!([1, 2].map(|jobs| credit.is_full(jobs)), [false, true], "its speed is unknown");
+        credit.worked(Duration::from_millis(1));
+        credit.started(at(1_000));
+        credit.check(2, at(1_100));
+        assert!(!credit.is_full(50));
+        credit.check(2, at(1_200));
+        assert!(credit.is_full(2) && credit.grant(2).is_empty(), "both jobs are long");
+        credit.worked(Duration::from_millis(300));
+        assert!(!credit.is_full(2));
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub(crate) struct GroupView {
     settings: Option<QueueSettings>,
     /// Sent until a leader accepts it, so that a later change of the group's filter does not fail the worker.
     pub(crate) requested_filter: Option<v1::Filter>,
+    has_unlimited_attempts: bool,
     pub(crate) is_canary: bool,
     pub(crate) tracks_idle: bool,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
@@ -55,6 +56,9 @@ impl GroupView {
 
     /// The number of failed attempts after which a record is dead-lettered.
     pub(crate) fn max_deliveries(&self) -> u32 {
+        if self.has_unlimited_attempts {
+            return u32::MAX;
+        }
         self.custom_policy.as_ref().and_then(|policy| policy.max_deliveries).unwrap_or(MAX_DELIVERIES_DEFAULT)
     }
 }
@@ -72,6 +76,7 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
     let settings = QueueSettings::of_state(&state);
     let previous = shared.look(|inside| {
         inside.group.requested_filter = None;
+        inside.group.has_unlimited_attempts = settings.get("unlimited_attempts").as_deref() == Some("true");
         inside.group.settings.replace(settings.clone())
     });
     if state.canary && previous.as_ref().is_none_or(|previous| previous.canary != settings.canary) {

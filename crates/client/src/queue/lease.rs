@@ -19,16 +19,17 @@ pub(crate) struct Lease {
     pub(crate) offset: Offset,
     pub(crate) attempt: u32,
     is_settled: AtomicBool,
-    is_lost: AtomicBool,
-    lost: Notify,
+    /// Another worker has the record, or may have it.
+    pub(crate) lost: Signal,
+    pub(crate) cancelled: Signal,
     /// The span that the record is processed in, if that is sampled.
     span: Mutex<Option<TraceContext>>,
 }
 
 impl Lease {
     pub(crate) fn new(id: Bytes, key: Key, offset: Offset, attempt: u32) -> Self {
-        let (is_settled, is_lost) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { id, key, offset, attempt, is_settled, is_lost, lost: Notify::new(), span: Mutex::new(None) }
+        let (is_settled, lost, cancelled, span) = Default::default();
+        Self { id, key, offset, attempt, is_settled, lost, cancelled, span }
     }
 
     /// Succeeds only for the first caller, which must then settle the record.
@@ -43,34 +44,38 @@ impl Lease {
         self.is_settled.load(Ordering::Acquire)
     }
 
-    /// Another worker has the record, or may have it.
-    pub(crate) fn lose(&self) {
-        self.is_lost.store(true, Ordering::Release);
-        self.lost.notify_waiters();
-    }
-
-    pub(crate) fn is_lost(&self) -> bool {
-        self.is_lost.load(Ordering::Acquire)
-    }
-
-    /// Waits until it is lost.
-    pub(crate) async fn lost(&self) {
-        loop {
-            // Made before the look, so that no notification falls in between.
-            let lost = self.lost.notified();
-            if self.is_lost() {
-                return;
-            }
-            lost.await;
-        }
-    }
-
     pub(crate) fn process_in(&self, span: Option<TraceContext>) {
         *self.span.lock() = span;
     }
 
     pub(crate) fn span(&self) -> Option<TraceContext> {
         *self.span.lock()
+    }
+}
+
+/// A flag that is raised at most once, and that tasks can wait for.
+#[derive(Debug, Default)]
+pub(crate) struct Signal {
+    is_raised: AtomicBool,
+    raised: Notify,
+}
+
+impl Signal {
+    pub(crate) fn raise(&self) {
+        self.is_raised.store(true, Ordering::Release);
+        self.raised.notify_waiters();
+    }
+
+    pub(crate) fn is_raised(&self) -> bool {
+        self.is_raised.load(Ordering::Acquire)
+    }
+
+    pub(crate) async fn wait(&self) {
+        // Created before the check, so that no notification is missed.
+        let raised = self.raised.notified();
+        if !self.is_raised() {
+            raised.await;
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 /// A record that waits here for longer goes to another worker.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The longest interval between two checks of leases and timeouts.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// `lease_duration` of the default policy, which leaders do not send.
 const GROUP_LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
@@ -192,19 +192,55 @@ impl Leases {
         self.outboxes.keys().any(|(read, _)| topic.is_none_or(|topic| read == topic))
     }
 
-    /// Lets leaders send as many records as there is use for.
+    /// Records whether a partition's leader accepts credit limits.
+    pub(crate) fn set_limits(&mut self, key: &Key, has_limits: bool) {
+        if has_limits {
+            self.outbox(key).use_limits();
+        }
+        self.credit.set_legacy(key, !has_limits);
+        self.refill();
+    }
+
+    /// Whether [`Self::look`] has anything to check.
+    pub(crate) fn needs_checks(&self) -> bool {
+        !self.held.is_empty() || self.credit.is_awaiting()
+    }
+
+    /// Grants the credit that the worker can use, or withdraws all of it.
     pub(crate) fn refill(&mut self) {
         if self.is_closing {
             return;
+        }
+        if self.credit.is_full(self.in_work + self.waiting.len()) {
+            for (key, outbox) in self.outboxes.iter_mut().filter(|(_, outbox)| outbox.has_limits()) {
+                outbox.withdraw(self.credit.withdraw(key));
+            }
         }
         for (key, records) in self.credit.grant(self.held.len()) {
             self.outbox(&key).grant(records);
         }
     }
 
+    /// Like `refill`. A full worker also releases the jobs that have no slot, unless their leader would send them again.
+    fn balance(&mut self, now: Monotonic) {
+        self.refill();
+        if !self.credit.is_full(self.in_work + self.waiting.len()) {
+            return;
+        }
+        let free = self.credit.places().saturating_sub(self.in_work).min(self.waiting.len());
+        for (since, arrival) in self.waiting.split_off(free) {
+            if self.outbox(&(arrival.record.topic.clone(), arrival.record.partition)).has_limits() {
+                self.release(&arrival.id, now);
+            } else {
+                self.waiting.push_back((since, arrival));
+            }
+        }
+    }
+
     /// Records came from a partition.
     pub(crate) fn arrive(&mut self, key: &Key, arrivals: Vec<Arrival>, now: Monotonic) {
         self.credit.spent(key, arrivals.len());
+        self.outbox(key).receive(arrivals.len());
         for arrival in arrivals {
             if self.held.contains_key(&arrival.id) {
                 continue; // told again by a new leader
@@ -219,12 +255,13 @@ impl Leases {
         if self.is_closing || self.credit.places() == 0 {
             self.release_waiting(now);
         }
-        self.refill();
+        self.balance(now);
     }
 
-    /// Records came that cannot be read here. Each has used up credit, and others are to come in their place.
+    /// A partition has responded to its credit without a usable record: with none, or with unreadable ones.
     pub(crate) fn skip(&mut self, key: &Key, records: usize) {
         self.credit.spent(key, records);
+        self.outbox(key).receive(records);
         self.refill();
     }
 
@@ -256,6 +293,9 @@ impl Leases {
                 };
             }
             begun.push(Begun { arrival, lease });
+        }
+        if !begun.is_empty() {
+            self.credit.started(now);
         }
         self.in_work += begun.len();
         begun
@@ -353,7 +393,7 @@ impl Leases {
         for (id, held) in &mut self.held {
             let Stage::InWork { since, lease, extend_at, expires_at, .. } = &mut held.stage else { continue };
             if *expires_at <= now {
-                lease.lose();
+                lease.lost.raise();
             }
             if extend_at.is_some_and(|at| at <= now) {
                 *extend_at = None;
@@ -378,7 +418,8 @@ impl Leases {
                 *extend_at = Some(now);
             }
         }
-        self.refill();
+        self.credit.check(self.in_work, now);
+        self.balance(now);
         let timeout = self.options.settle_timeout;
         let why = || Error::outcome_unknown(format!("no response from a leader within {timeout:?}"));
         over.into_iter().map(|settlement| (settlement, Err(why()))).collect()
@@ -407,6 +448,9 @@ impl Leases {
             };
             if settlement.extends() {
                 self.extended(&settlement, outcome.is_ok(), now);
+                if result.cancel_requested {
+                    self.cancel(&[result.delivery_id], now);
+                }
             } else {
                 self.held.remove(&settlement.id);
                 finished.push((settlement, outcome));
@@ -448,13 +492,27 @@ impl Leases {
                 Some(Stage::InWork { lease, extend_at, is_revoked, .. }) => {
                     *extend_at = None;
                     *is_revoked = true;
-                    lease.lose();
+                    lease.lost.raise();
                 }
                 // The answer says whether it counts.
                 Some(Stage::Settling) | None => {}
             }
         }
         self.refill();
+    }
+
+    /// Leased jobs have been cancelled. Waiting ones never start, and running ones get a signal.
+    pub(crate) fn cancel(&mut self, ids: &[Bytes], now: Monotonic) {
+        for id in ids {
+            match self.held.get(id).map(|held| &held.stage) {
+                Some(Stage::Waiting) => {
+                    self.waiting.retain(|(_, arrival)| arrival.id != *id);
+                    self.release(id, now);
+                }
+                Some(Stage::InWork { lease, .. }) => lease.cancelled.raise(),
+                Some(Stage::Settling) | None => {}
+            }
+        }
     }
 
     /// A partition is not read any more. Gives what was to be settled there.
@@ -467,7 +525,7 @@ impl Leases {
         for (_, held) in gone {
             if let Stage::InWork { lease, .. } = held.stage {
                 self.in_work -= 1;
-                lease.lose();
+                lease.lost.raise();
             }
         }
         over.unwrap_or_default()

@@ -26,8 +26,8 @@
 //! *Settlements are retried.* A settlement that receives no response is resent to the current leader until
 //! one responds. It succeeds only if that same settlement took effect. See [`Settling`].
 //!
-//! *Bounded prefetching.* A worker prefetches only as many records as it can start soon. A record that has
-//! waited for one second is released to another worker. Higher priorities start first.
+//! *Bounded prefetching.* A worker prefetches only as many records as it can start soon, and releases
+//! them to other workers if it cannot. Higher priorities start first.
 //!
 //! # Invariants
 //!

@@ -111,7 +111,13 @@ pub(crate) struct Outbox {
     queued: VecDeque<Settlement>,
     /// Sent and not answered, in the order they were sent.
     sent: VecDeque<Settlement>,
+    /// The credit that has not been sent yet.
     credit: usize,
+    /// The number of records that the stream has delivered, and the number that it may.
+    received: usize,
+    limit: usize,
+    /// Whether the leader accepts limits, and if so, the last one that it knows.
+    sent_limit: Option<usize>,
     /// The leader has credit that is taken back. Until the next stream it is told nothing.
     begins_anew: bool,
     /// Since when the leader owes an answer.
@@ -129,15 +135,36 @@ impl Outbox {
     /// So many more records may be sent.
     pub(crate) fn grant(&mut self, records: usize) {
         self.credit += records;
+        self.limit = self.limit.max(self.received) + records;
         self.wake.notify_one();
     }
 
-    /// Takes credit back, of which `unused` records have not come. What the leader was told ends only with the stream.
+    pub(crate) fn receive(&mut self, records: usize) {
+        self.received += records;
+    }
+
+    /// The leader accepts limits, which replace the credit from now on.
+    pub(crate) fn use_limits(&mut self) {
+        self.sent_limit.get_or_insert(self.limit.saturating_sub(self.credit));
+    }
+
+    pub(crate) fn has_limits(&self) -> bool {
+        self.sent_limit.is_some()
+    }
+
+    /// Takes back the credit for `unused` records. Without limits, what the leader knows ends only with the stream.
     pub(crate) fn withdraw(&mut self, unused: usize) {
-        let untold = std::mem::take(&mut self.credit);
-        if unused > untold {
+        let unsent = std::mem::take(&mut self.credit);
+        self.limit = self.limit.min(self.received);
+        if self.has_new_limit() {
+            self.wake.notify_one();
+        } else if unused > unsent && !self.has_limits() {
             self.reopen();
         }
+    }
+
+    fn has_new_limit(&self) -> bool {
+        self.sent_limit.is_some_and(|sent| sent != self.limit)
     }
 
     /// Requests a new stream. Nothing more is sent on this one.
@@ -160,17 +187,23 @@ impl Outbox {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.credit == 0 && self.queued.is_empty()
+        self.credit == 0 && !self.has_new_limit() && self.queued.is_empty()
     }
 
     /// The next message.
     pub(crate) fn next(&mut self, group: &str, now: Monotonic) -> Option<v1::receive_request::Request> {
-        use v1::receive_request::Request;
+        use v1::receive_request::{CreditLimit, Request};
         if self.begins_anew {
             return None;
         }
-        if let Some(credit) = self.take_credit() {
-            return Some(Request::Credit(credit));
+        // A withdrawal must precede the releases, or their records would be delivered again.
+        match self.take_credit() {
+            _ if self.has_new_limit() => {
+                self.sent_limit = Some(self.limit);
+                return Some(Request::CreditLimit(CreditLimit { records: self.limit as i64 }));
+            }
+            Some(credit) if !self.has_limits() => return Some(Request::Credit(credit)),
+            _ => {}
         }
         let count = self.queued.len().min(MESSAGE_MAX);
         let settlements: Vec<Wire> = self.queued.range(..count).map(Settlement::to_wire).collect();
@@ -196,7 +229,7 @@ impl Outbox {
 
     /// The stream is over. What was not answered is sent again, before anything else; extensions are made anew.
     pub(crate) fn close(&mut self) {
-        self.credit = 0;
+        (self.credit, self.received, self.limit, self.sent_limit) = (0, 0, 0, None);
         self.begins_anew = false;
         self.waits_since = None;
         self.queued.retain(|settlement| !settlement.extends());

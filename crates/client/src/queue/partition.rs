@@ -144,7 +144,7 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
 /// One stream, from its first message to its end. `Ok` = it is reopened to withdraw credit or to change options.
 async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut Backoff) -> Result<()> {
     shared.set_idle(key, false);
-    let (held, mode) = shared.look(|inside| (inside.leases.open(key), inside.mode));
+    let (held, mode) = shared.change(|inside| (inside.leases.open(key), inside.mode));
     let (requests, mut answers) = open(shared, key, connection, held).await?;
     shared.look(|inside| inside.trouble.remove(key));
     let wake = shared.look(|inside| Arc::clone(&inside.leases.outbox(key).wake));
@@ -205,10 +205,17 @@ type Stream = (mpsc::Sender<v1::ReceiveRequest>, Streaming<v1::ReceiveResponse>)
 /// Begins a stream. The worker has the records `held`.
 async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Bytes>) -> Result<Stream> {
     let (requests, queued) = mpsc::channel(QUEUED_MAX);
+    let sequence = shared.look(|inside| {
+        inside.streams += 1;
+        inside.streams
+    });
     let open = shared.look(|inside| Open {
         group_id: shared.group.clone(),
         member_id: shared.member_id.clone(),
         member_epoch: 0,
+        sequence,
+        credit_limits: true,
+        report_cancelled: true,
         partitions: vec![to_wire(key)],
         held,
         credit: inside.leases.outbox(key).take_credit(),
@@ -274,7 +281,16 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
             Ok(())
         }
         Some(Response::Group(state)) => {
+            shared.change(|inside| inside.leases.set_limits(key, state.credit_limits));
             group::update(shared, key, state);
+            Ok(())
+        }
+        Some(Response::Empty(_)) => {
+            shared.change(|inside| inside.leases.skip(key, 0));
+            Ok(())
+        }
+        Some(Response::Cancelled(cancelled)) => {
+            shared.change(|inside| inside.leases.cancel(&cancelled.delivery_ids, now));
             Ok(())
         }
         // `None` is a response of a later version.

@@ -95,7 +95,7 @@ impl LeasedRecord {
     /// Returns whether the lease is lost: the leader has revoked it, or it has run out because the worker
     /// could not extend it. If so, another worker may have the record, and processing should stop.
     pub fn is_lost(&self) -> bool {
-        self.lease.is_lost()
+        self.lease.lost.is_raised()
     }
 
     /// Waits until [`Self::is_lost`] is true. Use it to cancel work that another worker will repeat:
@@ -110,13 +110,25 @@ impl LeasedRecord {
     /// # }
     /// ```
     pub async fn lost(&self) {
-        self.lease.lost().await;
+        self.lease.lost.wait().await;
+    }
+
+    /// Returns whether the job has been cancelled. Its lease remains valid, and it can still be acknowledged. After any
+    /// other outcome, it is not delivered again.
+    pub fn is_cancelled(&self) -> bool {
+        self.lease.cancelled.is_raised()
+    }
+
+    /// Waits until [`Self::is_cancelled`] is true. Use it like [`Self::lost`].
+    pub async fn cancelled(&self) {
+        self.lease.cancelled.wait().await;
     }
 
     /// Like [`ConsumedRecord::process`], and also adds the settlement to the same trace. It is called
     /// automatically for handlers.
     pub fn process(&self) -> Processing {
-        let processing = self.record.process();
+        let mut processing = self.record.process();
+        processing.set_attempt(self.attempt());
         self.lease.process_in(processing.context());
         processing
     }
@@ -149,8 +161,8 @@ impl LeasedRecord {
         self.settle(Ending::new(Outcome::Reject).because(reason))
     }
 
-    /// Releases the record to another worker without counting a failed attempt. From a record's 4th release,
-    /// the group's backoff applies. From the 21st, each release counts as a failed attempt.
+    /// Releases the record to another worker without counting a failed attempt. By default, the group's backoff
+    /// applies from a record's 4th release on, and from the 21st on, each release counts as a failed attempt.
     pub fn release(self) -> Settling {
         self.settle(Ending::new(Outcome::Release))
     }

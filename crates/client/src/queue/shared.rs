@@ -46,6 +46,8 @@ pub(crate) struct Inside {
     pub(crate) mode: Mode,
     pub(crate) group: GroupView,
     pub(crate) notices: VecDeque<Notice>,
+    /// The number of streams that the worker has opened.
+    pub(crate) streams: u64,
 }
 
 #[derive(Debug)]
@@ -80,6 +82,7 @@ impl Shared {
             mode: Mode::Handlers,
             group: view,
             notices: VecDeque::new(),
+            streams: 0,
         };
         Self {
             trail: Trail::new(&client.tracing, Some(&group)),

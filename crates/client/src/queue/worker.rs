@@ -24,8 +24,8 @@ impl QueueConsumer {
     /// [`QueueOptions::concurrency`](super::QueueOptions::concurrency) tasks at a time. `Ok` acknowledges the
     /// record, a [`HandlerError`] specifies another settlement, and a panic counts as a failed attempt. The
     /// record's lease is extended while its handler runs. A handler is cancelled if it exceeds the
-    /// [handler timeout](super::QueueBuilder::handler_timeout), but not if it loses its lease; see
-    /// [`LeasedRecord::lost`].
+    /// [handler timeout](super::QueueBuilder::handler_timeout), but not if it loses its lease or its job is
+    /// cancelled; see [`LeasedRecord::lost`] and [`LeasedRecord::cancelled`].
     ///
     /// The acknowledgement waits for the records that the handler has sent, except from tasks that it has spawned. If one
     /// of them fails and the handler has not awaited its [`Delivery`](crate::Delivery), the attempt fails.
@@ -184,7 +184,12 @@ where
     }
     drop(processing);
     drop(running.shared.settle(&running.lease, ending.clone()));
-    ending
+    // A handler that gives up a cancelled job does not indicate an outage.
+    if ending.outcome == Outcome::Retry && running.lease.cancelled.is_raised() {
+        Ending::new(Outcome::Release)
+    } else {
+        ending
+    }
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

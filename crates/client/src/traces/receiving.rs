@@ -215,6 +215,7 @@ struct Open {
     key: (TopicName, PartitionId),
     offset: Offset,
     correlation_id: Option<String>,
+    attempt: Option<u32>,
     failed: Option<(&'static str, String)>,
 }
 
@@ -257,6 +258,7 @@ impl ConsumedRecord {
                 key: (self.topic.clone(), self.partition),
                 offset: self.offset,
                 correlation_id: self.correlation_id(),
+                attempt: None,
                 failed: None,
             })
         }))
@@ -270,6 +272,12 @@ impl Processing {
         self.0.as_ref().map(|open| open.place.context)
     }
 
+    pub(crate) fn set_attempt(&mut self, attempt: u32) {
+        if let Some(open) = &mut self.0 {
+            open.attempt = Some(attempt);
+        }
+    }
+
     /// Marks the processing as failed, with a low-cardinality error type and a human-readable description.
     pub fn fail(&mut self, error_type: &'static str, why: impl Into<String>) {
         if let Some(open) = &mut self.0 {
@@ -281,7 +289,7 @@ impl Processing {
 impl Drop for Processing {
     fn drop(&mut self) {
         let Some(open) = self.0.take() else { return };
-        let Open { way, place, since, key, offset, correlation_id, failed } = *open;
+        let Open { way, place, since, key, offset, correlation_id, attempt, failed } = *open;
         let (trail, tracing) = (&way.trail, &way.trail.tracing);
         let name = format!("process {}", key.0);
         let span = tracing.span(name, SpanKind::Consumer, place, since, tracing.tracer.now());
@@ -292,6 +300,7 @@ impl Drop for Processing {
             .with("messaging.destination.partition.id", key.1.to_string())
             .with("messaging.flotilla.offset", offset.get())
             .with_some("messaging.consumer.group.name", trail.group.clone())
+            .with_some("messaging.flotilla.attempt", attempt)
             .with_some(CONVERSATION_ID, correlation_id)
             .linked(way.receive);
         tracing.tracer.record(match failed {

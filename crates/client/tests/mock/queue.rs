@@ -237,12 +237,12 @@ impl Queue {
         let delivery_id = settlement.delivery_id.clone();
         let Some(entry) = self.entries.values_mut().find(|entry| entry.id == delivery_id) else {
             let error = refusal(ErrorReason::LeaseExpired, ErrorAction::AbortTransaction, "stale delivery");
-            return v1::SettleResult { delivery_id, error: Some(error) };
+            return v1::SettleResult { cancel_requested: false, delivery_id, error: Some(error) };
         };
         if std::mem::replace(&mut entry.state, State::Pending) != State::Pending {
             self.pending.push(settlement);
         }
-        v1::SettleResult { delivery_id, error: None }
+        v1::SettleResult { cancel_requested: false, delivery_id, error: None }
     }
 
     /// Applies the pending settlements, or fails their attempts.

@@ -22,6 +22,9 @@ pub(in crate::queue) struct JobOptions {
     /// Terminate a job that runs for longer than this, up to 12h. This counts as a failed attempt [default: no limit]
     #[arg(long, value_name = "TIME", requires = "exec", conflicts_with_all = OTHER_MODES, allow_hyphen_values = true, value_parser = timeout)]
     pub(super) job_timeout: Option<Duration>,
+    /// Terminate a running job when it is cancelled
+    #[arg(long, requires = "exec", conflicts_with_all = OTHER_MODES)]
+    pub(super) terminate_cancelled: bool,
     /// Time between SIGTERM and SIGKILL when a job is terminated, up to 1h
     #[arg(long, value_name = "TIME", default_value = "10s", requires = "exec", conflicts_with_all = OTHER_MODES, allow_hyphen_values = true, value_parser = delay)]
     pub(super) grace_period: Duration,

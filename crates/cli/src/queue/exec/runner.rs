@@ -37,6 +37,7 @@ pub(super) struct Runner {
     writer: Writer,
     admin: Admin,
     job_timeout: Option<Duration>,
+    terminates_cancelled: bool,
     grace_period: Duration,
     /// The maximum number of jobs to start.
     jobs_max: Option<u64>,
@@ -69,6 +70,7 @@ enum End {
     Exited(ExitStatus),
     TimedOut(Duration),
     LeaseLost,
+    Cancelled,
     Shutdown,
     NotStarted,
 }
@@ -91,6 +93,7 @@ impl Runner {
             writer,
             admin,
             job_timeout: options.job_timeout,
+            terminates_cancelled: options.terminate_cancelled,
             grace_period: options.grace_period,
             jobs_max,
             state: Mutex::default(),
@@ -166,7 +169,7 @@ impl Runner {
             Ok(End::NotStarted) => Err(HandlerError::release_unprocessed()),
             Ok(End::Exited(status)) => self.result_of(status).await,
             Ok(End::TimedOut(limit)) => Err(HandlerError::timed_out(limit)),
-            Ok(End::LeaseLost | End::Shutdown) => Err(HandlerError::release()),
+            Ok(End::LeaseLost | End::Cancelled | End::Shutdown) => Err(HandlerError::release()),
             Err(error) => Err(self.stop_as_unusable(error.to_string())),
         };
         let mut state = self.state();
@@ -179,6 +182,7 @@ impl Runner {
     async fn run_job(&self, record: &LeasedRecord) -> io::Result<End> {
         let prepared = tokio::select! {
             biased;
+            () = record.cancelled() => return Ok(End::NotStarted),
             prepared = self.writer.prepare(&self.admin, record) => prepared,
             () = record.lost() => return Ok(End::LeaseLost),
             () = self.shutdown.reached(Stage::Draining) => return Ok(End::NotStarted),
@@ -203,6 +207,7 @@ impl Runner {
             biased;
             status = job.wait_for_shell(&input) => End::Exited(status?),
             () = record.lost() => End::LeaseLost,
+            () = record.cancelled(), if self.terminates_cancelled => End::Cancelled,
             () = sleep(limit), if self.job_timeout.is_some() => End::TimedOut(limit),
             () = self.shutdown.reached(Stage::Terminating) => End::Shutdown,
         };
@@ -252,6 +257,7 @@ fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
         End::Exited(_) => "left background processes".to_owned(),
         End::TimedOut(limit) => format!("timed out after {}", duration::format(limit)),
         End::LeaseLost => "lost its lease".to_owned(),
+        End::Cancelled => "was cancelled".to_owned(),
         End::Shutdown => "was interrupted by the shutdown".to_owned(),
     };
     let action = signal.map(|signal| format!("; terminated with {signal}")).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Cancels jobs.
 
-use super::selector::JobSelector;
+use super::selector::{ChangeOptions, JobSelector};
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
@@ -36,6 +36,19 @@ impl Admin {
         topic: &str,
         target: &JobSelector,
         dry_run: bool,
+        on_progress: impl FnMut(Cancelled),
+    ) -> Result<Cancelled> {
+        let options = ChangeOptions { dry_run, revoke_leases: false };
+        self.cancel_records_with(group, topic, target, options, on_progress).await
+    }
+
+    /// Like [`Self::cancel_records`], with further options.
+    pub async fn cancel_records_with(
+        &self,
+        group: &str,
+        topic: &str,
+        target: &JobSelector,
+        ChangeOptions { dry_run, revoke_leases }: ChangeOptions,
         mut on_progress: impl FnMut(Cancelled),
     ) -> Result<Cancelled> {
         let v1::JobSelector { key, message_id, filter, positions } = target.to_wire()?;
@@ -48,6 +61,7 @@ impl Admin {
             validate_only: dry_run,
             page_token: String::new(),
             message_id,
+            revoke_leases,
         };
         let mut total = Cancelled { covers_leased: true, ..Cancelled::default() };
         loop {

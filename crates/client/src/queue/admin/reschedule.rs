@@ -1,6 +1,6 @@
 //! Changes the due time of jobs.
 
-use super::selector::JobSelector;
+use super::selector::{ChangeOptions, JobSelector};
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::Result;
@@ -41,6 +41,20 @@ impl Admin {
         selector: &JobSelector,
         due: Due,
         dry_run: bool,
+        on_progress: impl FnMut(Rescheduled),
+    ) -> Result<Rescheduled> {
+        let options = ChangeOptions { dry_run, revoke_leases: false };
+        self.reschedule_jobs_with(group, topic, selector, due, options, on_progress).await
+    }
+
+    /// Like [`Self::reschedule_jobs`], with further options.
+    pub async fn reschedule_jobs_with(
+        &self,
+        group: &str,
+        topic: &str,
+        selector: &JobSelector,
+        due: Due,
+        ChangeOptions { dry_run, revoke_leases }: ChangeOptions,
         mut on_progress: impl FnMut(Rescheduled),
     ) -> Result<Rescheduled> {
         let mut request = v1::RescheduleRequest {
@@ -48,6 +62,7 @@ impl Admin {
             topic: topic.to_owned(),
             selector: Some(selector.to_wire()?),
             validate_only: dry_run,
+            revoke_leases,
             ..v1::RescheduleRequest::default()
         };
         match due {

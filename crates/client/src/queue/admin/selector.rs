@@ -48,3 +48,14 @@ pub(super) fn position_to_wire((partition, offset): (PartitionId, Offset)) -> v1
         offset: i64::try_from(offset.get()).unwrap_or(i64::MAX),
     }
 }
+
+/// Options for cancelling or rescheduling jobs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeOptions {
+    /// Only count the jobs.
+    pub dry_run: bool,
+    /// Also change the leased jobs, which lose their leases without using an attempt. Their handlers may still be running
+    /// when the next job of a key is delivered. Requires feature level 17.
+    pub revoke_leases: bool,
+}

@@ -68,14 +68,15 @@ fn told(leases: &mut Leases, now: Monotonic) -> (Vec<(Outcome, u64)>, i64) {
                 let number = std::str::from_utf8(&settlement.delivery_id).unwrap().parse().unwrap();
                 (settlement.outcome(), number)
             })),
-            Request::Open(open) => panic!("not from here: {open:?}"),
+            other => panic!("not from here: {other:?}"),
         }
     }
     (settled, credit)
 }
 
 fn answer(leases: &mut Leases, number: u64, error: Option<v1::Error>, now: Monotonic) -> Vec<Finished> {
-    let results = vec![v1::SettleResult { delivery_id: number.to_string().into(), error }];
+    let results =
+        vec![v1::SettleResult { cancel_requested: false, delivery_id: number.to_string().into(), error }];
     let (finished, ended) = leases.answered(&key(), results, now);
     ended.unwrap();
     finished
@@ -149,7 +150,7 @@ fn a_lease_is_extended_while_the_work_lasts() {
     leases.look(at(31_000));
     told(&mut leases, at(31_000));
     answer(&mut leases, 0, lease_expired(), at(31_000));
-    assert!(begun[0].lease.is_lost());
+    assert!(begun[0].lease.lost.is_raised());
     leases.look(at(99_000));
     assert!(told(&mut leases, at(99_000)).0.is_empty(), "what is lost is not extended");
 }
@@ -160,7 +161,7 @@ fn a_record_that_was_taken_back_is_not_begun_and_one_in_work_says_so() {
     arrive(&mut leases, 0..2, at(0));
     let begun = leases.begin(1, at(0));
     leases.lost(&["0".into(), "1".into(), "unknown".into()]);
-    assert!(begun[0].lease.is_lost());
+    assert!(begun[0].lease.lost.is_raised());
     assert_eq!(leases.counts(), (1, 0));
     ack(&mut leases, &begun[0], at(10));
     told(&mut leases, at(10));
@@ -250,7 +251,7 @@ fn a_partition_that_is_gone_ends_its_settlements_and_its_work() {
     ack(&mut leases, &begun[0], at(0));
     let over = leases.leave(&key());
     assert_eq!((over.len(), leases.reads(None)), (1, false));
-    assert!(begun[1].lease.is_lost());
+    assert!(begun[1].lease.lost.is_raised());
     assert_eq!((leases.counts(), leases.held()), ((0, 0), 0));
     let late = leases.settlement(&begun[1].lease.id, &key(), Ending::new(Outcome::Ack), at(1));
     assert!(leases.settle(late, at(1)).is_some(), "it comes back");
@@ -315,9 +316,9 @@ fn the_lease_of_the_group_applies_unless_the_worker_sets_one() {
 
         // That extension receives no response.
         leases.look(at(first + expected - 1));
-        assert!(!begun[0].lease.is_lost());
+        assert!(!begun[0].lease.lost.is_raised());
         leases.look(at(first + expected));
-        assert!(begun[0].lease.is_lost());
+        assert!(begun[0].lease.lost.is_raised());
         leases.close_stream(&key(), at(first + expected));
         assert_eq!(leases.open(&key()), ["0"], "no leader has revoked it");
     }
@@ -356,7 +357,8 @@ fn retriable_errors() -> [v1::Error; 3] {
 
 /// Fails the settlement of record 0, and returns what the next stream lists as held.
 fn fail_and_reopen(leases: &mut Leases, error: v1::Error, now: Monotonic) -> Vec<Bytes> {
-    let results = vec![v1::SettleResult { delivery_id: "0".into(), error: Some(error) }];
+    let results =
+        vec![v1::SettleResult { cancel_requested: false, delivery_id: "0".into(), error: Some(error) }];
     assert!(leases.answered(&key(), results, now).1.is_err());
     leases.close_stream(&key(), now);
     let mut held = leases.open(&key());
@@ -373,7 +375,7 @@ fn an_extension_that_fails_retriably_is_retried() {
         assert_eq!(extensions(&mut leases, at(1_000)), [LEASE]);
         assert_eq!(fail_and_reopen(&mut leases, error, at(1_000)), ["0"]);
         assert_eq!(extensions(&mut leases, at(1_000)), [LEASE]);
-        assert!(!begun[0].lease.is_lost());
+        assert!(!begun[0].lease.lost.is_raised());
     }
 }
 

@@ -89,6 +89,7 @@ impl Session {
 
 fn settle(queue: &mut Queue, request: &v1::SettleRequest, refused: Option<&v1::Error>) -> v1::SettleResponse {
     let result = |one: &v1::settle_request::Settlement| v1::SettleResult {
+        cancel_requested: false,
         delivery_id: one.delivery_id.clone(),
         error: refused.cloned().or_else(|| queue.settle(one)),
     };
@@ -137,6 +138,7 @@ async fn serve(
             Ok(request) => match request?.and_then(|request| request.request) {
                 Some(Told::Credit(more)) => session.credit += more.records,
                 Some(Told::Settle(request)) => session.settle(request).await?,
+                Some(Told::CreditLimit(_)) => return Err(Status::invalid_argument("an unconfirmed limit")),
                 Some(Told::Open(_)) => return Err(Status::invalid_argument("a second Open")),
                 None => return Ok(()),
             },
