@@ -75,11 +75,19 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Settlements that ended the delivery.
-    fn ends(&self) -> impl Iterator<Item = &Settlement> {
-        self.settlements
+    /// Settlements that ended the delivery. A repeated acknowledgement also succeeds, so it counts from its first request.
+    fn ends(&self) -> impl Iterator<Item = Settlement> {
+        let may_count =
+            |said: &&Settlement| said.outcome == Outcome::Acknowledge && said.answer != Answer::Refused;
+        let first = self.settlements.iter().find(may_count).map(|said| said.asked);
+        let ends = self
+            .settlements
             .iter()
-            .filter(|said| said.answer == Answer::Accepted && said.outcome != Outcome::Extend)
+            .filter(|said| said.answer == Answer::Accepted && said.outcome != Outcome::Extend);
+        ends.map(move |said| Settlement {
+            asked: first.filter(|_| said.outcome == Outcome::Acknowledge).unwrap_or(said.asked),
+            ..*said
+        })
     }
 
     /// Whether the worker sent such a settlement and was told one of these answers.

@@ -28,6 +28,9 @@ pub struct Caller {
     pub neighbor: Option<NodeId>,
 }
 
+/// The longest delay of a request from an abandoned connection.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+
 /// Each node is in a rack of its own.
 pub fn rack_of(node: NodeId) -> String {
     format!("rack-{node}")
@@ -144,7 +147,29 @@ impl Caller {
         answer
     }
 
-    /// The same with this client's usual patience, at any node.
+    /// Sends a request on a connection that the client then abandons. It arrives up to [`DELAY_MAX`] later.
+    #[expect(clippy::disallowed_methods, reason = "the request outlives its caller")]
+    pub fn abandon<Asked>(&self, node: NodeId, work: impl FnOnce(Arc<Broker>) -> Asked + Send + 'static)
+    where
+        Asked: Future<Output = ()> + Send + 'static,
+    {
+        let (cluster, delay) = (Arc::clone(&self.cluster), self.below(DELAY_MAX.as_micros() as u64));
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_micros(delay)).await;
+            let Some((broker, life)) = cluster.net.broker(node).filter(|(broker, _)| broker.has_metadata())
+            else {
+                return;
+            };
+            cluster.trace.sometimes("a request of an abandoned connection arrived", 1);
+            tokio::select! {
+                biased;
+                () = life.ended() => {}
+                () = life.on_request_threads(Box::pin(work(broker))) => {}
+            }
+        });
+    }
+
+    /// Like `ask`, with this client's usual patience, at any node.
     pub async fn ask_any<T, Asked>(&self, work: impl FnOnce(Arc<Broker>) -> Asked) -> Result<T, Unanswered>
     where
         T: Send + 'static,

@@ -181,6 +181,7 @@ async fn cancel(caller: Caller, group: Arc<Group>, jobs: Jobs, stopped: watch::R
             topic: topic(),
             target,
             validate_only: false,
+            revoke_leases: false,
             page_token: String::new(),
         };
         let response = caller.ask_any(|broker| async move {

@@ -124,11 +124,17 @@ impl Member {
             max_wait: Duration::from_millis(200),
             peer: "simulated".to_owned(),
             call: None,
-            number: 0,
+            number: self.caller.cluster.trace.at(),
             start_at_end: false,
             filter: None,
             unacknowledged: None,
         };
+        if self.caller.below(if joins { 4 } else { 50 }) == 0 {
+            self.caller.abandon(self.caller.any(), async move |broker| {
+                drop(broker.heartbeat(&context(), beat).await);
+            });
+            return Err(Unanswered::NoAnswer);
+        }
         let asked = self.caller.ask_any(|broker| async move {
             broker.heartbeat(&context(), beat).await.map_err(|error| error.describe())
         });
@@ -229,6 +235,11 @@ impl Member {
             offsets: vec![offset],
         };
         let node = self.caller.any();
+        if self.caller.below(50) == 0 {
+            self.caller
+                .abandon(node, async move |broker| drop(broker.commit_offsets(&context(), asked).await));
+            return self.record.add(self.caller.process, Stage::Unknown, told(Some(next)));
+        }
         let committed = self.caller.ask(node, PATIENCE, |broker| async move {
             let failures =
                 broker.commit_offsets(&context(), asked).await.map_err(|error| error.describe())?;

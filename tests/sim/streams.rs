@@ -9,8 +9,8 @@ use flotilla_types::{Failure, NodeId, PartitionId, Reason, TopicName};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A stream that is not open after this is cancelled: an open call that came through later would free what the worker
-/// got on its next stream. Shorter than [`PATIENCE`], after which the node goes on alone.
+/// A stream without a sequence that is not open after this is cancelled, because a later arrival would release the jobs of
+/// the worker's next stream. Shorter than [`PATIENCE`], after which the node goes on alone.
 const OPEN: Duration = Duration::from_secs(2);
 /// A worker listens for so long before it does something else.
 const LISTEN: Duration = Duration::from_millis(300);
@@ -53,6 +53,10 @@ impl Stream {
             }
             None => {
                 let leader = caller.leader(topic, partition).await;
+                if open.options.sequence != 0 && caller.below(4) == 0 {
+                    caller.abandon(leader, async move |broker| drop(broker.receive(&context(), open).await));
+                    return None;
+                }
                 connect(caller, leader, open).await.map(|connected| {
                     self.0 = Some(connected);
                     None

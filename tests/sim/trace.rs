@@ -176,6 +176,7 @@ const SOMETIMES: &[&str] = &[
     "a replica returned to a node under a new generation",
     "a replica took a snapshot",
     "a replication factor was set",
+    "a request of an abandoned connection arrived",
     "a shard was unavailable until its store returned",
     "a sync failed",
     "a subscriber reconnected with work in flight",

@@ -148,7 +148,11 @@ impl Worker {
                 .map(|job| job.delivery.id.clone())
                 .collect(),
             filter: None,
-            options: StreamOptions { tenant_breaker: Some(BREAKER), ..StreamOptions::default() },
+            options: StreamOptions {
+                tenant_breaker: Some(BREAKER),
+                sequence: self.now(),
+                ..StreamOptions::default()
+            },
         };
         let requested = stream.requested_at(self.now());
         match stream.next(&self.caller, (&topic(), partition), open).await {
