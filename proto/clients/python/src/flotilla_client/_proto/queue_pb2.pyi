@@ -58,7 +58,7 @@ class Rate(_message.Message):
     def __init__(self, records: _Optional[int] = ..., period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("open", "credit", "settle")
+    __slots__ = ("open", "credit", "settle", "credit_limit")
     class Probe(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         PROBE_UNSPECIFIED: _ClassVar[ReceiveRequest.Probe]
@@ -67,8 +67,13 @@ class ReceiveRequest(_message.Message):
     PROBE_UNSPECIFIED: ReceiveRequest.Probe
     PROBE_FRESH_ONLY: ReceiveRequest.Probe
     PROBE_FRESH_FIRST: ReceiveRequest.Probe
+    class CreditLimit(_message.Message):
+        __slots__ = ("records",)
+        RECORDS_FIELD_NUMBER: _ClassVar[int]
+        records: int
+        def __init__(self, records: _Optional[int] = ...) -> None: ...
     class Open(_message.Message):
-        __slots__ = ("group_id", "member_id", "member_epoch", "partitions", "credit", "filter", "held", "confirms_start", "report_group", "require_group", "probe", "canary", "report_idle", "tenant_breaker")
+        __slots__ = ("group_id", "member_id", "member_epoch", "partitions", "credit", "filter", "held", "confirms_start", "report_group", "require_group", "probe", "canary", "report_idle", "tenant_breaker", "sequence", "credit_limits", "report_cancelled")
         GROUP_ID_FIELD_NUMBER: _ClassVar[int]
         MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
         MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +88,9 @@ class ReceiveRequest(_message.Message):
         CANARY_FIELD_NUMBER: _ClassVar[int]
         REPORT_IDLE_FIELD_NUMBER: _ClassVar[int]
         TENANT_BREAKER_FIELD_NUMBER: _ClassVar[int]
+        SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+        CREDIT_LIMITS_FIELD_NUMBER: _ClassVar[int]
+        REPORT_CANCELLED_FIELD_NUMBER: _ClassVar[int]
         group_id: str
         member_id: str
         member_epoch: int
@@ -97,7 +105,10 @@ class ReceiveRequest(_message.Message):
         canary: bool
         report_idle: bool
         tenant_breaker: ReceiveRequest.TenantBreaker
-        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: bool = ..., report_group: bool = ..., require_group: bool = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: bool = ..., report_idle: bool = ..., tenant_breaker: _Optional[_Union[ReceiveRequest.TenantBreaker, _Mapping]] = ...) -> None: ...
+        sequence: int
+        credit_limits: bool
+        report_cancelled: bool
+        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: bool = ..., report_group: bool = ..., require_group: bool = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: bool = ..., report_idle: bool = ..., tenant_breaker: _Optional[_Union[ReceiveRequest.TenantBreaker, _Mapping]] = ..., sequence: _Optional[int] = ..., credit_limits: bool = ..., report_cancelled: bool = ...) -> None: ...
     class TenantBreaker(_message.Message):
         __slots__ = ("failures", "pause", "pause_max")
         FAILURES_FIELD_NUMBER: _ClassVar[int]
@@ -110,15 +121,25 @@ class ReceiveRequest(_message.Message):
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     SETTLE_FIELD_NUMBER: _ClassVar[int]
+    CREDIT_LIMIT_FIELD_NUMBER: _ClassVar[int]
     open: ReceiveRequest.Open
     credit: _log_pb2.Credit
     settle: SettleRequest
-    def __init__(self, open: _Optional[_Union[ReceiveRequest.Open, _Mapping]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., settle: _Optional[_Union[SettleRequest, _Mapping]] = ...) -> None: ...
+    credit_limit: ReceiveRequest.CreditLimit
+    def __init__(self, open: _Optional[_Union[ReceiveRequest.Open, _Mapping]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., settle: _Optional[_Union[SettleRequest, _Mapping]] = ..., credit_limit: _Optional[_Union[ReceiveRequest.CreditLimit, _Mapping]] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("deliveries", "settled", "lease_lost", "group", "idle")
+    __slots__ = ("deliveries", "settled", "lease_lost", "group", "idle", "empty", "cancelled")
+    class Empty(_message.Message):
+        __slots__ = ()
+        def __init__(self) -> None: ...
+    class Cancelled(_message.Message):
+        __slots__ = ("delivery_ids",)
+        DELIVERY_IDS_FIELD_NUMBER: _ClassVar[int]
+        delivery_ids: _containers.RepeatedScalarFieldContainer[bytes]
+        def __init__(self, delivery_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
     class GroupState(_message.Message):
-        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle", "priority_by", "fair_by", "max_in_flight_per_tenant", "queue_settings")
+        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle", "priority_by", "fair_by", "max_in_flight_per_tenant", "queue_settings", "credit_limits")
         class QueueSettingsEntry(_message.Message):
             __slots__ = ("key", "value")
             KEY_FIELD_NUMBER: _ClassVar[int]
@@ -137,6 +158,7 @@ class ReceiveResponse(_message.Message):
         FAIR_BY_FIELD_NUMBER: _ClassVar[int]
         MAX_IN_FLIGHT_PER_TENANT_FIELD_NUMBER: _ClassVar[int]
         QUEUE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+        CREDIT_LIMITS_FIELD_NUMBER: _ClassVar[int]
         created: bool
         custom_policy: QueuePolicy
         filter: _log_pb2.Filter
@@ -148,18 +170,23 @@ class ReceiveResponse(_message.Message):
         fair_by: str
         max_in_flight_per_tenant: int
         queue_settings: _containers.ScalarMap[str, str]
-        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ..., queue_settings: _Optional[_Mapping[str, str]] = ...) -> None: ...
+        credit_limits: bool
+        def __init__(self, created: bool = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: bool = ..., report_idle: bool = ..., priority_by: _Optional[str] = ..., fair_by: _Optional[str] = ..., max_in_flight_per_tenant: _Optional[int] = ..., queue_settings: _Optional[_Mapping[str, str]] = ..., credit_limits: bool = ...) -> None: ...
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     LEASE_LOST_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     IDLE_FIELD_NUMBER: _ClassVar[int]
+    EMPTY_FIELD_NUMBER: _ClassVar[int]
+    CANCELLED_FIELD_NUMBER: _ClassVar[int]
     deliveries: Deliveries
     settled: SettleResponse
     lease_lost: LeaseLost
     group: ReceiveResponse.GroupState
     idle: bool
-    def __init__(self, deliveries: _Optional[_Union[Deliveries, _Mapping]] = ..., settled: _Optional[_Union[SettleResponse, _Mapping]] = ..., lease_lost: _Optional[_Union[LeaseLost, _Mapping]] = ..., group: _Optional[_Union[ReceiveResponse.GroupState, _Mapping]] = ..., idle: bool = ...) -> None: ...
+    empty: ReceiveResponse.Empty
+    cancelled: ReceiveResponse.Cancelled
+    def __init__(self, deliveries: _Optional[_Union[Deliveries, _Mapping]] = ..., settled: _Optional[_Union[SettleResponse, _Mapping]] = ..., lease_lost: _Optional[_Union[LeaseLost, _Mapping]] = ..., group: _Optional[_Union[ReceiveResponse.GroupState, _Mapping]] = ..., idle: bool = ..., empty: _Optional[_Union[ReceiveResponse.Empty, _Mapping]] = ..., cancelled: _Optional[_Union[ReceiveResponse.Cancelled, _Mapping]] = ...) -> None: ...
 
 class Deliveries(_message.Message):
     __slots__ = ("deliveries",)
@@ -265,12 +292,14 @@ class SettleRequest(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., settlements: _Optional[_Iterable[_Union[SettleRequest.Settlement, _Mapping]]] = ...) -> None: ...
 
 class SettleResult(_message.Message):
-    __slots__ = ("delivery_id", "error")
+    __slots__ = ("delivery_id", "error", "cancel_requested")
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_REQUESTED_FIELD_NUMBER: _ClassVar[int]
     delivery_id: bytes
     error: _errors_pb2.Error
-    def __init__(self, delivery_id: _Optional[bytes] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ...) -> None: ...
+    cancel_requested: bool
+    def __init__(self, delivery_id: _Optional[bytes] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., cancel_requested: bool = ...) -> None: ...
 
 class SettleResponse(_message.Message):
     __slots__ = ("results",)
@@ -279,7 +308,7 @@ class SettleResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SettleResult, _Mapping]]] = ...) -> None: ...
 
 class CancelRequest(_message.Message):
-    __slots__ = ("group_id", "topic", "key", "filter", "positions", "validate_only", "page_token", "message_id")
+    __slots__ = ("group_id", "topic", "key", "filter", "positions", "validate_only", "page_token", "message_id", "revoke_leases")
     class Position(_message.Message):
         __slots__ = ("partition", "offset")
         PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -295,6 +324,7 @@ class CancelRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_LEASES_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topic: str
     key: bytes
@@ -303,7 +333,8 @@ class CancelRequest(_message.Message):
     validate_only: bool
     page_token: str
     message_id: str
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., key: _Optional[bytes] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ..., message_id: _Optional[str] = ...) -> None: ...
+    revoke_leases: bool
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., key: _Optional[bytes] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., positions: _Optional[_Iterable[_Union[CancelRequest.Position, _Mapping]]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ..., message_id: _Optional[str] = ..., revoke_leases: bool = ...) -> None: ...
 
 class CancelResponse(_message.Message):
     __slots__ = ("cancelled", "leased", "pending_commit", "replayed", "archiving", "next_page_token", "covers_leased")
@@ -434,7 +465,7 @@ class ListJobsResponse(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class RescheduleRequest(_message.Message):
-    __slots__ = ("group_id", "topic", "selector", "due", "delay", "validate_only", "page_token")
+    __slots__ = ("group_id", "topic", "selector", "due", "delay", "validate_only", "page_token", "revoke_leases")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SELECTOR_FIELD_NUMBER: _ClassVar[int]
@@ -442,6 +473,7 @@ class RescheduleRequest(_message.Message):
     DELAY_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_LEASES_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topic: str
     selector: JobSelector
@@ -449,7 +481,8 @@ class RescheduleRequest(_message.Message):
     delay: _duration_pb2.Duration
     validate_only: bool
     page_token: str
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., selector: _Optional[_Union[JobSelector, _Mapping]] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ...) -> None: ...
+    revoke_leases: bool
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., selector: _Optional[_Union[JobSelector, _Mapping]] = ..., due: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., validate_only: bool = ..., page_token: _Optional[str] = ..., revoke_leases: bool = ...) -> None: ...
 
 class RescheduleResponse(_message.Message):
     __slots__ = ("rescheduled", "leased", "next_page_token")
